@@ -1,11 +1,11 @@
-//! Reader for big-endian numbers and byte strings, which all binary formats of this crate share.
+//! A bounds-checked reader for the big-endian formats in this crate.
 
-/// Error: the input ends too early.
+/// The input ended too early.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("unexpected end of the message")]
 pub(crate) struct Truncated;
 
-/// Reader of the remaining bytes of a message.
+/// A cursor over the unread part of a message.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ByteReader<'a>(&'a [u8]);
 
@@ -51,7 +51,7 @@ impl<'a> ByteReader<'a> {
         self.array().map(u64::from_be_bytes)
     }
 
-    /// Reads a length of four bytes. A length that does not fit into `usize` exceeds every message.
+    /// Reads a four-byte length. One that doesn't fit in `usize` is longer than any message.
     pub(crate) fn length(&mut self) -> Result<usize, Truncated> {
         usize::try_from(self.u32()?).map_err(|_error| Truncated)
     }

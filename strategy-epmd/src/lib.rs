@@ -1,5 +1,5 @@
-//! Distributed Erlang for `cluster-host`: strategies that find nodes with epmd, and a connector for the
-//! Erlang distribution.
+//! Distributed Erlang for `cluster-host`: strategies that find nodes through epmd, and a connector that has
+//! the local BEAM node connect to them.
 
 mod byte_reader;
 mod connector;

@@ -1,10 +1,10 @@
-//! Encryption of libcluster's `AuthenticatedGossip`: AES-256-GCM, which detects every change of a datagram.
+//! The encryption of libcluster's `AuthenticatedGossip`: AES-256-GCM, which detects any tampering.
 //!
-//! The key for libcluster is derived in the same way as in libcluster. Other messages of the daemon have a
-//! different prefix and a different key, so the two kinds cannot be confused.
+//! Datagrams for libcluster use a key derived the way libcluster does it. The daemon's own messages have a
+//! different prefix and key, so the two can't be confused.
 //!
-//! The nonces of a daemon are derived from the plaintext, and those of libcluster are random. This shows
-//! which datagrams for libcluster were sent by a daemon.
+//! A daemon derives its nonces from the plaintext, while libcluster's are random. That's how we recognize a
+//! datagram in libcluster's format that came from a daemon.
 
 use crate::gcm::GcmCipher;
 

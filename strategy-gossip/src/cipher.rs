@@ -1,7 +1,7 @@
-//! Encryption of libcluster's `Gossip` with `secret`: AES-256-CBC with the key SHA-256(secret).
+//! The encryption of libcluster's `Gossip` with a `secret`: AES-256-CBC, keyed with SHA-256(secret).
 //!
-//! This encryption has no salt, no authentication and no protection against replays. It separates clusters on
-//! the same network, but does not stop an attacker. Prefer `authenticated_gossip`.
+//! It has no salt, authentication or replay protection. That keeps clusters on one network apart, but won't
+//! stop an attacker. Prefer `authenticated_gossip`.
 
 use std::fmt;
 
@@ -38,8 +38,8 @@ impl Cipher {
 
     /// Encrypts a message.
     ///
-    /// The IV must be new and unpredictable, because equal IVs show which messages have the same beginning.
-    /// It is a keyed hash of the message and its timestamp.
+    /// The IV must be fresh and unpredictable, or it would reveal which messages start alike. We use a keyed
+    /// hash of the message and its timestamp, which needs no random numbers.
     pub(crate) fn encrypt(&self, plain: &[u8], timestamp: u64) -> Vec<u8> {
         let hash =
             Sha256::new().chain_update(self.key).chain_update(timestamp.to_be_bytes()).chain_update(plain);
@@ -55,7 +55,8 @@ impl Cipher {
         encrypted
     }
 
-    /// Decrypts a datagram into `buffer`, with its padding. Returns `None` only if the size is wrong.
+    /// Decrypts a datagram into `buffer`, leaving the padding for the caller to check. Returns `None` only if
+    /// the size is wrong.
     pub(crate) fn decrypt(&self, datagram: &[u8], buffer: &mut Vec<u8>) -> Option<()> {
         if !looks_encrypted(datagram) {
             return None;

@@ -18,84 +18,70 @@ use crate::record::record;
 
 /// Maximum number of multicast groups, and of secrets.
 const LIST_MAX: usize = 8;
-/// Minimum of `heartbeat_interval`. Shorter intervals would only cause load.
+/// The shortest `heartbeat_interval`. Anything faster would only add load.
 const INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// Options of the strategies `gossip` and `authenticated_gossip`. The names are those of libcluster, so that
-/// a configuration can be copied. If a default or a meaning is different, the description of the option
-/// contains this.
+/// Options of `gossip` and `authenticated_gossip`. Names and defaults are libcluster's unless noted, so you
+/// can copy a config.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct Config {
-    /// UDP port to receive at and to send to. All nodes of a cluster use the same port, and several nodes on
-    /// one machine share it. Default 45892, as in libcluster.
+    /// UDP port to send to and listen on. All nodes use the same one, even on one machine.
     pub port: NonZeroU16,
-    /// Address to bind to. On Linux, a socket that is bound to one address receives no multicast and no
-    /// broadcast, so you rarely want this option. To choose an interface, set `multicast_if`.
-    /// Default 0.0.0.0.
+    /// Address to bind to. You rarely want this: on Linux, a socket bound to one address receives no
+    /// multicast or broadcast. To pick an interface, use `multicast_if`.
     pub if_addr: Ipv4Addr,
-    /// Address of the interface that sends and receives multicast, for example "10.0.0.5". It is needed on
-    /// machines with several networks or without a default route. With 127.0.0.1, heartbeats of other
-    /// machines are ignored.
-    /// Default: the interface of the routing table.
+    /// Address of the interface for multicast, such as "10.0.0.5". Set it on machines with several networks
+    /// or no default route. 127.0.0.1 ignores other machines. Default: chosen by the routing table.
     pub multicast_if: Option<Ipv4Addr>,
-    /// Multicast group that heartbeats are sent to and received from, or a list of groups. With
-    /// `broadcast_only`: the broadcast address. Default ["233.252.1.32", "230.1.1.251"]: the defaults of
-    /// libcluster since version 3.3 and before.
+    /// Multicast groups for heartbeats, or the broadcast address with `broadcast_only`. The default covers
+    /// libcluster both since and before version 3.3.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Ipv4Addr>")]
     pub multicast_addr: Vec<Ipv4Addr>,
-    /// Number of routers that a multicast heartbeat may pass. 1 limits heartbeats to the local network, and 0
-    /// to this machine. Default 1, as in libcluster.
+    /// TTL of multicast heartbeats. 1 keeps them on the local network, and 0 on this machine.
     pub multicast_ttl: u8,
-    /// Whether to send to the broadcast address in `multicast_addr`, for example "10.0.0.255", instead of
-    /// multicast groups. `multicast_if` and `multicast_ttl` have no effect then. Default false, as in
-    /// libcluster.
+    /// Broadcast to `multicast_addr`, such as "10.0.0.255", instead of using multicast. `multicast_if` and
+    /// `multicast_ttl` are then ignored.
     pub broadcast_only: bool,
-    /// Secret of the cluster: a string, { file = "/run/secrets/gossip" } or { env = "SECRET" }. Nodes with
-    /// different secrets ignore each other. The secret is read again every 5 s. To replace it without losing
-    /// a member, write a list: the first secret protects sent heartbeats, and all of them are accepted.
-    /// Default of `authenticated_gossip`: the `secret` of the daemon, or else the Erlang cookie.
-    /// Default of `gossip`: none, so that any machine
-    /// on the network can add nodes.
+    /// The cluster's secret, reread every 5 s. Nodes with different secrets ignore each other. To rotate it,
+    /// use a list: the first is used for sending, and all are accepted. `authenticated_gossip` defaults to
+    /// the daemon's `secret`, or else the Erlang cookie. `gossip` defaults to none, so anyone on the network
+    /// can add nodes.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
-    /// Whether `secret` is written as `0x` and two hexadecimal digits for each byte. Set it if nodes with
-    /// libcluster have a secret that is not text. Default false. Not in libcluster.
+    /// Whether `secret` is written in hex, starting with `0x`. Use it if libcluster nodes have a binary
+    /// secret. Not in libcluster.
     pub secret_is_hex: bool,
-    /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Write the same as for the
-    /// connector `erlang`. Default `$HOME/.erlang.cookie`.
+    /// File with the Erlang cookie, for `authenticated_gossip` without a `secret`. Use the same as for the
+    /// `erlang` connector. Default `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
-    /// Environment variable with the Erlang cookie, for `authenticated_gossip` without a `secret`. It
-    /// replaces `cookie_file`. Default: none.
+    /// Environment variable with the Erlang cookie. Replaces `cookie_file`. Default: none.
     pub cookie_env: Option<String>,
-    /// Maximum difference from the clock of another node, for `authenticated_gossip`. Heartbeats with an older or
-    /// newer timestamp are ignored. If both daemons run the failure detector, their clocks may differ by any amount.
-    /// Default 30s, as in libcluster.
+    /// `authenticated_gossip` ignores heartbeats whose timestamp is off by more than this. There is no limit
+    /// if both daemons run the failure detector.
     pub max_clock_skew: ConfigDuration,
-    /// Seeds: addresses or DNS names of other daemons, for example "10.0.0.5" or "seed.example:7950". Use them on
-    /// networks without multicast, such as most clouds. Seeds need the failure detector, and use only its port. One
-    /// running seed is enough to join, because the daemon learns the other members from it. Default: none. Not in
-    /// libcluster.
+    /// Seeds for networks without multicast, such as most clouds: other daemons' addresses or DNS names, like
+    /// "10.0.0.5" or "seed.example:7950". They need the failure detector, and use only its port. One running
+    /// seed is enough to learn all members. Not in libcluster.
     pub unicast: Vec<String>,
-    /// Networks, for example "10.0.0.0/8", or single addresses. All nodes outside of them are ignored, and so
-    /// are nodes whose name has no IP address as host. Default: every node is accepted. Not in libcluster.
+    /// Accept only nodes whose host is an IP address in this list of networks or addresses, such as
+    /// "10.0.0.0/8". Default: all nodes. Not in libcluster.
     pub allow: Option<Vec<String>>,
-    /// Number of different node names that are accepted while the topology runs. A BEAM node never frees the
-    /// memory of a name, so this limits the effect of invented names. Default 100000; in libcluster 10000.
+    /// How many distinct node names to accept while the topology runs. A BEAM node never frees a name, so
+    /// this limits the damage from forged ones. libcluster's default is 10000.
     pub max_new_node_names: NonZeroU32,
-    /// Longest time between two heartbeats. Each next one is sent after a random part of it. With more than
-    /// 100 members, heartbeats become rarer, so that their total number stays the same. With the failure
-    /// detector, this begins at 2 members. Default 5s, as in libcluster.
+    /// Longest time between heartbeats; each wait is a random part of it. Above 100 members, or 2 with the
+    /// failure detector, it grows to keep the total traffic constant.
     pub heartbeat_interval: ConfigDuration,
-    /// Time without a heartbeat after which a node is silent. With `connect = "none"` it is then `down`. It
-    /// grows with the time between heartbeats. Default 30s. libcluster has no such time.
+    /// How long a node may go without a heartbeat before it's silent, and `down` with `connect = "none"`. It
+    /// grows with the interval. Not in libcluster.
     pub heartbeat_timeout: ConfigDuration,
 }
 
-/// Strategy that uses the options.
+/// Which of the two strategies is running. They share their options.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StrategyKind {
     /// `gossip`
@@ -135,7 +121,8 @@ pub(crate) const DEFAULT_GROUPS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(233, 252, 1, 32), Ipv4Addr::new(230, 1, 1, 251)];
 
 impl Config {
-    /// Whether a machine without a route for multicast is misconfigured.
+    /// Whether it's a problem if multicast doesn't work. With seeds it isn't, unless an interface was chosen
+    /// for it.
     pub(crate) fn needs_multicast(&self) -> bool {
         self.unicast.is_empty() || self.multicast_if.is_some()
     }
@@ -163,17 +150,19 @@ impl Config {
         Allow::try_new(self.allow.as_deref()).unwrap_or_default()
     }
 
-    /// Returns all errors that the types do not exclude.
+    /// Returns the errors that deserialization can't catch.
     pub(crate) fn errors(&self, kind: StrategyKind, local: &LocalNode) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
         let too_many = |count: usize| format!("has {count} entries; write at most {LIST_MAX}");
+
         if self.multicast_addr.is_empty() {
             error("multicast_addr", "is empty; write a multicast group such as \"233.252.1.32\"".to_owned());
         }
         if self.multicast_addr.len() > LIST_MAX {
             error("multicast_addr", too_many(self.multicast_addr.len()));
         }
+        // Broadcasting rules out multicast groups, and multicasting rules out everything else.
         if let Some(group) =
             self.multicast_addr.iter().find(|group| group.is_multicast() == self.broadcast_only)
         {
@@ -192,6 +181,7 @@ impl Config {
                 },
             );
         }
+
         if self.secret.len() > LIST_MAX {
             error("secret", too_many(self.secret.len()));
         }
@@ -201,10 +191,13 @@ impl Config {
         if let Some((option, message)) = self.cookie_error(kind) {
             error(option, message.to_owned());
         }
+
         if let Err(invalid) = Allow::try_new(self.allow.as_deref()) {
             error("allow", invalid.to_string());
         }
-        let (interval, timeout) = (self.heartbeat_interval, self.heartbeat_timeout);
+
+        let interval = self.heartbeat_interval;
+        let timeout = self.heartbeat_timeout;
         if interval.get() < INTERVAL_MIN {
             error("heartbeat_interval", format!("{interval} is too short; write at least {INTERVAL_MIN:?}"));
         }
@@ -217,6 +210,7 @@ impl Config {
                 ),
             );
         }
+
         if let Err(too_large) = record(local) {
             error("", too_large.to_string());
         }

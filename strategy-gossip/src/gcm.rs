@@ -10,8 +10,8 @@ use ring::{
 
 /// AES-256-GCM with a key that HKDF-SHA256 (RFC 5869) derives from a secret.
 ///
-/// A datagram is `header | 12 bytes nonce | ciphertext | 16 bytes tag`. The nonce is the beginning of a keyed
-/// hash of the plaintext, as in RFC 5297. So it differs for different plaintexts, without random numbers.
+/// A datagram is `header | 12-byte nonce | ciphertext | 16-byte tag`. As in RFC 5297, the nonce is the start
+/// of a keyed hash of the plaintext, so different plaintexts get different nonces without any randomness.
 pub(crate) struct GcmCipher {
     header: &'static [u8],
     key: LessSafeKey,
@@ -33,17 +33,18 @@ impl GcmCipher {
         }
     }
 
-    /// Returns the datagram of a plaintext.
+    /// Encrypts a plaintext into a datagram.
     pub(crate) fn seal(&self, plain: &[u8]) -> Vec<u8> {
-        let (nonce, mut encrypted) = (self.nonce(plain), plain.to_vec());
+        let nonce = self.nonce(plain);
+        let mut encrypted = plain.to_vec();
         let unique = Nonce::assume_unique_for_key(nonce);
         // The only possible error is a plaintext of 64 GiB or more.
         let sealed = self.key.seal_in_place_append_tag(unique, Aad::from(self.header), &mut encrypted);
         sealed.map(|()| [self.header, &nonce[..], &encrypted].concat()).unwrap_or_default()
     }
 
-    /// Decrypts a datagram into `plain`. Returns `None` if the datagram has another header or key, or was
-    /// changed.
+    /// Decrypts a datagram into `plain`. Returns `None` if it has a different header or key, or was tampered
+    /// with.
     pub(crate) fn open(&self, datagram: &[u8], plain: &mut Vec<u8>) -> Option<()> {
         let (nonce, encrypted) = datagram.strip_prefix(self.header)?.split_first_chunk()?;
         plain.clear();
@@ -54,7 +55,8 @@ impl GcmCipher {
         Some(())
     }
 
-    /// Whether [`GcmCipher::seal`] chose the nonce of an opened datagram, and not a program with random nonces.
+    /// Whether an opened datagram's nonce came from [`GcmCipher::seal`], rather than from libcluster's random
+    /// ones.
     pub(crate) fn has_derived_nonce(&self, datagram: &[u8], plain: &[u8]) -> bool {
         datagram.strip_prefix(self.header).is_some_and(|rest| rest.starts_with(&self.nonce(plain)))
     }

@@ -1,10 +1,10 @@
-//! Problems of a topology, which are shown together as one reason.
+//! Collects a topology's problems into the one reason that the daemon shows.
 
 use std::{collections::BTreeMap, time::Instant};
 
 use cluster_sdk::Reason;
 
-/// Kind of a problem. They are shown in this order.
+/// The kinds of problems, in the order in which they are shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Problem {
     /// The secret cannot be read.
@@ -27,7 +27,8 @@ pub(crate) enum Problem {
     NoNode,
 }
 
-/// All current problems. A problem that only datagrams reveal ends if none of them has arrived for some time.
+/// The current problems. Those that only incoming datagrams reveal have an expiry time, since nothing tells
+/// us when they are fixed.
 #[derive(Debug, Default)]
 pub(crate) struct Problems(BTreeMap<Problem, (Reason, Option<Instant>)>);
 
@@ -36,8 +37,8 @@ impl Problems {
         self.0.insert(problem, (reason.into(), None));
     }
 
-    /// Sets a problem that ends by itself. If several nodes cause it, the first reason stays while it is
-    /// renewed. Otherwise, each datagram would cause an event and a log line.
+    /// Sets a problem that expires. If several nodes cause it, the first reason sticks for as long as it's
+    /// renewed. Otherwise they would take turns, and every datagram would cause an event and a log line.
     pub(crate) fn set_until(&mut self, problem: Problem, reason: Reason, end: Instant) {
         if self.0.get(&problem).is_none_or(|(shown, _)| *shown == reason) {
             self.0.insert(problem, (reason, Some(end)));
@@ -52,7 +53,7 @@ impl Problems {
         self.0.contains_key(&problem)
     }
 
-    /// Removes the problems that have ended, and returns the reasons of the others together.
+    /// Drops the expired problems, and joins the reasons of the rest.
     pub(crate) fn reason(&mut self, now: Instant) -> Option<Reason> {
         self.0.retain(|_, (_, end)| end.is_none_or(|end| now < end));
         Reason::join(self.0.values().map(|(reason, _)| reason.clone()))

@@ -1,11 +1,11 @@
-//! Strategies `gossip` and `authenticated_gossip`: nodes find each other with UDP heartbeats, and need no
-//! other service.
+//! The `gossip` and `authenticated_gossip` strategies, in which nodes find each other through UDP heartbeats,
+//! without any other service.
 //!
-//! `authenticated_gossip` encrypts and authenticates all datagrams. `gossip` does not, and exists for older
-//! nodes. Both exchange heartbeats with libcluster nodes: `protection.rs` and `message.rs` describe the
-//! bytes.
+//! `authenticated_gossip` encrypts and authenticates every datagram. `gossip` exists for older nodes, and
+//! authenticates nothing. Both interoperate with libcluster; `protection.rs` and `message.rs` describe the
+//! wire format.
 //!
-//! In addition to libcluster:
+//! Beyond what libcluster does:
 //!
 //! - A node announces its cluster, incarnation, addresses and attributes, and when it leaves.
 //! - Running nodes answer a new one immediately.

@@ -24,7 +24,7 @@ const HEARTBEAT: u8 = 0;
 const LEAVE: u8 = 1;
 const LISTENING: u8 = 2;
 
-/// Message of one node to all others.
+/// A message from one node to all others.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Message<'a> {
     pub(crate) sender: NodeName,
@@ -38,7 +38,7 @@ pub(crate) struct Message<'a> {
 /// Content of a [`Message`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Content<'a> {
-    /// Heartbeat of the sender, with its addresses and attributes. Those of libcluster have no [`Sender`].
+    /// The sender's heartbeat, with its addresses and attributes. libcluster's have no [`Sender`].
     Heartbeat(Node, Option<Sender<'a>>),
     /// Copy of a heartbeat that libcluster reads.
     ForLibcluster,
@@ -46,7 +46,7 @@ pub(crate) enum Content<'a> {
     Listening(Sender<'a>),
     /// Leave message of the sender.
     Leave,
-    /// Message of a later version. It has no effect.
+    /// A message from a later version, which is ignored.
     Unknown,
 }
 
@@ -69,8 +69,8 @@ pub(crate) struct Sender<'a> {
     pub(crate) detector: Option<(u16, &'a str)>,
 }
 
-/// Message of a daemon on the wire. A number must never change or be used again. A receiver skips unknown fields, so
-/// a new one must be an `Option`.
+/// A daemon's message on the wire. Never change or reuse a field number. Receivers skip unknown fields, and
+/// older senders omit new ones, so a new field must be an `Option`.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct Fields<'a> {

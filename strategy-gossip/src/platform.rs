@@ -7,8 +7,8 @@ use socket2::Socket;
 /// Lets several nodes of one machine bind the same port. Each of them receives multicast and broadcast.
 pub(crate) fn share_port(socket: &Socket) -> io::Result<()> {
     socket.set_reuse_address(true)?;
-    // macOS shares a port only with `SO_REUSEPORT`. On Linux, the sockets of libcluster could not use the
-    // port then.
+    // macOS only shares a port with `SO_REUSEPORT`. On Linux, that option would lock libcluster's sockets
+    // out.
     if cfg!(target_os = "linux") { Ok(()) } else { socket.set_reuse_port(true) }
 }
 

@@ -1,6 +1,6 @@
-//! Datagram of `cluster-host doctor`, which checks whether datagrams arrive.
+//! The datagram that `cluster-host doctor` sends to itself, to see whether multicast works.
 //!
-//! libcluster ignores it, because it requires its prefix or, with a secret, at least 16 bytes.
+//! libcluster ignores it, because it lacks the heartbeat prefix and is too short to be encrypted.
 
 /// Length of a probe.
 const PROBE_BYTES: usize = 15;

@@ -1,4 +1,4 @@
-//! Encoding of datagrams: messages with their encryption and authentication.
+//! Turns messages into datagrams and back, encrypting and authenticating them as configured.
 //!
 //! ```text
 //! gossip                  message
@@ -20,7 +20,7 @@ use crate::{
 /// Maximum size of a datagram. It fits in one packet on every common network.
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_200;
 
-/// Encryption and authentication of the datagrams of a topology.
+/// How a topology encrypts and authenticates its datagrams.
 #[derive(Debug)]
 pub struct Protection(Ciphers);
 
@@ -34,7 +34,7 @@ enum Ciphers {
     Authenticated(Vec<AuthenticatedCipher>),
 }
 
-/// Message of a datagram.
+/// The message inside a datagram.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Opened<'a> {
     pub(crate) message: Message<'a>,
@@ -42,7 +42,7 @@ pub(crate) struct Opened<'a> {
     pub(crate) timestamp: Option<u64>,
 }
 
-/// Format of a datagram, which can be recognised without a secret.
+/// What a datagram looks like from the outside, without the secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Format {
     Plain,
@@ -83,8 +83,8 @@ impl Protection {
 
     /// Reads the message in a datagram, and decrypts it in `buffer`.
     ///
-    /// If the datagram is not exactly one complete message, the result is `None` for any reason. CBC has no
-    /// authentication, so the reasons must be indistinguishable. For this, the padding is checked last.
+    /// Anything but exactly one complete message gives `None`. CBC isn't authenticated, so telling the
+    /// failures apart would create a padding oracle. For the same reason, the padding is checked last.
     pub(crate) fn open<'a>(&self, datagram: &'a [u8], buffer: &'a mut Vec<u8>) -> Option<Opened<'a>> {
         if datagram.len() > DATAGRAM_BYTES_MAX {
             return None;
@@ -95,25 +95,27 @@ impl Protection {
                 rest.is_empty().then_some(Opened { message, timestamp: None })
             }
             Ciphers::Encrypted(ciphers) => {
-                let mut is_read = |cipher: &Cipher| {
-                    cipher.decrypt(datagram, buffer).and_then(|()| padded(buffer)).is_some()
-                };
-                if !ciphers.iter().any(&mut is_read) {
+                // The message borrows the buffer, so find the right secret first and then parse it again.
+                let is_readable = ciphers
+                    .iter()
+                    .any(|cipher| cipher.decrypt(datagram, buffer).is_some() && padded(buffer).is_some());
+                if !is_readable {
                     return None;
                 }
                 padded(buffer).map(|message| Opened { message, timestamp: None })
             }
             Ciphers::Authenticated(ciphers) => {
                 let prefix = Prefix::of(datagram)?;
-                let mut opened =
-                    ciphers.iter().filter(|cipher| cipher.of(prefix).open(datagram, buffer).is_some());
-                let cipher = opened.next()?;
+                let cipher =
+                    ciphers.iter().find(|cipher| cipher.of(prefix).open(datagram, buffer).is_some())?;
                 let (timestamp, content) = buffer.split_first_chunk()?;
                 let timestamp = Some(u64::from_be_bytes(*timestamp));
                 if prefix == Prefix::Own {
                     let (message, rest) = Message::split(content)?;
                     return rest.is_empty().then_some(Opened { message, timestamp });
                 }
+
+                // libcluster's format holds nothing but the name, so only the nonce shows who sent it.
                 let is_copy = cipher.of(prefix).has_derived_nonce(datagram, buffer);
                 let message = Message::of_libcluster(str::from_utf8(content).ok()?, is_copy)?;
                 Some(Opened { message, timestamp })
@@ -121,7 +123,7 @@ impl Protection {
         }
     }
 
-    /// Whether a message that can be opened proves that its sender has the secret.
+    /// Whether opening a message proves that its sender has the secret.
     pub(crate) fn is_authenticated(&self) -> bool {
         matches!(self.0, Ciphers::Authenticated(_))
     }

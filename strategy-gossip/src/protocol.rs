@@ -1,5 +1,5 @@
-//! Gossip protocol without I/O. Inputs are datagrams and the time. Outputs are datagrams and changes of
-//! nodes.
+//! The gossip protocol as a state machine without I/O. It takes datagrams and the time, and produces
+//! datagrams and changes to nodes.
 //!
 //! ```text
 //! received    datagram -> protection -> message -> peers -> changes
@@ -47,10 +47,9 @@ const ANSWER_DELAY_MAX: Duration = Duration::from_millis(500);
 /// Mean number of daemons that answer a new node if it doesn't need to hear from all of them.
 const ANSWERS: u32 = 4;
 
-/// Gossip of the local node.
+/// One topology's gossip state.
 ///
-/// After each call of another method, [`Protocol::poll_transmit`] may have datagrams, and
-/// [`Protocol::poll_timeout`] may have changed.
+/// After calling any other method, check [`Protocol::poll_transmit`] and [`Protocol::poll_timeout`] again.
 #[derive(Debug)]
 pub struct Protocol {
     topology: String,
@@ -63,7 +62,7 @@ pub struct Protocol {
     replays: ReplayGuard<NodeName>,
     is_loopback_only: bool,
     has_seeds: bool,
-    /// Time of the last heartbeat of libcluster. It may have the name of a daemon that has crashed.
+    /// When we last heard a libcluster node. It may have taken over the name of a daemon that crashed.
     libcluster_at: Option<Instant>,
     schedule: Schedule,
     monitoring: Monitoring,
@@ -95,23 +94,31 @@ impl Protocol {
         }
     }
 
-    /// Replaces the local node. If it is not part of the cluster, it is not announced. A node that stops being
-    /// part of the cluster sends no leave message, because it may return with the same incarnation.
+    /// Replaces the local node, which is only announced while it's part of the cluster. Dropping out sends no
+    /// leave message, because the node may come back with the same incarnation.
     ///
     /// # Errors
     /// [`TooLarge`] if addresses and attributes do not fit in a datagram. Then they are left out.
     pub(crate) fn try_set_local(&mut self, local: LocalNode, now: Instant) -> Result<(), TooLarge> {
         self.monitoring.set(local.monitored, now, self.peers.timeout(self.peers.interval(false)));
-        // `Monitoring` decides when the others hear of a change to `monitored`.
-        let was_monitored = std::mem::replace(&mut self.local.monitored, local.monitored);
-        if self.local != local || was_monitored == local.monitored {
+
+        // Announce any change at once, except one to `monitored` alone: `Monitoring` decides when the others
+        // hear of that.
+        let has_monitored_changed = self.local.monitored != local.monitored;
+        self.local.monitored = local.monitored;
+        if self.local != local || !has_monitored_changed {
             self.schedule.request(now);
         }
         self.local = local;
 
         let record = if self.local.present { record(&self.local) } else { Ok(None) };
-        let bare = || self.local.clone().with_addresses(Vec::new()).with_attributes(BTreeMap::new());
-        self.record = record.clone().unwrap_or_else(|_too_large| bare().description());
+        self.record = match &record {
+            Ok(record) => record.clone(),
+            // A bare name still lets the others find us.
+            Err(_too_large) => {
+                self.local.clone().with_addresses(Vec::new()).with_attributes(BTreeMap::new()).description()
+            }
+        };
         record.map(drop)
     }
 
@@ -145,10 +152,12 @@ impl Protocol {
         self.protection.as_ref().is_some_and(Protection::is_authenticated)
     }
 
+    /// Whether heartbeats may slow down, because failure detectors have taken over watching the members.
     fn is_rare(&self) -> bool {
         self.monitoring.is_announced() && self.schedule.is_settled()
     }
 
+    /// Whether a libcluster node has been heard within the heartbeat timeout.
     fn has_libcluster(&self, now: Instant) -> bool {
         self.libcluster_at
             .is_some_and(|at| now.saturating_duration_since(at) <= self.peers.timeout(Duration::ZERO))
@@ -162,6 +171,8 @@ impl Protocol {
         if is_probe(datagram) {
             return Received::Probe;
         }
+
+        // The opened message borrows the buffer, so move that out of `self` while we handle it.
         let mut buffer = std::mem::take(&mut self.buffer);
         let opened = self.protection.as_ref().and_then(|protection| protection.open(datagram, &mut buffer));
         let received = opened.map_or(Received::Unreadable, |opened| self.handle_message(now, from, &opened));
@@ -171,10 +182,13 @@ impl Protocol {
 
     fn handle_message(&mut self, now: Now, from: Ipv4Addr, opened: &Opened<'_>) -> Received {
         let Message { sender: name, cluster, incarnation, content } = &opened.message;
-        if let Some(cluster) = cluster.filter(|cluster| *cluster != self.local.cluster) {
+        if let Some(cluster) = cluster
+            && *cluster != self.local.cluster
+        {
             self.note_other_cluster(cluster);
             return Received::OtherCluster;
         }
+
         let (node, sender) = match content {
             Content::ForLibcluster => return Received::ForLibcluster,
             Content::Unknown => return Received::Unknown,
@@ -186,6 +200,7 @@ impl Protocol {
             Content::Heartbeat(node, sender) => (node.clone(), *sender),
             Content::Leave => (Node::new(name.clone()).with_left(), None),
         };
+
         // With seeds, the topology's name tells clusters apart, also those whose daemons share a machine.
         let other_topology = sender.and_then(|it| it.detector).is_some_and(|(_, it)| it != self.topology);
         if self.has_seeds && other_topology {
@@ -194,6 +209,7 @@ impl Protocol {
         if name.as_str() == NAMELESS {
             return Received::Nameless;
         }
+        // Our own heartbeats loop back, and must count as ours even if `allow` excludes this host.
         let is_own_name = self.local.name.as_ref() == Some(name);
         if !is_own_name && !self.peers.allow.contains(name.host()) {
             return Received::NotAllowed;
@@ -221,10 +237,11 @@ impl Protocol {
     }
 
     fn handle_own_name(&mut self, now: Instant, incarnation: Option<u64>) -> Received {
+        // Without an incarnation, it comes from libcluster running on our own node.
         if incarnation.is_none_or(|it| it == self.local.incarnation) {
             return Received::Own;
         }
-        // The other nodes accept our incarnation again some time after the other one has ended.
+        // The others ignore our incarnation until a while after the namesake stops, so keep reminding them.
         self.schedule.keep_frequent(now + EARLIER_IGNORED_FOR);
         Received::Namesake
     }
@@ -241,12 +258,17 @@ impl Protocol {
         if self.is_authenticated() && sender.is_some() {
             self.peers.forget_leave(node.name());
         }
+        let name = node.name().clone();
         let has_left = node.has_left();
         let mut is_new = match self.peers.handle_node(now, from, node, sender) {
             Err(refused) => return refused,
-            Ok(_) if has_left => return Received::Leave,
+            Ok(_) if has_left => {
+                tracing::debug!(%name, "a node has announced that it is leaving");
+                return Received::Leave;
+            }
             Ok(update) => update == PeerUpdate::New,
         };
+
         if sender.is_none() {
             // libcluster may have taken over the name of a daemon, and hasn't been sent its copies so far.
             is_new |= !self.has_libcluster(now);
@@ -259,10 +281,13 @@ impl Protocol {
     /// Gives another node the heartbeats that it needs: an answer if it has just started, and frequent ones if its
     /// failure detector doesn't watch all members. `sender` is `None` for libcluster.
     fn serve(&mut self, now: Instant, sender: Option<Sender<'_>>, is_new: bool) {
-        if let Some(sender) = sender.filter(|it| !it.is_monitored) {
+        if let Some(sender) = sender
+            && !sender.is_monitored
+        {
             let interval = sender.interval().max(self.peers.interval(false));
             self.schedule.keep_frequent(now + self.peers.timeout(interval).min(2 * interval));
         }
+
         // A few answers are enough for libcluster, because we connect to it. They are also enough for a daemon
         // whose failure detector fetches the member list from whichever daemon it hears.
         let needs_all = sender.is_some_and(|it| !it.is_monitored || !self.local.monitored);
@@ -271,6 +296,8 @@ impl Protocol {
             return;
         }
 
+        // Each daemon answers with a probability that yields `answers` in total, at a random time in the
+        // window.
         let members = self.peers.members();
         let answers = if needs_all { members } else { members.min(ANSWERS) };
         if self.random.u32(..members) < answers {
@@ -279,10 +306,12 @@ impl Protocol {
         }
     }
 
+    /// Warns once about each foreign cluster.
     fn note_other_cluster(&mut self, cluster: &str) {
         if self.other_clusters.len() >= OTHER_CLUSTERS_MAX || self.other_clusters.contains(cluster) {
             return;
         }
+
         self.other_clusters.insert(cluster.to_owned());
         let shown: String = cluster.chars().take(80).collect();
         tracing::warn!(
@@ -321,6 +350,7 @@ impl Protocol {
         };
         let heartbeat = match self.record.clone() {
             Some(node) => Content::Heartbeat(node, Some(sender)),
+            // Even without a node we say hello, so that the others answer and keep their heartbeats frequent.
             None => Content::Listening(sender),
         };
         let mut datagrams = Vec::from_iter(self.seal(now, heartbeat));

@@ -1,4 +1,4 @@
-//! Description of the local node in its heartbeats.
+//! The description of the local node that goes into its heartbeats.
 
 use cluster_sdk::{LocalNode, Node};
 
@@ -6,7 +6,7 @@ use cluster_sdk::{LocalNode, Node};
 /// of a heartbeat, including the longest topology name, and for the encryption.
 const RECORD_BYTES_MAX: usize = 1_020;
 
-/// Error: the heartbeat does not fit in a datagram.
+/// The heartbeat doesn't fit in a datagram.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the name, the cluster, the addresses and the attributes need {0} bytes, but a heartbeat has room for \

@@ -1,7 +1,7 @@
-//! Runs a topology. Only this module uses the clock, sockets and tasks.
+//! Runs a topology. This is the only module that touches clocks, sockets and tasks.
 //!
-//! One task handles all events. During a flood, the task receives one
-//! batch of datagrams at a time. Between batches, it handles deadlines and the request to stop.
+//! One task handles everything. It receives datagrams in batches, so that even a flood can't starve deadlines
+//! or the request to stop.
 
 mod clock;
 pub(crate) mod diagnosis;
@@ -22,15 +22,17 @@ use crate::config::{Config, StrategyKind};
 /// Runs until the topology stops.
 pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Result<()> {
     let mut stopping = pin!(ctx.stopping());
-    // No heartbeat has arrived yet. Nodes that were members before a restart have one time-out to send a
+    // We haven't heard anyone yet. This gives the members from before a restart one timeout to send a
     // heartbeat.
     ctx.report(View::partial([]).with_ttl(config.heartbeat_timeout.get()))?;
     let mut session = RunningTopology::new(config, kind, ctx.clone(), now());
+
     loop {
         let due = session.handle_timeouts(now());
         tokio::select! {
             biased;
             reason = &mut stopping => {
+                // If the strategy is only restarting, the node is still a member.
                 if reason == StopReason::Leave {
                     session.send_leave().await;
                 }

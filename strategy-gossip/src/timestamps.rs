@@ -1,4 +1,4 @@
-//! Timestamps of `authenticated_gossip`, which protect against recorded heartbeats in the same way as libcluster.
+//! Replay protection for `authenticated_gossip`, based on timestamps as in libcluster.
 
 use std::{
     collections::HashMap,
@@ -6,16 +6,16 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// Difference between two clocks that does not delay the first contact after a start.
+/// How far a sender's clock may lag without delaying first contact after we start.
 const BEFORE_START_MAX_MS: u64 = 1_000;
 /// Maximum number of senders within one period of the allowed clock skew.
 const SENDERS_MAX: usize = 20_000;
 
-/// Latest timestamp of each sender `K`, in milliseconds since 1970. The timestamps of a sender must increase,
-/// and must agree with the clock of the receiver.
+/// Tracks each sender's latest timestamp, in milliseconds since 1970. A sender's timestamps must increase,
+/// and roughly agree with our clock.
 ///
-/// After a restart, earlier timestamps are not known, so datagrams from before the start are rejected. A
-/// sender whose clock is some seconds behind is accepted some seconds later.
+/// A restart loses that history, so datagrams from before the start are rejected. A sender whose clock is a
+/// few seconds behind is accepted a few seconds later.
 #[derive(Debug)]
 pub(crate) struct ReplayGuard<K> {
     clock_skew_max_ms: u64,
@@ -46,8 +46,8 @@ impl<K: Eq + Hash> ReplayGuard<K> {
         Self { clock_skew_max_ms, started_at, latest: HashMap::new(), cleaned_at: started_at, sent_at: 0 }
     }
 
-    /// Returns the timestamp for a datagram to send. It is greater than the last one, unless the clock was
-    /// set back so far that no receiver would accept that.
+    /// Returns the timestamp for our next datagram. It always increases, unless the clock has been set back
+    /// so far that no receiver would accept that.
     pub(crate) fn next_timestamp(&mut self, now: SystemTime) -> u64 {
         let now = timestamp(now);
         let next = now.max(self.sent_at.saturating_add(1));
@@ -64,12 +64,15 @@ impl<K: Eq + Hash> ReplayGuard<K> {
         if sent_at.abs_diff(now) > self.clock_skew_max_ms {
             return Err(ReplayError::ClockSkew);
         }
+
         // The clock may have been ahead at the start.
         self.started_at = self.started_at.min(now);
+        // Timestamps outside the allowed skew are rejected anyway, so there's no need to remember them.
         if now.abs_diff(self.cleaned_at) > self.clock_skew_max_ms {
             self.cleaned_at = now;
             self.latest.retain(|_, latest| now.abs_diff(*latest) <= self.clock_skew_max_ms);
         }
+
         let is_new = match self.latest.get(&sender) {
             Some(latest) if sent_at == *latest => return Err(ReplayError::Duplicate),
             Some(latest) => sent_at > *latest,

@@ -19,105 +19,89 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Faster polling would burden the API server. A watch is faster anyway.
 const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 
-/// Options of the `kubernetes` strategy, which finds pods with the Kubernetes API. A label selector selects
-/// EndpointSlices of Services, or pods. The API server is watched, so a change arrives within milliseconds;
-/// libcluster polls. The options `kubernetes_…`, `mode` and `polling_interval` are those of libcluster, and
-/// give nodes the same names.
+/// Finds pods through the Kubernetes API, by selecting Services' EndpointSlices or the pods themselves. It
+/// watches instead of polling, so changes arrive within milliseconds. `kubernetes_…`, `mode` and
+/// `polling_interval` are libcluster's options, and produce the same node names.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct KubernetesConfig {
-    /// Part of the node names before the `@`. For example, "myapp" gives `myapp@10.1.2.3`. Required unless
-    /// `[node]` has a `service`, which is then the default.
+    /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to `[node].service` if
+    /// that is set.
     pub kubernetes_node_basename: String,
-    /// Label selector for EndpointSlices, which have the labels of their Service, or for pods if
-    /// `kubernetes_ip_lookup_mode` is "pods". Required unless `kubernetes_service_name` is set, which then
-    /// selects the EndpointSlices of that Service. Example: "app=myapp,tier in (web,api)".
+    /// Label selector, such as "app=myapp,tier in (web,api)". It matches EndpointSlices, which carry their
+    /// Service's labels, or pods in lookup mode "pods". Required unless `kubernetes_service_name` selects a
+    /// Service.
     pub kubernetes_selector: Option<String>,
-    /// Namespace, or list of up to 64 namespaces. "*" selects all namespaces, and requires a ClusterRole.
-    /// Default: the namespace of the service account or of the kubeconfig's context. libcluster supports one
-    /// namespace.
+    /// One namespace as in libcluster, a list of up to 64, or "*" for all, which needs a ClusterRole.
+    /// Default: that of the service account or kubeconfig context.
     #[schemars(with = "Option<OneOrMany<String>>")]
     pub kubernetes_namespace: Option<Namespaces>,
-    /// Name of the headless Service that gives the pods their host names. Required if `mode` is "hostname":
-    /// the name is part of the node names.
+    /// The headless Service that gives pods their host names. Required if `mode` is "hostname".
     pub kubernetes_service_name: Option<String>,
-    /// Directory with the files `token`, `ca.crt` and `namespace` of the service account. The token is read
-    /// again for each request. Default "/var/run/secrets/kubernetes.io/serviceaccount".
+    /// Directory with the service account's `token`, `ca.crt` and `namespace`. The token is reread for each
+    /// request.
     #[serde(default = "service_account")]
     pub kubernetes_service_account_path: PathBuf,
-    /// Address of the API server, for example `kubernetes.default.svc`, `10.0.0.1:6443` or
-    /// `https://api.example:6443`. As in libcluster, the cluster domain is appended to a name without a port,
-    /// unless the name ends with the domain or with a dot. Default: the environment variables
-    /// `KUBERNETES_SERVICE_HOST` and `KUBERNETES_SERVICE_PORT`, which each pod has, otherwise
-    /// "kubernetes.default.svc".
+    /// The API server's address, such as `10.0.0.1:6443` or `https://api.example:6443`. As in libcluster, a
+    /// name without a port gets the cluster domain appended, unless it ends with that or a dot. Default:
+    /// `$KUBERNETES_SERVICE_HOST` and `$KUBERNETES_SERVICE_PORT`, or else "kubernetes.default.svc".
     pub kubernetes_master: Option<String>,
-    /// Name of the cluster. The cluster domain is this name followed by ".local". Default "cluster". The
-    /// environment variable `CLUSTER_DOMAIN` has priority, also in node names, where libcluster ignores it.
+    /// The cluster domain without ".local". Default "cluster". `$CLUSTER_DOMAIN` overrides it, even in node
+    /// names, where libcluster ignores that.
     pub kubernetes_cluster_name: Option<String>,
-    /// Source of the addresses: "endpoints" for Services, or "pods". With "endpoints", EndpointSlices are
-    /// read, or Endpoints if the API server refuses EndpointSlices. `endpoint_slices` has the same effect.
-    /// Default "endpoints".
+    /// Where addresses come from. "endpoints" reads EndpointSlices, and falls back to Endpoints if those are
+    /// refused. Default "endpoints".
     #[serde(default)]
     pub kubernetes_ip_lookup_mode: LookupMode,
-    /// Whether the API server may return the first list from its cache. This is cheaper, but the list may be
-    /// older. Default false.
+    /// Lets the API server answer the first list from its cache, which is cheaper but may be stale.
     #[serde(default)]
     pub kubernetes_use_cached_resources: bool,
-    /// Part of the node names after the `@`: "ip", "dns" (`10-1-2-3.NAMESPACE.pod.cluster.local`) or
-    /// "hostname" (`HOSTNAME.SERVICE.NAMESPACE.svc.cluster.local`, for a StatefulSet). With "hostname", pods
-    /// without a host name are ignored. Default "ip".
+    /// What follows the `@` in node names: "ip", "dns" (`10-1-2-3.NAMESPACE.pod.cluster.local`) or, for a
+    /// StatefulSet, "hostname" (`HOSTNAME.SERVICE.NAMESPACE.svc.cluster.local`), which ignores pods without
+    /// one. Default "ip".
     #[serde(default)]
     pub mode: Mode,
-    /// Time between two lists if the strategy polls: with `poll`, or if it may list but not watch. Default
-    /// "5s", at least "500ms".
+    /// Time between lists, at least "500ms". Used with `poll`, or when watching isn't possible.
     #[serde(default = "polling_interval")]
     pub polling_interval: ConfigDuration,
 
-    /// Whether to poll like libcluster instead of watching. Default false. Not in libcluster.
+    /// Poll, as libcluster always does, instead of watching.
     #[serde(default)]
     pub poll: bool,
-    /// Pods to include: "ready" (the Service publishes them as ready), "serving" (they pass their readiness
-    /// probe) or "all". A pod that terminates is leaving while it serves, and with "all" until it is deleted.
-    /// Default "ready". If `kubernetes_ip_lookup_mode` is "pods", the default is "all" as in libcluster, but
-    /// without pods that have ended.
+    /// Which pods count as ready. Terminating pods are always leaving: they keep their connections but get no
+    /// new ones. Default "ready", or "all" in lookup mode "pods", as in libcluster but without pods that have
+    /// ended.
     pub include: Option<Include>,
-    /// IP family of the address if a pod has both: "ipv4" or "ipv6". Default with "pods": the primary address
-    /// of each pod, as in libcluster. Default with Services: the family of the address in the name of the
-    /// local node, or of `pod_ip`, or of `KUBERNETES_SERVICE_HOST`, otherwise "ipv4". Not in libcluster.
+    /// Which address to use for a dual-stack pod. Default with "pods": its primary one, as in libcluster.
+    /// With Services: the family of the local node's name, `pod_ip` or `$KUBERNETES_SERVICE_HOST`, or else
+    /// "ipv4". Not in libcluster.
     pub prefer: Option<IpFamily>,
-    /// Field selector, for example "metadata.name=myapp-abc", or "spec.nodeName!=node-7" for pods. Not in
-    /// libcluster.
+    /// Field selector, such as "spec.nodeName!=node-7" for pods. Not in libcluster.
     pub field_selector: Option<String>,
-    /// Cluster domain. It has priority over `CLUSTER_DOMAIN` and `kubernetes_cluster_name`. Not in
-    /// libcluster.
+    /// Cluster domain. Overrides `$CLUSTER_DOMAIN` and `kubernetes_cluster_name`. Not in libcluster.
     pub cluster_domain: Option<String>,
-    /// Path of a kubeconfig file. It replaces the service account outside of a cluster. Not in libcluster.
+    /// A kubeconfig file, to use outside a cluster instead of the service account. Not in libcluster.
     pub kubeconfig: Option<PathBuf>,
-    /// Context of the kubeconfig. Default: its current context. Not in libcluster.
+    /// The kubeconfig context. Default: the current one. Not in libcluster.
     pub context: Option<String>,
-    /// PEM file with the CA certificates for the API server. Default: `ca.crt` of the service account, or the
-    /// certificates of the kubeconfig. Not in libcluster.
-    pub ca_file: Option<PathBuf>,
-    /// PEM file with self-signed certificates of the API server. If it is set, only these certificates are
-    /// accepted. The file is read for each connection. If a CA issued the certificate of the server, use
-    /// `ca_file` instead.
-    pub kubernetes_trusted_peer_cert_file: Option<PathBuf>,
-    /// URL of an HTTP proxy, for example `http://proxy.example:3128`. Default: no proxy, or the proxy of the
-    /// kubeconfig. The environment variable `HTTPS_PROXY` has no effect; to use it, write `"${HTTPS_PROXY}"`.
+    /// PEM file with the API server's CA certificates. Default: those of the service account or kubeconfig.
     /// Not in libcluster.
+    pub ca_file: Option<PathBuf>,
+    /// PEM file with the API server's self-signed certificates, reread for each connection. No others are
+    /// accepted. For a certificate from a CA, use `ca_file`.
+    pub kubernetes_trusted_peer_cert_file: Option<PathBuf>,
+    /// HTTP proxy, such as `http://proxy.example:3128`. Default: the kubeconfig's, if any. `$HTTPS_PROXY` is
+    /// ignored unless you write `"${HTTPS_PROXY}"`. Not in libcluster.
     pub proxy_url: Option<String>,
-    /// Whether to accept any server certificate, and "http://" URLs. An attacker on the network can then read
-    /// the token and change the list of nodes. Default false. libcluster before 3.5.1 does this if `ca.crt`
-    /// is missing.
+    /// Accept any certificate, and "http://" URLs. An attacker on the network can then read the token and
+    /// forge nodes. libcluster before 3.5.1 does this if `ca.crt` is missing.
     #[serde(default)]
     pub insecure_skip_tls_verify: bool,
-    /// Name of the pod that runs `cluster-host`. It identifies this pod if the local node has another name
-    /// than the options give it. Default: the environment variable `POD_NAME`, otherwise `HOSTNAME`. Not in
-    /// libcluster.
+    /// The daemon's own pod, used to detect a misnamed local node. Default: `$POD_NAME`, or else `$HOSTNAME`.
+    /// Not in libcluster.
     pub pod_name: Option<String>,
-    /// IP address of the pod that runs `cluster-host`, for the same purpose. Default: the environment
-    /// variable `POD_IP`. Not in libcluster.
+    /// That pod's IP address, for the same purpose. Default: `$POD_IP`. Not in libcluster.
     pub pod_ip: Option<IpAddr>,
 }
 
@@ -191,11 +175,12 @@ fn polling_interval() -> ConfigDuration {
 }
 
 impl KubernetesConfig {
-    /// Returns all errors that the types do not exclude.
+    /// Returns the errors that deserialization can't catch.
     pub(crate) fn errors(&self) -> Vec<ConfigError> {
         let mut errors = self.name_errors();
         let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
         let empty = |text: &Option<String>| text.as_ref().is_some_and(|text| text.trim().is_empty());
+
         match (&self.kubernetes_selector, &self.kubernetes_service_name) {
             (None, None) => error(
                 "kubernetes_selector",
@@ -210,11 +195,13 @@ impl KubernetesConfig {
             ),
             (None | Some(_), None | Some(_)) => {}
         }
+
         if self.polling_interval < POLLING_INTERVAL_MIN {
             let interval = self.polling_interval;
             let message = format!("{interval} is too short; write at least {POLLING_INTERVAL_MIN}");
             error("polling_interval", &message);
         }
+
         if self.kubeconfig.is_some() && self.kubernetes_master.is_some() {
             error("kubernetes_master", "has no effect together with kubeconfig; remove one of them");
         }
@@ -224,6 +211,7 @@ impl KubernetesConfig {
         if self.insecure_skip_tls_verify && self.ca_file.is_some() {
             error("insecure_skip_tls_verify", "makes ca_file ineffective; remove one of them");
         }
+
         if self.kubernetes_trusted_peer_cert_file.is_some() {
             let others = [
                 ("ca_file", self.ca_file.is_some()),
@@ -331,6 +319,7 @@ impl<'de> Deserialize<'de> for Namespaces {
             );
             return Err(de::Error::custom(message));
         }
+
         names.sort();
         names.dedup();
         if names.is_empty() || names.len() > NAMESPACES_MAX {

@@ -1,6 +1,6 @@
-//! Check for `cluster-host doctor`: compares the clock of the API server with the local clock.
+//! A check for `cluster-host doctor` that compares our clock with the API server's.
 //!
-//! Tokens and certificates are valid for a limited time, so different clocks make them invalid.
+//! Tokens and certificates are only valid for a limited time, so a wrong clock can make them look invalid.
 
 use std::time::{Duration, SystemTime};
 
@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 
 use crate::{client::ClientConfig, config::KubernetesConfig, environment::PodEnvironment};
 
-/// Path that every API server has. No permission is necessary: an error response has a date too.
+/// A path that every API server has. It needs no permission, since an error response has a `Date` too.
 const VERSION_PATH: &str = "/version";
 /// Accepted difference. The date has a resolution of one second, and the response needs some time.
 const DIFFERENCE_MAX: Duration = Duration::from_secs(10);
-/// Differences from this length on are printed in minutes.
+/// From this size on, differences are shown in minutes.
 const MINUTES_FROM_SECS: u64 = 120;
 
 /// Compares the clocks. If the API server cannot be reached, the strategy itself reports why.
@@ -43,6 +43,7 @@ fn of_clock(server: &str, headers: &HeaderMap, now: SystemTime) -> Option<Check>
     if difference <= DIFFERENCE_MAX {
         return Some(Check::pass("clocks", format!("the clocks of {server} and of this machine agree")));
     }
+
     let seconds = difference.as_secs();
     let difference = if seconds < MINUTES_FROM_SECS {
         format!("{seconds} s")

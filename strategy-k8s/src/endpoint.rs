@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use crate::config::Include;
 
-/// Address of a pod in one object. It can also be an address that was written into a Service by hand.
+/// A pod's address as one object lists it, or an address that was added to a Service by hand.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Endpoint {
     pub(crate) address: String,
-    /// Condition of the pod. `None` after the pod has ended: another pod may have its address.
+    /// The pod's condition, or `None` once it has ended and its address may belong to another pod.
     pub(crate) condition: Option<Condition>,
     pub(crate) hostname: Option<String>,
     pub(crate) namespace: Arc<str>,
@@ -34,7 +34,7 @@ pub(crate) struct Condition {
     pub(crate) ready: bool,
     /// Whether the pod passes its readiness probe.
     pub(crate) serving: bool,
-    /// Whether the pod terminates.
+    /// Whether the pod is terminating.
     pub(crate) terminating: bool,
 }
 
@@ -49,7 +49,7 @@ pub(crate) enum PodStatus {
 }
 
 impl Condition {
-    /// Applies the defaults of the Kubernetes API: a pod is ready, and it serves if it is ready.
+    /// Applies the API's defaults: a pod is ready unless stated otherwise, and serving if it's ready.
     pub(crate) fn new(ready: Option<bool>, serving: Option<bool>, terminating: Option<bool>) -> Self {
         let ready = ready.unwrap_or(true);
         Self { ready, serving: serving.unwrap_or(ready), terminating: terminating.unwrap_or(false) }

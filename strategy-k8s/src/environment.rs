@@ -1,4 +1,4 @@
-//! Environment variables that describe the pod and its cluster.
+//! The environment variables that describe our pod and its cluster.
 
 use std::{env, net::IpAddr};
 
@@ -22,6 +22,7 @@ pub(crate) struct PodEnvironment {
 impl PodEnvironment {
     pub(crate) fn read() -> Self {
         let set = |name: &str| env::var(name).ok().filter(|value| !value.is_empty());
+        // An IPv6 address needs brackets before the port is appended.
         let host = set("KUBERNETES_SERVICE_HOST").map(|host| match host.parse() {
             Ok(IpAddr::V6(address)) => format!("[{address}]"),
             Ok(IpAddr::V4(_)) | Err(_) => host,

@@ -1,4 +1,4 @@
-//! Errors of the Kubernetes API, grouped by how to fix them.
+//! Classifies Kubernetes API errors by what we, or the operator, should do about them.
 
 use std::error::Error;
 
@@ -8,7 +8,7 @@ use kube::{core::Status, runtime::watcher};
 /// Maximum length of a message from the API server.
 const MESSAGE_CHARS_MAX: usize = 300;
 
-/// Failed request. The known nodes stay.
+/// A failed request. The known nodes are kept.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ApiError {
     pub(crate) kind: ErrorKind,
@@ -30,7 +30,7 @@ pub(crate) enum ErrorKind {
     /// HTTP 410: the watch cannot continue, so all objects must be listed again. This is normal after a
     /// restart of the API server.
     Expired,
-    /// An event of the watch could not be parsed and is lost. All objects must be listed again.
+    /// A watch event was unreadable and is lost, so we have to list again.
     InvalidEvent,
     /// There is no connection to the API server.
     Unreachable,
@@ -55,6 +55,7 @@ impl ApiError {
             watcher::Error::InitialListFailed(err) => Self::of_client(Verb::List, err),
             watcher::Error::WatchStartFailed(err) => Self::of_client(Verb::Watch, err),
             watcher::Error::WatchFailed(err) => match Self::of_client(Verb::Watch, err) {
+                // Continuing would silently skip the event that we couldn't parse.
                 error if matches!(err, kube::Error::SerdeError(_)) => {
                     Self { kind: ErrorKind::InvalidEvent, ..error }
                 }
@@ -75,7 +76,7 @@ impl ApiError {
         match err {
             kube::Error::Api(status) => Self::of_status(verb, status),
             kube::Error::SerdeError(err) => Self::failed(verb, format!("invalid response: {err}")),
-            // The outer error contains only that the service failed.
+            // The outer error only says that the service failed.
             kube::Error::Service(err) => {
                 let kind = if is_connect(err.as_ref()) { ErrorKind::Unreachable } else { ErrorKind::Failed };
                 Self { kind, verb, message: chain(err.as_ref()) }
@@ -92,7 +93,7 @@ impl ApiError {
             410 => ErrorKind::Expired,
             _ => ErrorKind::Failed,
         };
-        // The body may be the HTML page of a proxy. Its beginning is enough.
+        // The body may be a proxy's whole HTML page, so keep just the start.
         let message: String = status
             .message
             .chars()

@@ -1,4 +1,4 @@
-//! Strategy `kubernetes` for `cluster-host`: finds pods with the Kubernetes API.
+//! The `kubernetes` strategy, which finds pods through the Kubernetes API.
 //!
 //! ```text
 //! client ─► watcher (one per namespace: list, watch, poll) ─► reporter (one per topology) ─► daemon
@@ -78,10 +78,13 @@ impl Strategy for Kubernetes {
         let table = PodTable::new(Policy::new(&config, &environment, own));
         let scopes = clients.iter().map(|client| Scope::of(client.namespace.as_deref()));
         let reporter = Rc::new(Reporter::new(ctx.clone(), table, scopes));
+
         let query = Rc::new(ObjectQuery::new(&config, client_config.server()));
         let watchers = clients.into_iter().enumerate().map(|(id, client)| {
             NamespaceWatcher::new(id, client, Rc::clone(&reporter), Rc::clone(&query)).run()
         });
+
+        // Whether our own pod is misnamed depends on the local node's name, which can change.
         let own_name = async {
             loop {
                 ctx.local_changed().await;
@@ -94,7 +97,8 @@ impl Strategy for Kubernetes {
     }
 }
 
-/// Creates a client for each namespace. Tries indefinitely: files of the service account may appear later.
+/// Creates a client for each namespace. This retries forever, because the service account's files may appear
+/// later.
 async fn create_clients_with_retry(
     config: &KubernetesConfig,
     environment: &PodEnvironment,

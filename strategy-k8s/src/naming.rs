@@ -1,4 +1,4 @@
-//! Node names in the forms of libcluster.
+//! Builds node names the same way as libcluster, so that both can share a cluster.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ pub(crate) struct Naming {
     pub(crate) domain: Arc<str>,
 }
 
-/// Reason why a pod has no valid node name.
+/// Why a pod has no valid node name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum NamingError {
     /// The pod has no host name: it has no `subdomain`, or the slice belongs to another Service.
@@ -31,7 +31,8 @@ pub(crate) enum NamingError {
 impl Naming {
     pub(crate) fn name(&self, endpoint: &Endpoint) -> Result<NodeName, NamingError> {
         let Self { basename, service, domain, .. } = self;
-        let (address, namespace) = (endpoint.address.as_str(), &endpoint.namespace);
+        let address = endpoint.address.as_str();
+        let namespace = &endpoint.namespace;
         let name = match (self.mode, &endpoint.hostname) {
             (Mode::Ip, _) => [basename, "@", address].concat(),
             (Mode::Dns, _) => {

@@ -1,5 +1,4 @@
-//! Information about one pod from one object. Only the fields that matter are stored, to save memory with
-//! thousands of pods.
+//! What one object says about one pod, reduced to what we need, because there can be thousands.
 
 use cluster_sdk::Node;
 
@@ -37,6 +36,7 @@ impl ObservedPod {
     }
 }
 
+/// Adds the pod's address and attributes to its node.
 fn describe(node: Node, endpoint: &Endpoint) -> Node {
     let labels: Vec<_> = endpoint.labels.iter().take(LABELS_MAX).collect();
     let keys: Vec<_> = labels.iter().map(|(key, _)| format!("label/{key}")).collect();

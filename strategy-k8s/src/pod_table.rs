@@ -1,12 +1,12 @@
-//! Table of the pods. It merges the information of many objects into one node per pod.
+//! Merges what many objects say into one node per pod.
 //!
 //! ```text
 //! object (slice, Endpoints, pod) ──has──► pod (or an address without a pod) ──is──► node, by its name
 //!           many                 n : m             at most one node         n : 1
 //! ```
 //!
-//! Each Service that selects a pod has a slice with this pod, one per IP family. All of them are one node. A
-//! changed object affects only its own pods.
+//! A pod appears in one slice per Service and IP family, but all of those are one node. When an object
+//! changes, only its own pods are recomputed.
 
 mod entry;
 
@@ -27,14 +27,14 @@ use crate::{
     policy::Policy,
 };
 
-/// Set of objects that a list covers completely.
+/// The set of objects that one list covers completely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Scope {
     All,
     Namespace(Arc<str>),
 }
 
-/// Table of the pods, and of the objects that contain them.
+/// The known pods, and the objects that list them.
 #[derive(Debug)]
 pub(crate) struct PodTable {
     policy: Policy,
@@ -60,7 +60,7 @@ struct ObjectEntry {
 /// Namespace and name of a Service.
 type ServiceKey = (Arc<str>, Arc<str>);
 
-/// Difference between the nodes before and after an update.
+/// How an update has changed the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct NodeChanges {
     /// Names of new or changed nodes.
@@ -119,23 +119,22 @@ impl PodTable {
         self.objects.keys().any(|key| scope.has(key))
     }
 
-    /// Returns the IP family of the node names, if these objects have only addresses of the other one. The
-    /// names have a family if it is configured, or if the known pods of the scope have it.
+    /// Returns the IP family that node names use if these objects only have the other one, since accepting
+    /// them would rename every node. Names use a family if it's configured, or if the scope's known pods have
+    /// it.
     pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
         let wanted = Some(self.policy.prefer);
         let mut endpoints = objects.iter().flat_map(|object| object.clone().into_endpoints(None)).peekable();
         let is_missing =
             endpoints.peek().is_some() && endpoints.all(|endpoint| IpFamily::of(&endpoint.address) != wanted);
+
         let is_in_use = || {
             let mut observations = self.pods.values().flat_map(|entry| &entry.observations);
             observations.any(|(key, observation)| scope.has(key) && observation.family == wanted)
         };
         let is_in_names = self.policy.naming.mode != Mode::Hostname;
-        if is_missing && is_in_names && (self.policy.configured_family.is_some() || is_in_use()) {
-            wanted
-        } else {
-            None
-        }
+        let is_required = is_in_names && (self.policy.configured_family.is_some() || is_in_use());
+        (is_missing && is_required).then_some(self.policy.prefer)
     }
 
     /// Replaces all objects of a scope.
@@ -159,6 +158,7 @@ impl PodTable {
         let retained = if object.is_truncated() { self.observations(&key) } else { Vec::new() };
         self.remove_object(&key, &mut affected);
         self.add_object(object, &mut affected);
+
         if let Some(entry) = self.objects.get_mut(&key) {
             for (pod, observation) in retained {
                 entry.add_observation(pod, &key, observation, &mut self.pods);
@@ -198,11 +198,13 @@ impl PodTable {
     /// Returns a note about pods that cannot be used, with a suggested fix.
     pub(crate) fn note(&self) -> Option<Reason> {
         let states = || self.misnamed.iter().filter_map(|pod| Some(&self.pods.get(pod)?.state));
+        // Only one note is shown, so check the most serious cause first.
         if let Some(PodState::OwnPod(name)) = states().find(|state| matches!(state, PodState::OwnPod(_))) {
             let own = self.policy.own.node.as_ref().map_or("", NodeName::as_str);
             let message = format!("the local node is named {own}, but other nodes connect to {name}");
             return Some(Reason::new(message).with_help(format!("set [node].name = \"{name}\"")));
         }
+
         let unnamed = states().filter(|state| matches!(state, PodState::NamingError(_))).count();
         if let Some(PodState::NamingError(error)) =
             states().find(|state| matches!(state, PodState::NamingError(_)))
@@ -215,6 +217,7 @@ impl PodTable {
                 NamingError::Name(_) => reason,
             });
         }
+
         if self.names.values().any(|pods| self.node_of(pods).is_some_and(Node::is_ready)) {
             return None;
         }
@@ -248,6 +251,8 @@ impl PodTable {
             }
             affected.push(pod);
         }
+
+        // If this was the Service's last slice of the preferred family, its other slices start to count.
         if let Some((service, family)) = entry.service
             && family == self.policy.prefer
             && let Some(count) = self.preferred.get_mut(&service)
@@ -264,6 +269,7 @@ impl PodTable {
         let key = Arc::new(object.key());
         let service =
             object.service().map(|(name, family)| ((Arc::clone(&key.namespace), name.into()), family));
+        // If this is the Service's first slice of the preferred family, its other slices stop counting.
         if let Some((service, family)) = &service
             && *family == self.policy.prefer
         {
@@ -273,6 +279,7 @@ impl PodTable {
                 self.add_pods_of_service(service, affected);
             }
         }
+
         let is_truncated = object.is_truncated();
         let mut entry = ObjectEntry { service, pods: Vec::new(), is_truncated };
         for endpoint in object.into_endpoints(self.policy.configured_family) {
@@ -297,16 +304,21 @@ impl PodTable {
             let old = self.pods.get(pod).map(|entry| &entry.state);
             let old_name = old.and_then(PodState::name);
             names.extend(state.name().into_iter().chain(old_name));
+            // A pod that vanishes without any sign of leaving may only have lost its Service, so it gets a
+            // grace period.
             if !old.is_some_and(|old| old.has_left(state)) {
                 missing.extend(old_name.cloned());
             }
         }
+
+        // Several pods can share a name, so compare the resulting nodes rather than the pods' states.
         let before: BTreeMap<NodeName, Option<Node>> =
             names.into_iter().map(|name| (name.clone(), self.node(name).cloned())).collect();
         let had_conflict = before.keys().any(|name| self.has_conflict(name));
         for (pod, state) in changed_pods {
             self.replace(&pod, state);
         }
+
         let has_conflict = had_conflict || before.keys().any(|name| self.has_conflict(name));
         let mut update = NodeChanges { has_conflict, ..NodeChanges::default() };
         for (name, before) in before {
@@ -332,6 +344,7 @@ impl PodTable {
         affected.into_iter().filter_map(changed).collect()
     }
 
+    /// Stores a pod's new state, and updates the indexes.
     fn replace(&mut self, pod: &PodKey, state: PodState) {
         let Some(entry) = self.pods.get_mut(pod) else {
             return;
@@ -341,11 +354,13 @@ impl PodTable {
         } else {
             self.misnamed.remove(pod);
         }
+
         let new_name = state.name().cloned();
         let old = std::mem::replace(&mut entry.state, state);
         if entry.observations.is_empty() {
             self.pods.remove(pod);
         }
+
         if old.name() != new_name.as_ref() {
             if let Some(name) = old.name()
                 && let Some(pods) = self.names.get_mut(name)
@@ -357,6 +372,7 @@ impl PodTable {
             }
             if let Some(name) = new_name {
                 let pods = self.names.entry(name).or_default();
+                // Nearly every name has one pod, and `push` alone would allocate room for four.
                 pods.reserve_exact(1);
                 pods.push(pod.clone());
             }
@@ -385,17 +401,19 @@ impl PodTable {
         })
     }
 
-    /// Returns the node of a name. If an address moves to a new pod, the old pod is leaving and the new pod
-    /// is preferred. Otherwise the order is arbitrary, but does not depend on the order of the events.
+    /// Picks the node for a name. When an address moves to a new pod, that one wins over the old, leaving
+    /// pod. Other ties are broken arbitrarily, but independently of the order of events.
     fn node_of(&self, pods: &[PodKey]) -> Option<&Node> {
         // Unlike `min_by_key`, this computes no rank if the name has only one pod.
         let rank = |node: &Node| (node.is_leaving(), !node.is_ready());
         self.nodes_of(pods).min_by(|a, b| (rank(a), a.entry_bytes()).cmp(&(rank(b), b.entry_bytes())))
     }
 
-    /// Computes the state of a pod from all observations. The objects of different Services are updated one
-    /// after another, so a pod terminates as soon as any of them shows it.
+    /// Computes a pod's state from all its observations. Services are updated one after another, so a pod is
+    /// terminating as soon as any of them says so.
     fn state(&self, entry: &PodEntry) -> PodState {
+        // An address of the other IP family only counts if neither the pod nor its Service has the preferred
+        // one.
         let is_preferred = |observation: &ObservedPod| observation.family == Some(self.policy.prefer);
         let any_preferred = entry.observations.iter().any(|(_, observation)| is_preferred(observation));
         let is_relevant = |(key, observation): &&(Arc<ObjectKey>, ObservedPod)| {
@@ -405,9 +423,11 @@ impl PodTable {
         if relevant().next().is_none() {
             return PodState::Unlisted;
         }
+
         if relevant().any(|observation| observation.condition.is_none()) {
             return PodState::Excluded;
         }
+
         let any = |is_so: fn(Condition) -> bool| {
             relevant().filter_map(|observation| observation.condition).any(is_so)
         };
@@ -417,11 +437,13 @@ impl PodTable {
             terminating: any(|condition| condition.terminating),
         };
         let status = condition.status(self.policy.include);
+
         let marked =
             |node: &Node| if condition.serving { node.clone() } else { node.clone().with_not_serving() };
         let mut invalid = PodState::Unlisted;
         for observation in relevant() {
             match (&observation.node, status) {
+                // Reporting our own pod under a different name would make the local node connect to itself.
                 (Ok(node), _) if observation.is_own && self.policy.own.has_other_name(node.name()) => {
                     return PodState::OwnPod(node.name().clone());
                 }

@@ -1,4 +1,4 @@
-//! Rules that decide which pods become nodes, and under which names.
+//! The rules that decide which pods become nodes, and under which names.
 
 use std::net::IpAddr;
 
@@ -23,7 +23,7 @@ pub(crate) struct Policy {
     pub(crate) own: OwnPod,
 }
 
-/// Pod that runs this process.
+/// The pod that we are running in.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct OwnPod {
     /// Name of the local node.
@@ -68,7 +68,7 @@ impl OwnPod {
         by_name || by_address()
     }
 
-    /// Whether the local node has another name.
+    /// Whether the local node has a different name.
     pub(crate) fn has_other_name(&self, name: &NodeName) -> bool {
         self.node.as_ref().is_some_and(|own| own != name)
     }

@@ -1,4 +1,4 @@
-//! Query for the API server: the kinds of objects, the selectors, and whether to poll.
+//! What to ask the API server for: the kinds of objects, the selectors, and whether to poll.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Kubernetes RBAC: the Role that grants a missing permission, as YAML for `kubectl apply`.
+//! Writes the Role that grants a missing permission, ready for `kubectl apply`.
 
 use std::fmt::{self, Display};
 
@@ -22,13 +22,13 @@ pub(crate) struct RoleManifest<'a> {
     pub(crate) user: &'a str,
 }
 
-/// Returns the user name in an error message of the API server about a missing permission.
+/// Extracts the user name from the API server's "forbidden" message.
 pub(crate) fn user_of(message: &str) -> Option<&str> {
     let (_, rest) = message.split_once("User \"")?;
     Some(rest.split_once('"')?.0).filter(|user| !user.is_empty() && !user.contains(char::is_control))
 }
 
-/// Whether requests without a token belong to this user.
+/// Whether this is the user for requests without a token.
 pub(crate) fn is_anonymous(user: &str) -> bool {
     user == "system:anonymous"
 }

@@ -1,4 +1,4 @@
-//! Reasons for problems with the API server, with suggested fixes.
+//! Explains problems with the API server, and suggests fixes.
 
 use cluster_sdk::Reason;
 
@@ -39,6 +39,7 @@ pub(crate) fn missing_permission_help(
             "mount the token of the service account (automountServiceAccountToken: true)".to_owned()
         }
         user => {
+            // If the message names no user, leave placeholders for the operator to fill in.
             let user = user.unwrap_or("system:serviceaccount:NAMESPACE:NAME");
             format!("Apply:\n{}", RoleManifest { resource, namespace, user })
         }

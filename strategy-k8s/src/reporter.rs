@@ -1,4 +1,4 @@
-//! Combines the results of the namespace watchers, and reports the nodes and the health of the topology.
+//! Combines the namespace watchers' results, and reports the topology's nodes and health.
 
 use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
@@ -10,7 +10,7 @@ use crate::{
     pod_table::{NodeChanges, PodTable, Scope},
 };
 
-/// Receiver of the reports: the daemon, or a test.
+/// Where reports go: the daemon, or a test.
 pub(crate) trait ReportSink {
     /// See [`Context::report`].
     fn report(&self, view: View) -> Result<(), ReportError>;
@@ -39,7 +39,7 @@ pub(crate) enum Health {
 /// Index of a watcher.
 pub(crate) type WatcherId = usize;
 
-/// Namespace of a report, if the topology has several.
+/// The namespace that a report covers, if the topology has several.
 type Part = Option<Arc<str>>;
 
 /// Reporter of one topology.
@@ -53,7 +53,7 @@ pub(crate) struct Reporter<H> {
 struct State {
     table: PodTable,
     watchers: BTreeMap<WatcherId, WatcherState>,
-    /// Error of the last report. The next report must then be a complete view.
+    /// Why the daemon refused our last report. The next one must then be a complete view.
     refused: Option<ReportError>,
     shown: Health,
 }
@@ -92,6 +92,13 @@ impl<H: ReportSink> Reporter<H> {
     pub(crate) fn handle_list<O: Object>(&self, id: WatcherId, scope: &Scope, objects: Vec<O>) {
         let state = &mut *self.state.borrow_mut();
         let update = state.table.handle_list(scope, objects);
+        tracing::debug!(
+            ?scope,
+            changed = update.changed.len(),
+            left = update.left.len(),
+            missing = update.missing.len(),
+            "received a list"
+        );
         if let Some(watcher) = state.watchers.get_mut(&id) {
             watcher.is_listed = true;
         }
@@ -133,8 +140,8 @@ impl<H: ReportSink> Reporter<H> {
         self.show(state);
     }
 
-    /// Reports the list of each namespace. Namespaces that have not been listed are reported first, so that
-    /// their nodes do not count as missing.
+    /// Reports every namespace's view. Those not yet listed go first, so that their nodes don't count as
+    /// missing.
     fn report_all(&self, state: &mut State) {
         let (listed, unlisted): (Vec<_>, Vec<_>) =
             state.watchers.values().partition(|watcher| watcher.is_listed);
@@ -150,9 +157,9 @@ impl<H: ReportSink> Reporter<H> {
         self.show(state);
     }
 
-    /// Reports a change. Nodes that left are removed immediately. Nodes that are only missing are left out of
-    /// a complete view: the daemon then waits before it removes them, in case a Service was deleted by
-    /// accident. After an empty view the next view is complete too, because it ends that wait.
+    /// Reports a change. Nodes that have left are removed at once. Nodes that are merely missing are omitted
+    /// from a complete view instead, so the daemon waits before removing them, in case a Service was deleted
+    /// by accident. The view after an empty one is complete too, because that ends the wait.
     fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
         let NodeChanges { changed, left, missing, has_conflict } = update;
         if state.refused.is_some()
@@ -163,13 +170,14 @@ impl<H: ReportSink> Reporter<H> {
             self.report_left(state, left);
             return self.report_all(state);
         }
+
         let mut changes = Changes::default().with_upserts(state.table.nodes(&changed));
         changes.part = part;
         self.report_left(state, left);
         self.apply(state, changes);
     }
 
-    /// Reports nodes that no namespace has any more. The report has no part, so that they leave all parts.
+    /// Removes nodes that no namespace has any more. The report names no part, so they leave all of them.
     fn report_left(&self, state: &mut State, left: Vec<NodeName>) {
         self.apply(state, Changes::default().with_removals(left.into_iter().map(Node::new)));
     }
@@ -236,7 +244,7 @@ fn summarize(reasons: &[&Reason]) -> Option<Reason> {
     let first = (*reasons.first()?).clone();
     Some(match reasons.len() - 1 {
         0 => first,
-        others => first.map_message(|message| format!("{message} (and {others} other namespaces likewise)")),
+        others => first.map_message(|message| format!("{message} (same in {others} other namespaces)")),
     })
 }
 

@@ -1,10 +1,11 @@
-//! URLs of API servers and proxies.
+//! Parses the URLs of API servers and proxies.
 
 use std::net::IpAddr;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use http::{HeaderValue, Uri};
 
-/// Error of an invalid URL. A URL that may contain a password is not printed.
+/// An invalid URL. One that may contain a password is never printed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UrlError {
     #[error("{0:?} is not a valid API server address; write a host, host:port or https://host:port")]
@@ -63,8 +64,6 @@ pub(crate) fn proxy_credentials(url: &Uri) -> Option<HeaderValue> {
     header.set_sensitive(true);
     Some(header)
 }
-
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 
 #[cfg(test)]
 mod tests {

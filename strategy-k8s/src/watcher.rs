@@ -1,4 +1,4 @@
-//! Follows the objects of one namespace, or of all: lists them, watches them, and lists them again if
+//! Follows the objects in one namespace, or in all of them, by listing, watching, and listing again when
 //! necessary.
 //!
 //! ```text
@@ -15,8 +15,8 @@
 //! before it requests the watch. A [`Discover`](cluster_sdk::Discover) cannot do this, because each namespace
 //! changes between watching and polling on its own.
 //!
-//! The backoff of kube is not used, because it never grows while the first list fails: each attempt begins
-//! with an event that resets it. Here, only a completed operation resets the number of failures.
+//! We don't use kube's backoff, because it never grows while the first list keeps failing: each attempt
+//! starts with an event that resets it. Ours is only reset by a completed operation.
 
 mod retry;
 
@@ -50,12 +50,12 @@ use crate::{
 
 /// Duration of a watch until it is renewed. A broken connection is detected at most five seconds later.
 const WATCH_SECS: u32 = 60;
-/// Time limit for the next page of a list.
+/// Timeout for each page of a list.
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time between two attempts to use a missing permission while an alternative is in use. With the requests, a
-/// changed Role takes effect within 30 s.
+/// How often to retry a missing permission while we use a fallback. Including the requests, a fixed Role
+/// takes effect within 30 s.
 const PERMISSION_RETRY_INTERVAL: Duration = Duration::from_secs(25);
-/// Time between two attempts to watch if a proxy interrupts watches.
+/// How often to try watching again when a proxy cuts watches short.
 const INTERRUPTED_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of objects in a list. 5,000 pods have 51 slices.
 const OBJECTS_MAX: usize = 100_000;
@@ -71,8 +71,8 @@ pub(crate) struct NamespaceWatcher<H> {
     retry: RetryState,
     /// Why the preferred kind of object is not in use.
     fallback: Option<Reason>,
-    /// Why the preferred kind of object is polled. It stays until a watch is accepted, so attempts change no
-    /// status.
+    /// Why we poll the preferred kind of object. It's kept until a watch succeeds, so that retries don't
+    /// change the status.
     no_watch: Option<Reason>,
     /// Number of truncated objects in the last list.
     truncated: usize,
@@ -94,7 +94,7 @@ pub(crate) struct NamespaceClient {
 /// Objects of a list, followed by their changes.
 type Events<O> = BoxStream<'static, watcher::Result<Event<O>>>;
 
-/// Reason why a watch ended.
+/// Why a watch ended.
 enum WatchEnd {
     /// All objects must be listed again.
     Relist,
@@ -126,7 +126,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Runs indefinitely, with the first kind of object that can be listed.
+    /// Runs forever, following the first kind of object that we can list.
     pub(crate) async fn run(mut self) {
         loop {
             for kind in self.query.kinds {
@@ -139,11 +139,21 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     self.refused = None;
                     break;
                 };
+
+                tracing::debug!(
+                    ?kind,
+                    namespace = self.namespace,
+                    err = error.message,
+                    "cannot use this kind of object"
+                );
                 let (note, health) = self.refusal(*kind, &error);
                 self.no_watch = None;
+                // Keep the first refusal, since the preferred kind is the one that the operator should fix.
                 self.fallback.get_or_insert(note);
                 self.refused.get_or_insert(health);
             }
+
+            // Every kind was refused.
             if let Some(health) = self.refused.take() {
                 self.reporter.handle_health(self.id, health);
                 sleep(self.retry.wait_after_refusal(fastrand::f64())).await;
@@ -152,10 +162,11 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Follows objects of one kind, until it is time to begin again with the preferred kind and a watch.
-    /// Returns the error if this kind is refused.
+    /// Follows one kind of object, until it's time to start over with the preferred kind and a watch. Returns
+    /// the error if this kind is refused.
     async fn follow<O: Object>(&mut self) -> Option<ApiError> {
         let mut polls = self.query.poll;
+        // A fallback is temporary: at the deadline, we check whether the permission has been granted.
         let mut deadline = self.fallback.is_some().then(|| Instant::now() + PERMISSION_RETRY_INTERVAL);
         while deadline.is_none_or(|deadline| Instant::now() < deadline) {
             let mut events = watcher(self.api::<O>(), self.watcher_config::<O>()).boxed();
@@ -163,12 +174,13 @@ impl<H: ReportSink> NamespaceWatcher<H> {
             while let Ok(answer) = self.outcomes.try_recv() {
                 self.handle_outcome(answer);
             }
+
             match list {
                 Err(error) if self.should_recheck_refusal::<O>(&error) => self.wait_before_retry().await,
                 Err(error) if matches!(error.kind, ErrorKind::Forbidden | ErrorKind::NotFound) => {
                     return Some(error);
                 }
-                // The token of the next page has expired, which needs no operator.
+                // The continue token has expired. That fixes itself, so don't report it the first time.
                 Err(error) if error.kind == ErrorKind::Expired && !self.retry.is_failing() => {
                     self.wait_before_retry().await;
                 }
@@ -177,7 +189,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     return Some(ApiError::failed(Verb::List, "nothing matches"));
                 }
                 Ok(objects) if self.is_suddenly_empty(&objects) => self.wait_before_retry().await,
-                // After a problem was fixed, the watch may work again too.
+                // We have just recovered from a failure, so watching may work again too.
                 Ok(objects) if polls && !self.query.poll && self.retry.is_failing() => {
                     self.handle_list(objects);
                     return None;
@@ -219,7 +231,9 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                 () = until(deadline) => return WatchEnd::Relist,
                 event = next(&mut events) => event,
             };
+
             match event {
+                // This change would rename the nodes. List again, so that `is_inconclusive` can report why.
                 Some(Ok(Event::Apply(object))) if self.missing_family(slice::from_ref(&object)).is_some() => {
                     return WatchEnd::Relist;
                 }
@@ -236,6 +250,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                         return end;
                     }
                 }
+                // kube has started a new list by itself. Start over, so that it goes through our checks.
                 Some(Ok(Event::Init | Event::InitApply(_) | Event::InitDone)) | None => {
                     return WatchEnd::Relist;
                 }
@@ -243,8 +258,10 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Notes why the objects are polled. Returns the time until the next attempt to watch.
+    /// Records why we are polling, and returns how long to wait before trying to watch again.
     fn give_up_watching<O: Object>(&mut self, error: &ApiError) -> Duration {
+        tracing::debug!(namespace = self.namespace, err = error.message, "cannot watch; polling instead");
+
         // During a fallback, the Role that its note suggests also permits watches.
         if self.fallback.is_none() {
             let why = reason::polling(error, O::KIND.resource(), self.namespace.as_deref());
@@ -286,8 +303,10 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     }
 
     fn place(&self) -> String {
-        let named = |namespace: &String| format!("namespace {namespace}");
-        self.namespace.as_ref().map_or_else(|| "all namespaces".to_owned(), named)
+        match &self.namespace {
+            Some(namespace) => format!("namespace {namespace}"),
+            None => "all namespaces".to_owned(),
+        }
     }
 
     fn handle_list<O: Object>(&mut self, objects: Vec<O>) {
@@ -300,6 +319,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     fn handle_event(&mut self) {
         self.retry.handle_event();
+        // An event proves that the watch has recovered.
         if self.retry.is_failing() {
             self.report_healthy();
         }
@@ -307,12 +327,18 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     /// Handles the outcome of a request of the watch. Returns how the watch ends, if it does.
     fn handle_outcome_of_watcher(&mut self, answer: RequestOutcome) -> Option<WatchEnd> {
-        if answer.is_watch && answer.status == Some(StatusCode::OK) && self.no_watch.take().is_some() {
+        let is_watching = answer.is_watch && answer.status == Some(StatusCode::OK);
+        if is_watching && self.no_watch.is_some() {
+            tracing::debug!(namespace = self.namespace, "watching again");
+            self.no_watch = None;
             self.report_healthy();
         }
         self.handle_outcome(answer);
-        let interrupted = || WatchEnd::NoWatch(ApiError::failed(Verb::Watch, "each watch ends immediately"));
-        self.retry.are_watches_interrupted().then(interrupted)
+
+        if self.retry.are_watches_interrupted() {
+            return Some(WatchEnd::NoWatch(ApiError::failed(Verb::Watch, "each watch ends immediately")));
+        }
+        None
     }
 
     fn handle_outcome(&mut self, answer: RequestOutcome) {
@@ -321,8 +347,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         self.retry.handle_outcome(answer, Instant::now());
     }
 
-    /// Whether a list of Endpoints cannot replace the refused slices. Adds the cause to the reason of the
-    /// refusal.
+    /// Whether a list of Endpoints can't stand in for the refused slices. If so, adds the cause to the
+    /// refusal's reason.
     ///
     /// While slices are forbidden, an empty list does not prove that there are no pods: the selector may
     /// match only slices. Addresses of the other IP family would rename all nodes.
@@ -335,6 +361,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
             }
             None => return false,
         };
+
         let (subject, reason) = match &mut self.refused {
             Some(Health::Denied(reason)) => ("cluster-host ", reason),
             Some(Health::Degraded(reason)) => ("", reason),
@@ -344,20 +371,23 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         true
     }
 
-    /// Returns the IP family of the node names if Endpoints lack it. They have only the primary family of
-    /// their Service.
+    /// Returns the node names' IP family if these Endpoints lack it. They only have their Service's primary
+    /// family.
     fn missing_family<O: Object>(&self, objects: &[O]) -> Option<IpFamily> {
-        (O::KIND == ObjectKind::Endpoints).then(|| self.reporter.missing_family(&self.scope(), objects))?
+        if O::KIND != ObjectKind::Endpoints {
+            return None;
+        }
+        self.reporter.missing_family(&self.scope(), objects)
     }
 
-    /// Whether a refusal should be checked again, because the same request was permitted before.
+    /// Whether to double-check a refusal, because the same request was allowed before.
     fn should_recheck_refusal<O: Object>(&mut self, error: &ApiError) -> bool {
         let was_permitted =
             self.listed == Some(O::KIND) && (error.verb == Verb::List || self.retry.has_watched());
         error.kind == ErrorKind::Forbidden && was_permitted && self.retry.should_recheck()
     }
 
-    /// Whether the list is suddenly empty and should be checked again. Reports this.
+    /// Whether the list is suddenly empty and needs double-checking. If so, marks the topology as degraded.
     fn is_suddenly_empty<O: Object>(&mut self, objects: &[O]) -> bool {
         let is_empty = objects.is_empty() && self.reporter.has_objects_in(&self.scope());
         let should_recheck = is_empty && self.retry.should_recheck();
@@ -380,6 +410,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                 None
             }
             ErrorKind::Expired => {
+                // Expiry is routine, but right after a list it would turn into a tight loop.
                 if !self.retry.may_relist(Instant::now()) {
                     self.fail::<O>(&error).await;
                 }
@@ -391,6 +422,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
             }
             ErrorKind::Forbidden => Some(WatchEnd::NoWatch(error)),
             ErrorKind::Unauthenticated | ErrorKind::NotFound | ErrorKind::Unreachable | ErrorKind::Failed => {
+                // Polling the stream again makes kube resume the watch where it stopped.
                 self.fail::<O>(&error).await;
                 None
             }
@@ -453,11 +485,12 @@ async fn list<O>(events: &mut Events<O>) -> Result<Vec<O>, ApiError> {
     Err(ApiError::failed(Verb::List, format!("more than {OBJECTS_MAX} objects match")))
 }
 
-/// Returns the next event. Disables the log of kube, which repeats the same warning for each failure.
+/// Returns the next event, with kube's logging muted because it repeats the same warning for every failure.
 async fn next<O>(events: &mut Events<O>) -> Option<watcher::Result<Event<O>>> {
     events.next().with_subscriber(NoSubscriber::default()).await
 }
 
+/// Sleeps until the instant, or forever if there is none.
 async fn until(instant: Option<Instant>) {
     match instant {
         Some(instant) => sleep_until(instant).await,

@@ -1,4 +1,4 @@
-//! Options of the connector `erlang`.
+//! The `erlang` connector's options.
 
 use std::path::PathBuf;
 
@@ -12,38 +12,37 @@ use crate::{
     epmd,
 };
 
-/// Options of the connector `erlang`, which connects Erlang nodes with the Erlang distribution.
+/// Connects nodes over Erlang distribution.
 ///
-/// The local BEAM node opens the connections. `cluster-host` attaches to it as a hidden node, and requests them.
+/// `cluster-host` attaches to the local BEAM node, `[node].name`, as a hidden node and asks it to open the
+/// connections.
 #[derive(Debug, Clone, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ErlangConfig {
-    /// File with the cookie of the cluster. A line break at its end is ignored. The file is read again for
-    /// each connection. Default `$HOME/.erlang.cookie`.
+    /// File with the cluster's cookie, reread for each connection. A trailing newline is ignored. Default
+    /// `$HOME/.erlang.cookie`.
     pub cookie_file: Option<PathBuf>,
-    /// Environment variable with the cookie, for example `RELEASE_COOKIE`. It replaces `cookie_file`.
+    /// Environment variable with the cookie, such as `RELEASE_COOKIE`. Replaces `cookie_file`.
     pub cookie_env: Option<String>,
-    /// Port of epmd on all machines. Default: the environment variable `ERL_EPMD_PORT`, otherwise 4369.
+    /// epmd's port on every machine. Default: `$ERL_EPMD_PORT`, or else 4369.
     #[serde(deserialize_with = "port")]
     pub epmd_port: Option<u16>,
-    /// Port of all nodes if they run without epmd (`-start_epmd false -erl_epmd_port PORT`).
+    /// Port of all nodes when they run without epmd (`-start_epmd false -erl_epmd_port PORT`).
     #[serde(deserialize_with = "port")]
     pub port: Option<u16>,
-    /// Whether to disconnect a node that still runs, but is no longer reported by any strategy:
-    /// "auto", "always" or "never". With "auto", the node is disconnected only if this cannot affect other
-    /// connections. Since OTP 25, `prevent_overlapping_partitions` answers the loss of one connection to a
-    /// running node by closing all others. Default "auto".
+    /// Whether to disconnect a running node that no strategy reports any more. Since OTP 25,
+    /// `prevent_overlapping_partitions` reacts to that by closing all other connections too. Default "auto".
     pub disconnect_live: DisconnectLive,
-    /// TLS for the Erlang distribution (`-proto_dist inet_tls`). Without this option, connections are not
+    /// TLS settings, for nodes that run with `-proto_dist inet_tls`. Without them, connections aren't
     /// encrypted.
     pub(crate) tls: Option<TlsConfig>,
 }
 
-/// Whether to disconnect nodes that still run.
+/// Whether to disconnect nodes that are still running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DisconnectLive {
-    /// Only if this cannot affect other connections.
+    /// Only if other connections can't be affected.
     #[default]
     Auto,
     /// Always.
@@ -53,7 +52,7 @@ pub enum DisconnectLive {
 }
 
 impl ErlangConfig {
-    /// Returns the source of the cookie.
+    /// Returns where to read the cookie from.
     pub(crate) fn cookie(&self) -> CookieSource {
         match (&self.cookie_file, &self.cookie_env) {
             (Some(file), _) => CookieSource::File(file.clone()),
@@ -68,7 +67,7 @@ impl ErlangConfig {
         Dialer { epmd_port, port: self.port, tls: self.tls.clone() }
     }
 
-    /// Returns all errors that the types do not exclude.
+    /// Returns the errors that deserialization can't catch.
     pub(crate) fn errors(&self, local: &LocalNode) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         if self.cookie_file.is_some() && self.cookie_env.is_some() {

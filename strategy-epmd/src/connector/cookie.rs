@@ -1,5 +1,5 @@
-//! Cookie of the Erlang cluster. It permits a node to run code on all others, so it is read only when it is
-//! needed, and never printed.
+//! The Erlang cluster's cookie. Whoever has it can run code on every node, so it is read only when needed and
+//! never printed.
 
 #[cfg(test)]
 mod tests;
@@ -12,12 +12,12 @@ use std::{
     path::PathBuf,
 };
 
-/// Maximum size of a cookie in bytes, which is that of an atom.
+/// A cookie is an atom: up to 255 characters of four bytes each.
 const COOKIE_BYTES_MAX: usize = 255 * 4;
-/// File in the home directory with the cookie of BEAM nodes.
+/// Where the BEAM looks for its cookie, relative to the home directory.
 const HOME_FILE: &str = ".erlang.cookie";
 
-/// Source of the cookie.
+/// Where the cookie comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum CookieSource {
     File(PathBuf),
@@ -26,19 +26,19 @@ pub(crate) enum CookieSource {
     Home,
 }
 
-/// Cookie. `Debug` does not print it.
+/// The cookie itself. `Debug` hides it.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Cookie(Vec<u8>);
 
-/// Cookie, and whether other users can read its file.
+/// A cookie, and whether its file is exposed.
 #[derive(Debug)]
 pub(crate) struct CookieWithSource {
     pub(crate) cookie: Cookie,
-    /// Path of the file if all users of this machine can read it.
+    /// The file's path, if it is world-readable.
     pub(crate) exposed: Option<PathBuf>,
 }
 
-/// Error: the cookie cannot be read. It is read again with the next attempt.
+/// Why the cookie couldn't be read. The next attempt reads it again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CookieError {
     #[error("cannot read the cookie file {path:?}: {source}")]
@@ -120,10 +120,12 @@ fn from_file(path: PathBuf) -> Result<CookieWithSource, CookieError> {
     if !metadata.is_file() {
         return Err(CookieError::NotRegular(path));
     }
+
     let mut bytes = Vec::new();
-    // The limit includes a line break and one more byte, to detect a cookie that is too long.
+    // Leave room for a CRLF, and for one more byte that gives away a cookie that is too long.
     let most = u64::try_from(COOKIE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(3);
     file.take(most).read_to_end(&mut bytes).map_err(failed)?;
+
     let cookie = Cookie::parse(&bytes, &path.display().to_string())?;
     let exposed = metadata.permissions().mode() & 0o004 != 0;
     Ok(CookieWithSource { cookie, exposed: exposed.then_some(path) })
@@ -131,8 +133,10 @@ fn from_file(path: PathBuf) -> Result<CookieWithSource, CookieError> {
 
 impl Cookie {
     fn parse(bytes: &[u8], place: &str) -> Result<Self, CookieError> {
+        // Editors and `echo` add a line ending that isn't part of the cookie.
         let bytes = bytes.strip_suffix(b"\n").unwrap_or(bytes);
         let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
+
         if bytes.is_empty() {
             return Err(CookieError::Empty(place.to_owned()));
         }

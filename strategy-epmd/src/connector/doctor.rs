@@ -1,9 +1,8 @@
 //! Checks for `cluster-host doctor`: cookie, epmd, TCP, TLS and handshake.
 //!
-//! This process itself connects to the node as a hidden node, always with the same name ([`probe_name`]). It
-//! closes the connection after the cookies were compared. The node sees a hidden connection for a moment,
-//! which does not appear in `nodes()`, `global` and `monitor_nodes(true)`. Nothing is registered at epmd, and
-//! the local BEAM node is not used.
+//! The doctor connects to each node itself, as a hidden node with a fixed name ([`probe_name`]), and hangs up
+//! once the cookies have been compared. That brief connection doesn't show up in `nodes()`, `global` or
+//! `monitor_nodes(true)`. Nothing registers with epmd, and the local BEAM node isn't involved.
 
 use std::{fmt, time::Duration};
 
@@ -24,33 +23,34 @@ use crate::{
     epmd::{EpmdClient, EpmdError, default_port},
 };
 
-/// Time limit of a query to epmd.
+/// Timeout for a query to epmd.
 const EPMD_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time limit of a connection attempt.
+/// Timeout for a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Number of further attempts if the node still handles another connection with this name, and the time
-/// between them.
+/// How often to retry, and how long to wait in between, while the node is busy with another connection under
+/// our name.
 const RETRIES_MAX: usize = 4;
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Default port of epmd.
 const EPMD_PORT: u16 = 4369;
 
-/// Checks of the connection to one node.
+/// Checks the connection to one node, step by step.
 struct NodeCheck<'a> {
     dialer: Dialer,
     own: &'a NodeName,
     cookie: Cookie,
-    /// Source of the cookie.
+    /// Where the cookie came from, for messages.
     source: String,
     node: &'a NodeName,
 }
 
-/// Checks what all connections need: the cookie and the local BEAM node.
+/// Checks what every connection depends on: the cookie and the local BEAM node.
 pub(super) async fn check_common(config: &ErlangConfig, local: &LocalNode) -> Vec<Check> {
     let (mut checks, cookie) = check_cookie(config);
     if let Some(warning) = config.tls.as_ref().and_then(TlsConfig::keyfile_exposed) {
         checks.push(Check::warn("tls key", warning.message(), warning.help().unwrap_or_default()));
     }
+
     match (&local.name, cookie) {
         (Some(own), Some(cookie)) => checks.extend(node_check(config, own, own, cookie).run().await),
         // There can be no handshake, but epmd can still show which nodes are running.
@@ -143,17 +143,19 @@ impl NodeCheck<'_> {
         let mut checks = Vec::new();
         if self.dialer.port.is_none() {
             let check = self.registration().await;
+            // Only a check that didn't pass suggests a fix.
             let is_found = check.help.is_none();
             checks.push(check);
             if !is_found {
                 return checks;
             }
         }
+
         let name = probe_name(self.own);
         let hello = Hello { name: &name, cookie: self.cookie.reveal() };
         let mut dialed = self.dialer.dial(self.node, hello, CONNECT_TIMEOUT).await;
         for _ in 0..RETRIES_MAX {
-            // Another connection with this name is being established, for example by another topology.
+            // Someone else, such as another topology, is connecting under the same name right now.
             if !matches!(dialed, Err(DialError::Handshake { source: HandshakeError::Nok, .. })) {
                 break;
             }
@@ -187,6 +189,8 @@ impl NodeCheck<'_> {
             }
             Err(error) => error,
         };
+
+        // The node may have been started with a different `ERL_EPMD_PORT`, so try the likely ports.
         for port in [default_port(), EPMD_PORT] {
             let other = EpmdClient { port, ..epmd.clone() };
             if port != epmd.port && other.lookup(alive, EPMD_TIMEOUT).await.is_ok() {
@@ -195,9 +199,11 @@ impl NodeCheck<'_> {
                 return Check::fail("epmd", message, help);
             }
         }
+
         if !matches!(error, EpmdError::NotRegistered { .. }) {
             return epmd_check(&error, node, &epmd);
         }
+        // epmd is running but doesn't know the name. Showing what it does know exposes a typo.
         let names = epmd.alive_names(EPMD_TIMEOUT).await.unwrap_or_default();
         let message = format!("{error}; registered there: {}", list(&names));
         let alternative = if node == self.own {
@@ -208,7 +214,7 @@ impl NodeCheck<'_> {
         Check::fail("epmd", message, format!("start {node} with this name (-name {node}){alternative}"))
     }
 
-    /// Returns the checks up to the failed one.
+    /// Turns an error into the checks that passed, followed by the one that failed.
     fn failed(&self, error: &DialError) -> Vec<Check> {
         let node = self.node;
         let text = error.to_string();
@@ -246,6 +252,7 @@ impl NodeCheck<'_> {
             }
             DialError::Tls { source, .. } => {
                 let help = "compare connect.erlang.tls with the ssl_dist_optfile of the node; see TLS in docs/guides/erlang.md";
+                // A TLS error keeps its details, such as why a file is unreadable, in its sources.
                 let mut message = text;
                 let mut cause = std::error::Error::source(&**source);
                 while let Some(error) = cause {
@@ -262,6 +269,7 @@ impl NodeCheck<'_> {
         }
     }
 
+    /// Like [`Self::failed`], for errors during the handshake.
     fn refused(&self, error: &HandshakeError, at: &dyn fmt::Display) -> Vec<Check> {
         let node = self.node;
         let failed = |check, help: String| vec![Check::fail(check, error.to_string(), help)];

@@ -1,4 +1,5 @@
-//! Connects to a node directly to find out why a BEAM node cannot: the BEAM node returns only `false`.
+//! Finds out why the BEAM node can't reach another node. `net_kernel:connect_node/1` only returns `false`, so
+//! we try the connection ourselves.
 
 use std::time::Duration;
 
@@ -13,14 +14,14 @@ use crate::{
     epmd::EpmdError,
 };
 
-/// Time limit of the attempt. It is shorter than that of an operation.
+/// Timeout for our own attempt. It's shorter than the BEAM node's, so the diagnosis arrives first.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// Time limit for the list of an epmd that has just answered.
+/// Timeout for listing the names at an epmd that has just answered.
 const NAMES_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of names in a message.
 const NAMES_SHOWN_MAX: usize = 6;
 
-/// Returns why the node cannot be connected, or `None` if it can.
+/// Returns why we can't connect to the node, or `None` if we can.
 pub(super) async fn diagnose(
     dialer: &Dialer,
     node: &NodeName,
@@ -30,15 +31,13 @@ pub(super) async fn diagnose(
     let name = probe_name(own);
     let hello = Hello { name: &name, cookie: cookie.reveal() };
     match dialer.dial(node, hello, TIMEOUT).await {
-        // The connection is dropped immediately, because only the result matters. After `Nok`, the node still
-        // handles an earlier attempt.
+        // `Nok` only means that the node is still busy with an earlier probe, so it is reachable.
         Ok(_) | Err(DialError::Handshake { source: HandshakeError::Nok, .. }) => None,
         Err(error) => Some(reason(&error)),
     }
 }
 
-/// Returns the name of this node for such attempts. It is always the same, because a node stores each name
-/// indefinitely.
+/// Returns our name for probes. It never changes, because a node keeps every name it sees as an atom.
 pub(super) fn probe_name(own: &NodeName) -> String {
     let name = format!("probing-{own}");
     if NodeName::try_new(&name).is_ok() { name } else { format!("probing@{}", own.host()) }
@@ -54,8 +53,8 @@ pub(super) fn reason(error: &DialError) -> String {
     }
 }
 
-/// Like [`reason`], with the unknown nodes that epmd lists instead of a node. A deployment can change a name, as on
-/// Fly.io.
+/// Like [`reason`], but if the node isn't registered, also lists the unknown nodes that are. That exposes a
+/// deployment that has changed the name, as happens on Fly.io.
 pub(super) async fn reason_with_names(
     error: &DialError,
     dialer: &Dialer,
@@ -73,7 +72,7 @@ pub(super) async fn reason_with_names(
     if others.is_empty() { reason(error) } else { format!("{error}; registered there: {}", list(&others)) }
 }
 
-/// Returns the first names as a list for a message.
+/// Formats the first few names for a message.
 pub(super) fn list(names: &[String]) -> String {
     if names.is_empty() {
         return "no nodes".to_owned();
@@ -83,7 +82,7 @@ pub(super) fn list(names: &[String]) -> String {
     format!("{}{more}", shown.join(", "))
 }
 
-/// Returns why two nodes can never connect if one has a short and the other a long name.
+/// Explains the problem if one node has a short name and the other a long one.
 pub(super) fn mismatch(own: &NodeName, node: &NodeName) -> Option<String> {
     let kind = |name: &NodeName| if is_long(name.host()) { "long" } else { "short" };
     (kind(own) != kind(node)).then(|| {

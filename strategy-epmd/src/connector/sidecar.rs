@@ -28,9 +28,9 @@ use self::{
 };
 use super::config::{DisconnectLive, ErlangConfig};
 
-/// Wait between two attempts to connect to a local node that does not run.
+/// Backoff while the local node isn't running.
 const ATTACH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(2) };
-/// Wait between two attempts that the node writes to its log.
+/// Backoff after failures that the node logs. It's slower, so that we don't flood that log.
 const LOGGED_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), cap: Duration::from_secs(30) };
 
 /// The running connector.
@@ -40,18 +40,18 @@ pub(super) struct Sidecar {
     task: AbortHandle,
 }
 
-/// State that operations and the background task share.
+/// State shared by the daemon's requests and the background task.
 #[derive(Debug)]
 struct SidecarState {
     config: ErlangConfig,
-    /// Replaced if the BEAM node restarts, because its connections are new ones.
+    /// Replaced when the BEAM node restarts, because its connections then belong to a new generation.
     ctx: RefCell<ConnectorContext>,
     attachment: watch::Sender<Attachment>,
-    /// Creation of the node whose connections were reported last.
+    /// The creation of the node we were last attached to. It changes when the node restarts.
     creation: Cell<Option<u32>>,
-    /// Names that this node received.
+    /// The names we have sent to the BEAM node since it started.
     names: SentNames,
-    /// Warning that was logged last.
+    /// The last warning we logged, so that reattaching doesn't repeat it.
     logged: RefCell<Option<Reason>>,
 }
 
@@ -62,7 +62,7 @@ enum Attachment {
     Attaching,
     /// The connection exists.
     Attached(Rc<BeamSession>),
-    /// The last attempt failed, for this reason. Further attempts follow.
+    /// The last attempt failed. The background task keeps retrying.
     Failed(Reason),
 }
 
@@ -131,27 +131,36 @@ impl SidecarState {
         self.ctx.borrow().clone()
     }
 
-    /// Handles a new session. All further reports are about this node.
+    /// Makes a new session the one that requests go to and reports come from.
     fn handle_session(&self, session: &Rc<BeamSession>) {
         let creation = session.creation();
         match self.creation.replace(Some(creation)) {
+            // It's the same node as before, so a pause may be what ended the last session.
             Some(before) if before == creation => session.handle_local_pause(),
+            // The node has restarted, with new connections and an empty atom table.
             Some(_) => {
+                tracing::debug!(node = %session.name(), creation, "the BEAM node has restarted");
                 let fresh = self.ctx().new_generation();
                 self.ctx.replace(fresh);
                 self.names.clear();
             }
             None => {}
         }
+
+        tracing::debug!(node = %session.name(), creation, "attached to the BEAM node");
         session.begin(self.ctx());
         self.attachment.send_replace(Attachment::Attached(Rc::clone(session)));
-        let (ctx, warning) = (self.ctx(), session.warning());
-        if let Some(warning) = warning.as_ref().filter(|new| self.logged.borrow().as_ref() != Some(*new)) {
+
+        let warning = session.warning();
+        if warning != *self.logged.borrow()
+            && let Some(warning) = &warning
+        {
             let help = warning.help();
             tracing::warn!(node = %session.name(), reason = %warning, help, "a secret is readable by other users");
         }
         self.logged.replace(warning);
-        ctx.available();
+
+        self.ctx().available();
         self.report_identity(session, false);
     }
 
@@ -161,14 +170,16 @@ impl SidecarState {
         self.ctx().local_up(&identity);
     }
 
-    /// Handles a failed attempt: there are no connections, and none can be opened.
+    /// Reports that the BEAM node is unavailable, and that all its connections are gone.
     fn handle_failure(&self, error: &AttachError, last: Option<Rc<BeamSession>>) {
         let ctx = self.ctx();
         let reason = error.reason(&self.config, &ctx.local());
+        tracing::debug!(%reason, "cannot attach to the BEAM node");
+
         if let Some(last) = last {
             last.end();
         }
-        // This includes connections that an earlier instance of the connector reported.
+        // This also clears connections that an earlier instance of the connector reported.
         ctx.set_connections(&[]);
         ctx.unavailable(reason.clone());
         ctx.local_down(reason.clone());
@@ -176,11 +187,11 @@ impl SidecarState {
     }
 }
 
-/// Keeps the connection to the local BEAM node open.
+/// Stays attached to the local BEAM node, and reattaches whenever the connection ends.
 async fn run(shared: Rc<SidecarState>) {
     let instance = fastrand::u32(..);
     let mut failures: u32 = 0;
-    // Class of the last reported failure. Further failures of the same class are not reported.
+    // Only the first failure of each class is reported.
     let mut reported = None;
     // Whether the last attempt failed in a way that the node logs.
     let mut was_logged = false;
@@ -188,19 +199,24 @@ async fn run(shared: Rc<SidecarState>) {
     loop {
         match attach::attach(&shared.config, &shared.ctx().local(), instance).await {
             Ok(Attached { session, events }) => {
-                (failures, reported, was_logged) = (0, None, false);
+                failures = 0;
+                reported = None;
+                was_logged = false;
+
                 // Dropping the old session ends its remaining tasks.
                 drop(last.take());
                 let session = Rc::new(session);
                 shared.handle_session(&session);
+
                 let report = |is_frozen| shared.report_identity(&session, is_frozen);
                 let reason = tokio::select! {
                     reason = session.run(events) => reason,
                     never = session.watch(report) => match never {},
                 };
+
                 last = Some(Rc::clone(&session));
-                // The connections of the BEAM node are not affected while it runs, so the next attempt
-                // follows immediately.
+                // Losing our connection doesn't affect the node's other connections. So retry at once, and
+                // only report them as lost if that fails.
                 shared.attachment.send_replace(Attachment::Attaching);
                 tracing::info!(node = %session.name(), reason, "the connection to the BEAM node has ended");
             }
@@ -209,8 +225,10 @@ async fn run(shared: Rc<SidecarState>) {
                     reported = Some(error.class());
                     shared.handle_failure(&error, last.take());
                 }
-                // A node that continues after a pause refuses one attempt, because it still handles the
-                // earlier ones.
+
+                // Start over when switching between the two backoffs. A node that resumes after a pause
+                // refuses one attempt while it works through the earlier ones, and that shouldn't cost a long
+                // wait.
                 failures =
                     if was_logged == error.is_logged_by_node() { failures.saturating_add(1) } else { 1 };
                 was_logged = error.is_logged_by_node();

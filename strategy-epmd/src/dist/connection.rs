@@ -1,9 +1,9 @@
-//! Established connection to a node: one task reads, one task writes, and both nodes send ticks.
+//! An established connection to a node, with one task that reads and one that writes.
 //!
-//! A node that receives nothing for its `net_ticktime` closes the connection. The handshake does not contain
-//! this time. So this node sends a tick in each quarter of its own `net_ticktime`, and also answers received
-//! ticks. It does not answer a tick shortly after a write, because two instances of `cluster-host` would
-//! otherwise answer each other indefinitely.
+//! A node closes a connection that stays silent for its `net_ticktime`, but the handshake doesn't tell us
+//! that value. So we send a tick every quarter of our own tick time, and also answer the node's ticks. A tick
+//! that arrives right after a write goes unanswered, or two daemons would bounce ticks back and forth
+//! forever.
 
 use std::{cell::Cell, rc::Rc, time::Duration};
 
@@ -20,11 +20,11 @@ use super::{
     term::Term,
 };
 
-/// Maximum number of frames that wait to be written. A slower connection is closed.
+/// Maximum number of frames waiting to be written. Beyond it, sending fails.
 const QUEUE_FRAMES_MAX: usize = 1_024;
 /// Number of bytes to read at a time.
 const READ_BYTES: usize = 16 * 1024;
-/// Time after the last write in which a received tick is not answered.
+/// Ticks that arrive this soon after a write aren't answered.
 const TICK_ANSWER_PAUSE: Duration = Duration::from_millis(500);
 
 /// TCP or TLS stream.
@@ -34,12 +34,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Stream for S {}
 /// Default `net_ticktime` of OTP.
 pub(crate) const NET_TICKTIME: Duration = Duration::from_secs(60);
 
-/// Time without any byte after which the other node closes the connection. This node waits a quarter longer.
-/// The value can change, because that of the local BEAM node is known only after the first request.
+/// How much silence the other node tolerates. We wait a quarter longer. The value is shared and mutable
+/// because we only learn it after the connection has started.
 #[derive(Debug, Clone)]
 pub(crate) struct TickTime(Rc<Cell<Duration>>);
 
-/// Sender of messages. The connection ends when the last clone is dropped.
+/// Sends messages. The connection closes when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct Writer {
     queue: mpsc::Sender<Vec<u8>>,
@@ -49,7 +49,7 @@ pub(crate) struct Writer {
 /// Receiver of the events of a connection.
 pub(crate) type Events = mpsc::Receiver<ConnectionEvent>;
 
-/// Event of a connection. `Closed` is the last one, and contains the reason.
+/// Something that happened on a connection. `Closed` is always last, and says why.
 #[derive(Debug)]
 pub(crate) enum ConnectionEvent {
     Message(Control, Option<Payload>),
@@ -61,7 +61,7 @@ pub(crate) enum ConnectionEvent {
 #[error("the connection is closed, or its queue is full")]
 pub(crate) struct SendError;
 
-/// Tasks of a connection. They are aborted when this value is dropped.
+/// A connection's tasks, which are aborted on drop.
 #[derive(Debug)]
 struct Tasks([AbortHandle; 2]);
 
@@ -84,7 +84,7 @@ impl TickTime {
         self.0.get() / 4
     }
 
-    /// Returns the time without any byte after which this node closes the connection.
+    /// Returns how much silence we tolerate before closing the connection.
     pub(crate) fn silence_max(&self) -> Duration {
         self.0.get() + self.interval()
     }
@@ -106,6 +106,7 @@ pub(crate) fn start(stream: impl Stream + 'static, tick_time: TickTime) -> (Writ
     let (queue, queued) = mpsc::channel(QUEUE_FRAMES_MAX);
     let (sender, events) = mpsc::channel(QUEUE_FRAMES_MAX);
     let written = Rc::new(Cell::new(Instant::now()));
+
     let reader = Reader {
         stream: reading,
         ticks: queue.downgrade(),
@@ -117,18 +118,20 @@ pub(crate) fn start(stream: impl Stream + 'static, tick_time: TickTime) -> (Writ
         // The receiver may have been dropped.
         let _closed = sender.send(ConnectionEvent::Closed(reason)).await;
     });
+
     let writer = spawn_local(write(writing, queued, written));
     let tasks = Rc::new(Tasks([reader.abort_handle(), writer.abort_handle()]));
     (Writer { queue, _tasks: tasks }, events)
 }
 
-/// Writes the queued frames. After an error, the reader detects the end of the connection too.
+/// Writes the queued frames. Errors need no reporting, because the reader runs into them too.
 async fn write<S: AsyncWrite + Unpin>(
     mut stream: WriteHalf<S>,
     mut queued: mpsc::Receiver<Vec<u8>>,
     written: Rc<Cell<Instant>>,
 ) {
     while let Some(mut bytes) = queued.recv().await {
+        // Batch whatever else is queued into the same write.
         while let Ok(more) = queued.try_recv() {
             bytes.extend_from_slice(&more);
         }
@@ -157,6 +160,7 @@ impl<S: AsyncRead> Reader<S> {
             let silent_at = received + tick_time.silence_max();
             let buffer = frames.buffer();
             buffer.reserve(READ_BYTES);
+
             tokio::select! {
                 read = self.stream.read_buf(buffer) => match read {
                     Ok(0) => return "the node closed the connection".to_owned(),
@@ -168,6 +172,7 @@ impl<S: AsyncRead> Reader<S> {
                     if now >= silent_at {
                         return format!("nothing received for {:?}", tick_time.silence_max());
                     }
+                    // Any recent write has already done a tick's job.
                     if now.saturating_duration_since(self.written.get()) + TICK_ANSWER_PAUSE >= tick_time.interval() {
                         self.tick();
                     }
@@ -175,6 +180,7 @@ impl<S: AsyncRead> Reader<S> {
                     continue;
                 }
             }
+
             loop {
                 match frames.next() {
                     Ok(Some(Frame::Tick)) => self.answer_tick(),

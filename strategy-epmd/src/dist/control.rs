@@ -1,21 +1,23 @@
-//! Control messages of the Erlang distribution protocol.
+//! The distribution protocol's [control messages].
+//!
+//! [control messages]: https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html#protocol-between-connected-nodes
 
 use super::term::{Pid, Term};
 
-/// Control message that a node without processes must understand.
+/// The control messages that even a node without processes has to understand.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Control {
-    /// Message to a process: the response to a call.
+    /// A message to our pid: the result of a call, or an event.
     Send { to: Term },
     /// Message to a registered name.
     SendNamed { to: Term },
-    /// A process links to a process of this node.
+    /// A process links to one of ours.
     Link { from: Term, to: Term },
-    /// A process removes such a link, and waits for the acknowledgement.
+    /// A process removes such a link, and waits for our acknowledgement.
     Unlink { id: Term, from: Term, to: Term },
-    /// A process monitors a process of this node, by pid or name.
+    /// A process monitors one of ours, by pid or by name.
     Monitor { from: Term, to: Term, reference: Term },
-    /// Request to start a process on this node.
+    /// A request to spawn a process on our node.
     Spawn { request: Term, from: Term },
     /// Any other control message. It is ignored.
     Other,
@@ -58,33 +60,34 @@ impl Control {
     }
 }
 
-/// Creates a message to a registered name, from a process of this node.
+/// Addresses a message to a registered name.
 pub(crate) fn send_named(from: &Pid, to: &str) -> Term {
+    // This field used to carry the cookie, and is now unused.
     let cookie = Term::Atom(String::new());
     Term::Tuple(vec![Term::Integer(op::REG_SEND), Term::Pid(from.clone()), cookie, Term::atom(to)])
 }
 
-/// Creates a message to a process.
+/// Addresses a message to a process.
 pub(crate) fn send(to: Term) -> Term {
     Term::Tuple(vec![Term::Integer(op::SEND), Term::Atom(String::new()), to])
 }
 
-/// Creates the notification that a linked process does not exist.
+/// Tells a process that the one it linked to doesn't exist.
 pub(crate) fn exit(from: Term, to: Term) -> Term {
     Term::Tuple(vec![Term::Integer(op::EXIT), from, to, Term::atom("noproc")])
 }
 
-/// Creates the notification that a monitored process does not exist.
+/// Tells a process that the one it monitors doesn't exist.
 pub(crate) fn monitor_exit(from: Term, to: Term, reference: Term) -> Term {
     Term::Tuple(vec![Term::Integer(op::MONITOR_P_EXIT), from, to, reference, Term::atom("noproc")])
 }
 
-/// Creates the refusal of a request to start a process.
+/// Refuses to spawn a process.
 pub(crate) fn spawn_refused(request: Term, to: Term) -> Term {
     Term::Tuple(vec![Term::Integer(op::SPAWN_REPLY), request, to, Term::Integer(0), Term::atom("notsup")])
 }
 
-/// Creates the acknowledgement of a removed link.
+/// Acknowledges an unlink.
 pub(crate) fn unlink_ack(id: Term, from: Term, to: Term) -> Term {
     Term::Tuple(vec![Term::Integer(op::UNLINK_ID_ACK), id, from, to])
 }

@@ -19,7 +19,7 @@ use crate::epmd::{EpmdClient, EpmdError};
 /// Maximum number of addresses that are tried for one node.
 const ADDRESSES_MAX: usize = 8;
 
-/// Settings for connections to nodes.
+/// Opens connections to nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialer {
     pub(crate) epmd_port: u16,
@@ -28,15 +28,14 @@ pub(crate) struct Dialer {
     pub(crate) tls: Option<TlsConfig>,
 }
 
-/// Established connection after the handshake.
+/// A connection that has completed the handshake.
 pub(crate) struct DialedNode {
     /// Number that changes each time the node restarts.
     pub(crate) creation: u32,
     pub(crate) stream: Box<dyn Stream>,
 }
 
-/// Reason why a node cannot be connected. The message is the same for each attempt that fails for the same
-/// reason.
+/// Why we couldn't connect to a node. The same cause always produces the same message.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum DialError {
     #[error("{0}")]
@@ -87,9 +86,9 @@ impl Dialer {
         EpmdClient { host: node.host().to_owned(), port: self.epmd_port }
     }
 
-    /// Checks that the node runs: opens its port, closes the sending side, and waits until the node closes
-    /// too. The kernel accepts connections for a paused node, but does not close them. The node logs nothing,
-    /// with and without TLS.
+    /// Checks that the node is running: connects, shuts down our side, and waits for the node to close its
+    /// side. The kernel accepts connections on behalf of a paused node, but only a running one closes them.
+    /// The node logs nothing about this, with or without TLS.
     ///
     /// # Errors
     /// [`DialError`].
@@ -105,7 +104,7 @@ impl Dialer {
         .await
     }
 
-    /// Returns the result of the first address that succeeds, otherwise the first error.
+    /// Returns the first success among the node's addresses, or else the first error.
     async fn try_addresses<T>(
         &self,
         node: &NodeName,
@@ -210,8 +209,7 @@ pub(crate) fn alive(node: &NodeName) -> &str {
     node.as_str().split_once('@').map_or("", |(alive, _)| alive)
 }
 
-/// Whether a host makes a long name. The host part of long names contains a dot or colons. Nodes with long
-/// and with short names never connect.
+/// Whether a host makes a node name long, as opposed to short. Nodes of the two kinds never connect.
 pub(crate) fn is_long(host: &str) -> bool {
     host.contains(['.', ':'])
 }

@@ -1,5 +1,5 @@
-//! Capabilities of a node. The source is `dist.hrl`, and the bits were compared with the names in OTP 25 and
-//! 28.
+//! The capability flags that nodes exchange in the handshake. The bits come from `dist.hrl`, and were checked
+//! against OTP 25 and 28.
 
 use std::fmt;
 
@@ -8,8 +8,7 @@ use std::fmt;
 pub(crate) struct Flags(pub(crate) u64);
 
 impl Flags {
-    /// The node is visible. This flag is not set here, because visible nodes are part of `global` and of the
-    /// full mesh.
+    /// The node is visible. We never set this, or `global` would make us part of the full mesh.
     pub(crate) const PUBLISHED: Self = Self(1);
     const EXTENDED_REFERENCES: Self = Self(1 << 2);
     const DIST_MONITOR: Self = Self(1 << 3);
@@ -31,8 +30,8 @@ impl Flags {
     const MANDATORY_25_DIGEST: Self = Self(1 << 26);
     const V4_NC: Self = Self(1 << 34);
 
-    /// Capabilities of this node: all that OTP 25 to 28 require, and monitors. Fragments, the atom cache,
-    /// spawn requests and aliases are not implemented.
+    /// Our capabilities: everything that OTP 25 to 28 require, plus monitors. We don't implement fragments,
+    /// the atom cache, spawn requests or aliases.
     pub(crate) const OURS: Self = Self(
         Self::EXTENDED_REFERENCES.0
             | Self::DIST_MONITOR.0

@@ -1,6 +1,6 @@
-//! Frames of an established connection: a length of four bytes, followed by nothing (a tick), or by a control
-//! message with an optional payload. Each message begins with 112, because this node supports neither an atom
-//! cache nor fragments.
+//! Framing on an established connection. A frame is a four-byte length followed by either nothing (a tick) or
+//! a control message and an optional payload. Every message is "pass through", because we advertise neither
+//! an atom cache nor fragments.
 
 #[cfg(test)]
 mod tests;
@@ -11,16 +11,16 @@ use super::{
 };
 use crate::byte_reader::ByteReader;
 
-/// Maximum size of a frame in bytes. The names of 200,000 nodes need less.
+/// Maximum frame size, which is enough for the names of 200,000 nodes.
 pub(crate) const FRAME_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Encoded tick.
 pub(crate) const TICK: [u8; 4] = [0; 4];
 /// First byte of a message without a distribution header.
 const PASS_THROUGH: u8 = 112;
-/// Capacity in bytes that the buffer keeps after a large frame.
+/// How much capacity the buffer keeps after a large frame.
 const SPARE_BYTES: usize = 64 * 1024;
 
-/// Splits the bytes of a connection into frames.
+/// Splits a byte stream into frames.
 #[derive(Debug, Default)]
 pub(crate) struct Frames {
     buffer: Vec<u8>,
@@ -35,11 +35,11 @@ pub(crate) enum Frame {
     Message { control: Control, payload: Option<Payload> },
 }
 
-/// Encoded message after a control message. It is decoded only if it is needed.
+/// The term after a control message, which is only decoded if someone needs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Payload(Vec<u8>);
 
-/// Error of a frame. The connection must be closed.
+/// An invalid frame. The connection can't recover from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     #[error("frame of {0} bytes; at most {FRAME_BYTES_MAX} are accepted")]
@@ -53,7 +53,7 @@ pub(crate) enum FrameError {
 }
 
 impl Frames {
-    /// Returns the buffer for further bytes.
+    /// Returns the buffer to read more bytes into, after dropping the parsed ones.
     pub(crate) fn buffer(&mut self) -> &mut Vec<u8> {
         if self.taken > 0 {
             self.buffer.drain(..self.taken);
@@ -65,7 +65,7 @@ impl Frames {
         &mut self.buffer
     }
 
-    /// Returns the next complete frame, or `None` if more bytes are necessary.
+    /// Returns the next frame, or `None` if it hasn't fully arrived yet.
     ///
     /// # Errors
     /// [`FrameError`]. The following bytes are invalid too.
@@ -80,6 +80,7 @@ impl Frames {
         let Ok(body) = bytes.take(length) else {
             return Ok(None);
         };
+
         let frame = Frame::decode(body);
         self.taken = self.taken.saturating_add(TICK.len()).saturating_add(length);
         frame.map(Some)
@@ -94,6 +95,7 @@ impl Frame {
         if *kind != PASS_THROUGH {
             return Err(FrameError::Kind(*kind));
         }
+
         let (control, payload) = term::decode(message)?;
         let control = Control::from_term(&control).ok_or(FrameError::Control)?;
         let payload = (!payload.is_empty()).then(|| Payload(payload.to_vec()));
@@ -103,12 +105,14 @@ impl Frame {
 
 /// Encodes a message as one frame.
 pub(crate) fn encode(control: &Term, payload: Option<&Term>) -> Vec<u8> {
+    // Start with a length of zero, and fill it in at the end.
     let mut bytes = TICK.to_vec();
     bytes.push(PASS_THROUGH);
     control.encode_versioned(&mut bytes);
     if let Some(payload) = payload {
         payload.encode_versioned(&mut bytes);
     }
+
     let length = u32::try_from(bytes.len().saturating_sub(TICK.len())).unwrap_or(u32::MAX);
     if let Some(head) = bytes.first_chunk_mut() {
         *head = length.to_be_bytes();

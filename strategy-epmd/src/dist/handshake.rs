@@ -1,4 +1,7 @@
-//! Handshake of the Erlang distribution: exchanges names, and proves that both nodes have the same cookie.
+//! The [distribution handshake], in which two nodes exchange names and prove that they share a cookie. We
+//! only ever initiate it.
+//!
+//! [distribution handshake]: https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html#distribution-handshake
 
 #[cfg(test)]
 mod tests;
@@ -12,14 +15,14 @@ use super::{
     handshake_message::{self, Challenge, HandshakeMessageError, MESSAGE_BYTES_MAX, Status, is_equal, proof},
 };
 
-/// Beginning of a TLS alert: its type and the first byte of the version. A TLS node answers with it. As a
-/// length it would exceed the limit.
+/// The first two bytes of a TLS alert, which is how a TLS node answers plain text. They can't be mistaken for
+/// a length, because it would exceed the limit.
 const TLS_ALERT: [u8; 2] = [21, 3];
 
-/// Creation of an unregistered node. OTP does not use this value itself.
+/// Our creation. epmd normally assigns one, but we don't register there.
 pub(crate) const UNREGISTERED_CREATION: u32 = 4;
 
-/// Length field before each handshake message.
+/// The size of the length prefix on each handshake message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Length {
     /// Two bytes, over TCP.
@@ -28,34 +31,33 @@ pub(crate) enum Length {
     Four,
 }
 
-/// Identity of this node in a handshake.
+/// Who we are in a handshake.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Hello<'a> {
     pub(crate) name: &'a str,
     pub(crate) cookie: &'a [u8],
 }
 
-/// Stream of messages with a length field.
+/// A stream of length-prefixed messages.
 struct Messages<'a, S> {
     stream: &'a mut S,
     length: Length,
 }
 
-/// Reason why the handshake failed. The stream is no longer usable.
+/// Why the handshake failed. The stream is unusable afterwards.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HandshakeError {
-    /// The other node closed the connection after it received the proof of this node.
+    /// The node hung up after receiving our proof.
     #[error("the node rejected the cookie")]
     CookieRejected,
-    /// The proof of the other node is wrong.
+    /// The node's proof is wrong.
     #[error("the node has another cookie")]
     PeerCookieMismatch,
-    /// The other node refuses this node by name, or requires a missing capability. Its log contains the
-    /// reason.
-    #[error("the node refuses this node; its log contains the reason")]
+    /// The node doesn't allow our name, or needs a capability that we lack.
+    #[error("the node refuses the connection; its log says why")]
     NotAllowed,
-    /// The other node connects to this node itself, or has the same name.
-    #[error("the node uses a connection that it opened itself")]
+    /// The node is already setting up a connection under our name, or has that name itself.
+    #[error("the node is busy with another connection under the same name")]
     Nok,
     /// Another node answered.
     #[error("another node answered: {found}")]

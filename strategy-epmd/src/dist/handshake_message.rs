@@ -1,4 +1,4 @@
-//! Messages of the handshake, version 6, without their length field.
+//! Version 6 of the handshake messages, without their length prefix.
 //!
 //! ```text
 //!  connecting node                    accepting node
@@ -10,7 +10,7 @@
 //!                           <---------  a digest
 //! ```
 //!
-//! A digest is the MD5 hash of the cookie followed by the challenge of the other node as a decimal number.
+//! A digest is the MD5 hash of the cookie followed by the other side's challenge in decimal.
 
 #[cfg(test)]
 mod tests;
@@ -51,7 +51,7 @@ pub(crate) struct Challenge {
     pub(crate) name: String,
 }
 
-/// Error of a handshake message.
+/// An invalid handshake message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HandshakeMessageError {
     #[error("incomplete handshake message")]
@@ -73,7 +73,7 @@ impl From<Truncated> for HandshakeMessageError {
     }
 }
 
-/// Returns the proof of a node that has the cookie.
+/// Answers a challenge, which proves that we have the cookie.
 pub(crate) fn proof(cookie: &[u8], challenge: u32) -> Proof {
     let mut hasher = Md5::new();
     hasher.update(cookie);

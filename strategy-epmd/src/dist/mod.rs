@@ -1,11 +1,10 @@
-//! Erlang distribution protocol of a hidden node: the handshake, frames, ticks, and the control messages that
-//! a node without processes must understand.
+//! Just enough of the Erlang distribution protocol to act as a hidden node without processes.
 //!
-//! The source is "Distribution Protocol" and "External Term Format" in the ERTS user's guide (OTP 23 and
-//! newer, handshake version 6). `docs/internals/decisions.md` compares existing crates.
+//! It follows "Distribution Protocol" and "External Term Format" in the ERTS user's guide, for OTP 23 and
+//! later. `docs/internals/decisions.md` explains why we don't use an existing crate.
 //!
-//! **Invariant:** bytes from the network never cause an allocation by a number that they contain, a recursion
-//! deeper than [`term::DEPTH_MAX`], or a panic.
+//! **Invariant:** input from the network never decides the size of an allocation, recurses deeper than
+//! [`term::DEPTH_MAX`], or causes a panic.
 
 pub(crate) mod connection;
 pub(crate) mod control;

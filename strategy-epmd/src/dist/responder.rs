@@ -1,4 +1,5 @@
-//! Responses to the requests of other nodes. This node has no processes, so most requests are refused.
+//! Answers requests from the other node. We have no processes, so we refuse nearly everything, but promptly:
+//! a caller that got no answer would hang.
 
 use super::{
     control::{self, Control},
@@ -6,7 +7,7 @@ use super::{
     term::Term,
 };
 
-/// Only registered name that answers. `net_adm:ping/1` sends its request to it.
+/// The only registered name that we answer for, because `net_adm:ping/1` calls it.
 const NET_KERNEL: &str = "net_kernel";
 
 /// Returns the response to a message: a control message with an optional payload.

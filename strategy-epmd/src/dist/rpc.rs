@@ -1,4 +1,4 @@
-//! Remote procedure calls to a BEAM node through its server `rex`, like `rpc:call/4`.
+//! Calls functions on a BEAM node through its `rex` server, as `rpc:call/4` does.
 
 use std::{
     cell::{Cell, RefCell},
@@ -18,7 +18,7 @@ use super::{
 
 /// Maximum number of concurrent calls.
 const CALLS_MAX: usize = 4_096;
-/// Id of the only process of this node.
+/// The id of the one process that we pretend to have.
 const PROCESS_ID: u32 = 1;
 
 /// Client for remote procedure calls on one connection.
@@ -30,7 +30,7 @@ pub(crate) struct Rpc {
     calls: RefCell<HashMap<u64, oneshot::Sender<Term>>>,
 }
 
-/// Error of a call. Except for `Failed`, the function may have run.
+/// Why a call failed. After `Ended` or `Timeout`, the function may still have run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RpcError {
     #[error("the connection to the BEAM node has ended")]
@@ -50,7 +50,7 @@ impl From<SendError> for RpcError {
     }
 }
 
-/// Removes a call when its future is dropped.
+/// Forgets a call when its future is dropped, so that timeouts and cancellations don't leak entries.
 struct PendingCall<'a> {
     rpc: &'a Rpc,
     number: u64,
@@ -68,7 +68,7 @@ impl Rpc {
         Self { writer, pid, next: Cell::new(1), calls: RefCell::default() }
     }
 
-    /// Returns the process of this node, which receives responses and messages.
+    /// Returns our pid, which results and messages are sent to.
     pub(crate) const fn pid(&self) -> &Pid {
         &self.pid
     }
@@ -92,6 +92,8 @@ impl Rpc {
         }
         self.calls.borrow_mut().insert(number, sender);
         let _pending = PendingCall { rpc: self, number };
+
+        // The last element is the group leader for the function's output.
         let request = Term::Tuple(vec![
             Term::atom("call"),
             Term::atom(module),
@@ -99,9 +101,11 @@ impl Rpc {
             Term::List(arguments),
             Term::atom("user"),
         ]);
+        // `rex` sends the reference back with the result, which is how we find the caller.
         let from = Term::Tuple(vec![Term::Pid(self.pid.clone()), Term::Reference(self.reference(number))]);
         let call = Term::Tuple(vec![Term::atom("$gen_call"), from, request]);
         self.writer.send(&control::send_named(&self.pid, "rex"), Some(&call))?;
+
         match timeout(within, response).await {
             Ok(Ok(value)) => match bad_rpc(&value) {
                 Some(reason) => Err(RpcError::Failed { function: format!("{module}:{function}"), reason }),
@@ -128,8 +132,7 @@ impl Rpc {
         self.writer.send(control, payload)
     }
 
-    /// Handles a message to the process of this node. Returns the message if it is not the response to a
-    /// call.
+    /// Completes the call that a message answers. Any other message is returned.
     pub(crate) fn handle_message(&self, payload: &Payload) -> Option<Term> {
         // An invalid message is ignored.
         let message = payload.decode().ok()?;
@@ -137,6 +140,7 @@ impl Rpc {
             Some([Term::Reference(reference), _]) => self.number(reference)?,
             _ => return Some(message),
         };
+
         let call = self.calls.borrow_mut().remove(&number)?;
         if let Term::Tuple(elements) = message
             && let Some(value) = elements.into_iter().nth(1)
@@ -147,7 +151,7 @@ impl Rpc {
         None
     }
 
-    /// Ends all calls after the connection has ended.
+    /// Fails all calls in flight, because the connection has ended.
     pub(crate) fn end(&self) {
         self.calls.borrow_mut().clear();
     }

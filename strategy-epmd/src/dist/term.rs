@@ -1,8 +1,9 @@
-//! Erlang terms: the part of the external term format that a node needs for requests and responses.
+//! The subset of the [external term format] that our requests and their results need.
 //!
-//! Maps, floats, funs, ports and big numbers keep their encoding, because they are only passed on. Decoding
-//! is limited by [`DEPTH_MAX`], [`TERMS_MAX`] and the size of the input. A number from the network never
-//! determines an allocation.
+//! Binaries, maps, floats, funs, ports and big numbers stay encoded, because we only ever pass them on.
+//! Decoding is bounded by [`DEPTH_MAX`], [`TERMS_MAX`] and the size of the input.
+//!
+//! [external term format]: https://www.erlang.org/doc/apps/erts/erl_ext_dist.html
 
 mod decode;
 mod encode;
@@ -21,7 +22,7 @@ pub(crate) const DEPTH_MAX: usize = 64;
 pub(crate) const TERMS_MAX: usize = 500_000;
 /// Maximum number of words in a reference (OTP 24 and newer: five).
 const REFERENCE_WORDS_MAX: usize = 5;
-/// Maximum number of characters of a term in a message.
+/// How many characters of a term an error message shows.
 const TEXT_CHARS_MAX: usize = 300;
 
 /// Erlang term.
@@ -32,13 +33,13 @@ pub(crate) enum Term {
     Tuple(Vec<Self>),
     /// Proper list.
     List(Vec<Self>),
-    /// List that does not end with `[]`. Newer processes tag their calls with one.
+    /// A list that doesn't end in `[]`. Recent OTP releases tag their calls with one.
     Improper(Vec<Self>, Box<Self>),
     /// List of bytes, which is a string in Erlang.
     Text(Vec<u8>),
     Pid(Pid),
     Reference(Reference),
-    /// Encoded term of another type.
+    /// Any other term, still encoded.
     Other(Vec<u8>),
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Pid {
     pub(crate) creation: u32,
 }
 
-/// Reference.
+/// A unique reference, as `make_ref/0` returns.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reference {
     pub(crate) node: String,
@@ -59,7 +60,7 @@ pub(crate) struct Reference {
     pub(crate) words: Vec<u32>,
 }
 
-/// Tags of the format that are read or written by name.
+/// The tags that we refer to by name.
 mod tag {
     pub(super) const SMALL_INTEGER: u8 = 97;
     pub(super) const INTEGER: u8 = 98;
@@ -113,7 +114,7 @@ impl Term {
         }
     }
 
-    /// Returns the elements of a proper list. Strings are not supported.
+    /// Returns the elements of a proper list, unless it was encoded as a string.
     pub(crate) fn as_list(&self) -> Option<&[Self]> {
         match self {
             Self::List(elements) => Some(elements),

@@ -4,8 +4,8 @@
 //! TcpStream ── connect ──► TlsStream ── handshake, connection
 //! ```
 //!
-//! The messages are the same as without TLS, with one difference: **each handshake message has a length of
-//! four bytes instead of two**.
+//! The messages are the same as without TLS, except that **handshake messages have a four-byte length instead
+//! of a two-byte one**.
 //!
 //! The files are read for each connection, so a rotated certificate takes effect without a restart.
 
@@ -32,48 +32,41 @@ use tokio_rustls::{TlsConnector, TlsStream};
 pub(crate) use self::error::TlsError;
 use self::files::Identity;
 
-/// TLS settings for connections to BEAM nodes that run with `-proto_dist inet_tls`. The options have the
-/// names of those in the `ssl_dist_optfile` of such a node. They correspond to its `client` list.
+/// TLS settings for nodes that run with `-proto_dist inet_tls`. The options are named as in the `client` list
+/// of their `ssl_dist_optfile`.
 ///
-/// The files are in PEM format, and are read again for each connection. Certificates need version 3,
-/// CA:FALSE, and the name of the node as a subject alternative name; the common name is ignored. The
-/// self-signed certificate of `openssl req -x509` is a CA certificate: use it as `cacertfile`, not as
-/// `certfile`. If a certificate has extended key usages, the daemon's needs clientAuth, and that of
-/// a BEAM node needs serverAuth too. Revocation lists are not used.
+/// The files are PEM, and are reread for each connection. A certificate needs version 3, CA:FALSE, and the
+/// node's host as a subject alternative name; the common name is ignored. `openssl req -x509` creates a CA
+/// certificate, so use it as `cacertfile`, not `certfile`. With extended key usages, the daemon needs
+/// clientAuth, and a BEAM node also serverAuth. Revocation lists aren't used.
 ///
-/// If the host part of node names is an IP address, and all nodes verify certificates, each certificate needs
-/// both `IP:10.0.0.7` and `DNS:10.0.0.7`: `cluster-host` compares the IP entry, and a BEAM node of OTP 25 the
-/// DNS entry. In the optfile of such a node, `{server_name_indication, disable}` does not change this. If the
-/// certificates have only the DNS entry, set `server_name_indication = false` here.
+/// If node names contain IP addresses and all nodes verify certificates, each certificate needs both
+/// `IP:10.0.0.7` for `cluster-host` and `DNS:10.0.0.7` for OTP 25, even with `{server_name_indication,
+/// disable}` in the optfile. If yours only have the DNS entry, set `server_name_indication = false` here.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TlsConfig {
-    /// Certificate of `cluster-host`, followed by the intermediate CA certificates. Required if other
-    /// nodes set `fail_if_no_peer_cert`.
+    /// The daemon's certificate, followed by any intermediates. Required if nodes set `fail_if_no_peer_cert`.
     certfile: Option<PathBuf>,
-    /// Private key of the certificate, not encrypted. Default: the key in `certfile`.
+    /// The certificate's private key, unencrypted. Default: the key in `certfile`.
     keyfile: Option<PathBuf>,
-    /// Trusted CA certificates. Required with `verify_peer`. The CA certificates of the system are never
-    /// used.
+    /// Trusted CA certificates, required with `verify_peer`. The system's are never used.
     cacertfile: Option<PathBuf>,
-    /// Verification of other nodes: `verify_peer` or `verify_none`. With `verify_none`, connections are
-    /// encrypted, but an attacker on the network can impersonate a node and read and change all traffic. The
-    /// cookie does not protect the connection. Then
-    /// `cacertfile` has no effect. `verify_none` is the default of BEAM nodes up to OTP 25. Default
-    /// `verify_peer`.
+    /// Whether to verify other nodes. `verify_none`, the BEAM's default up to OTP 25, ignores `cacertfile`
+    /// and lets an attacker on the network impersonate a node and read or change all traffic, despite the
+    /// cookie. Default `verify_peer`.
     #[serde(default)]
     verify: Verify,
-    /// Name that the certificate of another node must contain, instead of the host part of its node name.
-    /// `false` disables the check, like `disable` in BEAM nodes: then each node with a certificate of these
-    /// CAs can impersonate any other node.
+    /// Name to expect in a node's certificate, instead of its host. `false` turns the check off, like the
+    /// BEAM's `disable`, so any node with a trusted certificate can impersonate another.
     #[serde(default)]
     server_name_indication: ServerNameCheck,
 }
 
-/// Verification of the other node.
+/// Whether to verify the other node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 pub(crate) enum Verify {
-    /// The node needs a certificate of a CA in `cacertfile`.
+    /// The node's certificate must come from a CA in `cacertfile`.
     #[default]
     #[serde(rename = "verify_peer")]
     Peer,
@@ -82,7 +75,7 @@ pub(crate) enum Verify {
     None,
 }
 
-/// Required name in the certificate of the other node.
+/// Which name the other node's certificate must contain.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) enum ServerNameCheck {
     /// Host part of the node name.
@@ -94,12 +87,11 @@ pub(crate) enum ServerNameCheck {
     Any,
 }
 
-/// Starts TLS on a connection that this node opened. `node_host` is the host part of the name of the other
-/// node.
+/// Starts TLS as the client. `node_host` is the host in the other node's name.
 ///
-/// The caller must set a time limit: a node without TLS interprets the first bytes as a length, and waits for
-/// more. With TLS 1.3, the function returns before the other node has checked the certificate. A refusal then
-/// appears in the first read: see [`TlsConfig::explain`].
+/// The caller must apply a timeout, because a node without TLS takes our first bytes for a length and waits
+/// for more. With TLS 1.3, this returns before the node has checked our certificate, so a rejection only
+/// shows up in the first read: see [`TlsConfig::explain`].
 ///
 /// # Errors
 /// [`TlsError`]. The connection is closed.
@@ -139,8 +131,7 @@ impl TlsConfig {
         errors
     }
 
-    /// Returns a warning if users other than the owner and the group can read or change the file with the
-    /// private key.
+    /// Returns a warning if the private key's file is world-readable, or writable by anyone but its owner.
     pub(crate) fn keyfile_exposed(&self) -> Option<Reason> {
         let (option, path) = self.key()?;
         let mode = files::mode(path)?;
@@ -155,8 +146,7 @@ impl TlsConfig {
         Some(Reason::new(message).with_help("run chmod 0400, or chmod 0440 for a group"))
     }
 
-    /// Converts an I/O error that TLS caused. The other node may refuse a certificate as late as in the first
-    /// read.
+    /// Returns the TLS error inside an I/O error, if there is one.
     pub(crate) fn explain(&self, error: &std::io::Error) -> Option<TlsError> {
         TlsError::of_tls(error, self.cacertfile.as_deref(), self.certfile.as_deref())
     }
@@ -165,6 +155,7 @@ impl TlsConfig {
         self.explain(&error).unwrap_or_else(|| TlsError::of_tcp(error))
     }
 
+    /// Returns the option that names the private key's file, and its path.
     fn key(&self) -> Option<(&'static str, &Path)> {
         match (&self.keyfile, &self.certfile) {
             (Some(path), _) => Some(("keyfile", path)),
@@ -190,6 +181,7 @@ impl TlsConfig {
         };
         match ServerName::try_from(name.to_owned()) {
             Ok(name) => Ok(name),
+            // Nothing is verified, so it doesn't matter that no certificate could contain this name.
             Err(_) if self.verify == Verify::None => Ok(placeholder()),
             Err(source) => Err(TlsError::Name { name: name.to_owned(), source }),
         }
@@ -214,12 +206,14 @@ impl TlsConfig {
                 builder.with_root_certificates(self.authorities()?.roots)
             }
         };
+
         let mut config = match self.identity()? {
             Some(Identity { chain, key, files }) => {
                 builder.with_client_auth_cert(chain, key).map_err(|err| files.error(err))?
             }
             None => builder.with_no_client_auth(),
         };
+
         config.enable_sni = self.server_name_indication != ServerNameCheck::Any;
         // Each configuration is used for one connection, so there is nothing to resume.
         config.resumption = Resumption::disabled();

@@ -1,4 +1,4 @@
-//! Client for the epmd of a host.
+//! Queries the epmd on a host.
 
 use std::{
     env,
@@ -28,7 +28,7 @@ const PORT_VARIABLE: &str = "ERL_EPMD_PORT";
 /// Maximum number of addresses that are tried for one host.
 const ADDRESSES_MAX: usize = 16;
 
-/// epmd of a host.
+/// The epmd on one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EpmdClient {
     /// Name, or IPv4 or IPv6 address.
@@ -40,7 +40,7 @@ pub(crate) struct EpmdClient {
 /// Address of a node that is registered at epmd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct NodeAddress {
-    /// IP address at which epmd answered. The nodes of an epmd are on the same machine.
+    /// The address at which epmd answered. Its nodes run on the same machine.
     pub(crate) address: IpAddr,
     /// Port of the node.
     pub(crate) port: u16,
@@ -48,10 +48,10 @@ pub(crate) struct NodeAddress {
     pub(crate) kind: NodeKind,
 }
 
-/// Error of a request to epmd. The request changed nothing.
+/// Why a request to epmd failed.
 ///
-/// The messages are complete, so there is no `source`. They are the same for each attempt that fails for the
-/// same reason, without local ports, times or changing addresses: a changed reason is published as an event.
+/// Each message is complete, so there is no `source`. It must stay the same while the cause does, without
+/// local ports, times or changing addresses, because every new reason is published as an event.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EpmdError {
     /// The host has no address, or the resolver fails.
@@ -62,7 +62,7 @@ pub(crate) enum EpmdError {
         /// Error of the resolver.
         err: io::Error,
     },
-    /// No program listens at this address, or there is no route to it. BEAM nodes start epmd.
+    /// Nothing is listening, or there is no route. epmd normally starts with the first BEAM node.
     #[error("cannot connect to epmd on {at}: {reason}")]
     Unreachable {
         /// Address of epmd.
@@ -84,8 +84,7 @@ pub(crate) enum EpmdError {
         /// Address of epmd.
         at: String,
     },
-    /// epmd closed the connection. It does this for requests that it does not permit, such as a registration
-    /// from another machine.
+    /// epmd hung up, which is how it rejects a request.
     #[error("epmd on {at} closed the connection without an answer")]
     Closed {
         /// Address of epmd.
@@ -119,13 +118,13 @@ pub(crate) enum EpmdError {
     },
 }
 
-/// Request, with the parser for its response.
+/// A request, and how to parse its response.
 struct Request<'a, T> {
     /// Complete message.
     message: &'a [u8],
     /// Maximum size of the response in bytes.
     response_bytes_max: usize,
-    /// Parses all bytes that have arrived. The second argument is true if there are no more.
+    /// Parses everything received so far. The second argument says whether the stream has ended.
     parse: fn(&[u8], bool) -> Result<Option<T>, EpmdMessageError>,
 }
 
@@ -146,7 +145,7 @@ fn port_of(value: Option<OsString>) -> u16 {
 }
 
 impl EpmdClient {
-    /// Returns the epmd of this machine, at the address where BEAM nodes register.
+    /// Returns this machine's epmd, at the address where BEAM nodes register.
     pub(crate) fn local(port: u16) -> Self {
         Self { host: "127.0.0.1".to_owned(), port }
     }
@@ -190,8 +189,8 @@ impl EpmdClient {
         Ok(entries.into_iter().map(|entry| entry.alive).collect())
     }
 
-    /// Lists the nodes of any kind. Also returns the address of epmd, so that further requests need no name
-    /// resolution.
+    /// Lists all registered nodes. Also returns the address that answered, so that further requests can skip
+    /// name resolution.
     pub(crate) async fn names_and_address(
         &self,
         within: Duration,
@@ -256,6 +255,8 @@ impl EpmdClient {
         let broken = |err: io::Error| EpmdError::Io { at: self.at(), reason: reason(&err) };
         stream.set_nodelay(true).map_err(broken)?;
         stream.write_all(request.message).await.map_err(broken)?;
+
+        // Responses have no length prefix, so try parsing again after every read.
         let mut bytes = Vec::new();
         loop {
             let is_end = stream.read_buf(&mut bytes).await.map_err(broken)? == 0;
@@ -284,8 +285,8 @@ impl EpmdClient {
 }
 
 impl EpmdError {
-    /// Rank of an error if several addresses were tried. A response is more specific than a timeout, and a
-    /// timeout is more specific than a missing route, which is common for IPv6.
+    /// Ranks errors by how much they tell the operator. A response beats a timeout, which beats a missing
+    /// route, since that is common for IPv6.
     fn specificity(&self) -> u8 {
         match self {
             Self::Unresolvable { .. } => 0,
@@ -298,7 +299,7 @@ impl EpmdError {
     }
 }
 
-/// Returns the kind of an error if there is one, because it does not contain the error number.
+/// Describes an I/O error by its kind where possible, which leaves out the "(os error N)".
 fn reason(err: &io::Error) -> String {
     match err.raw_os_error() {
         Some(_) if !err.kind().to_string().contains("uncategorized") => err.kind().to_string(),

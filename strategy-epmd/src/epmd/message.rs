@@ -8,8 +8,8 @@
 //!   port of epmd (u32) "name NAME at port PORT\n" …, until the connection ends
 //! ```
 //!
-//! Requests begin with their length, responses do not. So each parser receives all bytes that have arrived,
-//! and returns `None` if the response is incomplete. A name is the part before the `@`.
+//! Requests have a length prefix but responses don't, so a parser gets everything received so far and returns
+//! `None` if that isn't enough. A name here is the part before the `@`.
 
 use crate::byte_reader::{ByteReader, Truncated};
 
@@ -29,12 +29,12 @@ mod tag {
     pub(super) const PORT_PLEASE2_REQ: u8 = 122;
 }
 
-/// Kind of a node.
+/// How a node has registered itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeKind {
-    /// The node is in `nodes()` of its neighbours.
+    /// The node appears in its peers' `nodes()`. Hidden BEAM nodes register as this too.
     Visible,
-    /// The node is not in `nodes()`: shells, and programs such as this one.
+    /// A node that isn't a BEAM, and doesn't appear in `nodes()`.
     Hidden,
 }
 
@@ -67,7 +67,7 @@ pub(crate) struct NodeEntry {
     pub(crate) port: u16,
 }
 
-/// Error of an epmd message.
+/// An invalid epmd message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum EpmdMessageError {
     /// The connection ended before the response was complete.
@@ -129,8 +129,8 @@ fn registered(bytes: &mut ByteReader<'_>) -> Result<Registered, Truncated> {
 
 /// Parses `NAMES_RESP`, which is complete when the connection has ended.
 ///
-/// Blank lines and white space around a line are ignored. An invalid line is an error: without the line, its
-/// node would be removed.
+/// Blank lines and surrounding white space are ignored. An invalid line fails the whole list, because
+/// skipping it would remove a node.
 pub(crate) fn parse_names_response(bytes: &[u8]) -> Result<Vec<NodeEntry>, EpmdMessageError> {
     let (_port_of_epmd, text) = bytes.split_first_chunk::<4>().ok_or(EpmdMessageError::Truncated)?;
     let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());

@@ -1,5 +1,4 @@
-//! Client for epmd, the port mapper of Erlang: a daemon on each machine that stores the ports of the local
-//! nodes.
+//! A client for epmd, the Erlang port mapper, which runs on every machine and knows the local nodes' ports.
 //!
 //! ```text
 //! lookup     port of one node   ->  epmd on the host of the node   one connection per request, closed by epmd

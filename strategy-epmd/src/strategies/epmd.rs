@@ -13,19 +13,17 @@ use super::{ignored_timeout::IgnoredTimeout, name_type};
 #[derive(Debug)]
 pub struct Epmd;
 
-/// Options of the `epmd` strategy, a fixed list of node names. The connector connects to these nodes, and
-/// queries the epmd of their hosts. libcluster connects once. Here, each node is connected as soon as it
-/// runs, and again after a lost connection.
+/// A fixed list of nodes. Each is connected as soon as it's running, and again after a lost connection,
+/// whereas libcluster connects only once.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct EpmdConfig {
-    /// Names of the nodes, for example `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list on all nodes; the
-    /// local node may be in it. The names must be those with which the nodes were started, and all short or
-    /// all long. Required, with at least one name. In libcluster, an empty list has no effect.
+    /// At least one node name, such as `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list everywhere; it may
+    /// include the local node. Names must match how the nodes were started, and be all short or all long.
+    /// libcluster accepts an empty list.
     pub hosts: Vec<String>,
-    /// Has no effect. It is accepted for configs of libcluster, where it is the time between two connection
-    /// attempts to all nodes.
+    /// Ignored. Accepted for compatibility with libcluster, where it is the time between connection attempts.
     #[serde(default)]
     pub timeout: Option<IgnoredTimeout>,
 }
@@ -39,11 +37,14 @@ impl Strategy for Epmd {
             let message = "is empty; write the names of the nodes, for example [\"a@10.0.0.5\"]";
             return vec![ConfigError::new("hosts", message)];
         }
-        let invalid = |(index, host): (usize, &String)| {
-            let message = name_error(host, local)?;
-            Some(ConfigError::new(format!("hosts[{index}]"), message))
-        };
-        config.hosts.iter().enumerate().filter_map(invalid).collect()
+
+        let mut errors = Vec::new();
+        for (index, host) in config.hosts.iter().enumerate() {
+            if let Some(message) = name_error(host, local) {
+                errors.push(ConfigError::new(format!("hosts[{index}]"), message));
+            }
+        }
+        errors
     }
 
     async fn run(config: EpmdConfig, ctx: Context) -> Result<()> {
@@ -56,6 +57,7 @@ impl Strategy for Epmd {
 }
 
 fn name_error(host: &str, local: &LocalNode) -> Option<String> {
+    // This catches names copied from Elixir or Erlang source.
     if host.starts_with(':') || host.contains(['"', '\'']) {
         let plain = host.trim_start_matches(':').replace(['"', '\''], "");
         return Some(format!("node name {host:?} is written as an atom; write {plain:?}"));

@@ -25,11 +25,11 @@ use crate::epmd::{EpmdClient, EpmdError, default_port};
 
 /// Maximum number of hosts that are queried at the same time.
 const CONCURRENT_HOSTS_MAX: usize = 16;
-/// Time limit for all queries to one host.
+/// Timeout for all queries to one host.
 const HOST_TIMEOUT: Duration = Duration::from_secs(3);
-/// Number of rounds in which the result is partial because a host was never reached. After a restart of this
-/// strategy, the nodes of this host may be members. A host that never answers must not have this effect
-/// indefinitely.
+/// For how many rounds a host that has never answered makes the view partial. If the strategy has just
+/// restarted, that host's nodes may still be members. But a host that is gone for good mustn't block removals
+/// forever.
 const PARTIAL_ROUNDS_MAX: u32 = 12;
 /// Maximum number of errors that are reported in full.
 const REASONS_MAX: usize = 4;
@@ -42,26 +42,23 @@ pub struct ErlangHosts {
     lister: NodeLister,
 }
 
-/// Options of the `erlang_hosts` strategy, which finds the nodes that are registered at the epmd of each host
-/// in the file `.hosts.erlang`. Erlang uses this file for `net_adm:world/0`. It contains one host per line,
-/// for example `'db1.example'.` with the quotes and the dot. The file is read again in each round; libcluster
-/// reads it once. If a host does not answer, its known nodes stay. Hidden nodes and shells are ignored, as
-/// with `local_epmd`.
+/// Finds the nodes registered with epmd on each host in `.hosts.erlang`, the file behind `net_adm:world/0`.
+/// It has one host per line, with quotes and a final dot: `'db1.example'.` Unlike libcluster, the strategy
+/// rereads it every round. A host that doesn't answer keeps its known nodes. Hidden nodes and shells are
+/// ignored, as with `local_epmd`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct ErlangHostsConfig {
-    /// Path of the file. Default: the first `.hosts.erlang` in the current directory, in `$HOME`, and in the
-    /// directory of OTP, as in libcluster. If there is no file, the topology is degraded. Not in libcluster.
+    /// Path of the file. Default, as in libcluster: the first `.hosts.erlang` in the current directory,
+    /// `$HOME`, or OTP's root (`$ROOTDIR`, or found through `erl` in `$PATH`). Without a file, the topology
+    /// is degraded. Not in libcluster.
     pub file: Option<PathBuf>,
-    /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". Not in libcluster: see
-    /// `timeout`.
+    /// Time between rounds, ±10 %, at least "100ms". Replaces libcluster's `timeout`.
     pub polling_interval: ConfigDuration,
-    /// Port of epmd on all hosts. Default: the environment variable `ERL_EPMD_PORT`, which BEAM nodes use
-    /// too, otherwise 4369. libcluster supports only the environment variable.
+    /// epmd's port on every host. Default: `$ERL_EPMD_PORT`, or else 4369. Not in libcluster.
     pub epmd_port: Option<NonZeroU16>,
-    /// Has no effect. It is accepted for configs of libcluster, where it is the time between two rounds. Use
-    /// `polling_interval` instead.
+    /// Ignored. Accepted for compatibility with libcluster; use `polling_interval` instead.
     pub timeout: Option<IgnoredTimeout>,
 }
 
@@ -84,7 +81,8 @@ impl Default for ErlangHostsConfig {
 }
 
 impl ErlangHostsConfig {
-    /// Created for each round, because the environment contains the current directory.
+    /// Returns where to look for the file. This is redone every round, because the current directory can
+    /// change.
     fn paths(&self) -> HostsFilePaths {
         match &self.file {
             Some(file) => HostsFilePaths::only(file),
@@ -132,7 +130,7 @@ impl Discover for ErlangHosts {
     }
 }
 
-/// Reads the file. It may be on a slow disk.
+/// Reads the file on a blocking thread, since the disk may be slow.
 async fn read(config: &ErlangHostsConfig) -> Result<Vec<String>> {
     let config = config.clone();
     let hosts = spawn_blocking(move || config.paths().read()).await.context("reading the file of hosts")?;
@@ -150,15 +148,16 @@ async fn query_hosts(hosts: Vec<String>, port: u16, lister: &NodeLister) -> Resp
 }
 
 impl HostTable {
-    /// Handles the responses of all hosts in the file. Returns the discovery result, if any host has ever
-    /// answered, and the errors.
+    /// Records one round's responses. Returns the view, unless no host has ever answered, and the errors.
     fn handle_responses(&mut self, responses: Responses) -> (Option<View>, Option<String>) {
         let hosts: BTreeSet<_> = responses.keys().cloned().collect();
         self.known.retain(|host, _| hosts.contains(host));
+
         let mut reasons = Vec::new();
         for (host, answer) in responses {
             match answer {
                 Ok(nodes) => drop(self.known.insert(host, nodes)),
+                // The host keeps its last known nodes: a failure is not an answer.
                 Err(err) => reasons.push(err.to_string()),
             }
         }
@@ -166,6 +165,7 @@ impl HostTable {
         if self.known.is_empty() {
             return (None, errors);
         }
+
         let is_partial = self.known.len() < hosts.len();
         self.partial_rounds = if is_partial { self.partial_rounds.saturating_add(1) } else { 0 };
         let nodes = self.known.values().flatten().cloned();

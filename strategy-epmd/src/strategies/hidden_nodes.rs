@@ -1,7 +1,7 @@
-//! Detects hidden nodes. epmd cannot distinguish them, because hidden BEAM nodes also register as visible.
+//! Detects hidden nodes. epmd can't tell us, because hidden BEAM nodes register as visible too.
 //!
-//! In the handshake, a node sends its capabilities before any cookie is used. This module starts a handshake,
-//! and ends it at the challenge:
+//! A node reveals its capabilities in the handshake before any cookie is needed, so we start one and hang up
+//! at the challenge:
 //!
 //! ```text
 //! this node  -- N flags creation "listing-TOPOLOGY-…@host" -->  node
@@ -10,10 +10,9 @@
 //!            closed
 //! ```
 //!
-//! With OTP 25, this takes 1 ms, and the node logs nothing and sends no event. The node stores the name of
-//! this node as an atom indefinitely, so the name must always be the same. If the node assigned a name, it
-//! would create a new atom each time, and the response would lack PUBLISHED. Each node is queried once, as
-//! long as its address stays the same.
+//! On OTP 25 this takes 1 ms, and the node neither logs it nor emits an event. It does keep our name as an
+//! atom, so we always use the same one. (A dynamic name would cost a new atom each time, and the answer would
+//! lack PUBLISHED.) Each node is asked only once while its address stays the same.
 
 use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, time::Duration};
 
@@ -25,7 +24,7 @@ use crate::dist::{
     handshake::{HandshakeError, request_flags},
 };
 
-/// Time limit for the response. A frozen node must not delay the others for long.
+/// Timeout for the answer. It's short so that a frozen node doesn't hold up the others.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum size of the name of this node in bytes. The limit of Erlang is 255 characters.
 const NAME_BYTES_MAX: usize = 200;
@@ -42,23 +41,24 @@ type NodeKey = (SocketAddr, String);
 enum QueryResult {
     Visible,
     Hidden,
-    /// The node never answers this query: it uses TLS, is older than OTP 23, or refuses this node.
+    /// The node will never answer: it uses TLS, predates OTP 23, or refuses us.
     Unsupported,
-    /// There was no answer, but a later query may have one.
+    /// There was no answer this time, so it's worth asking again.
     Unavailable,
 }
 
 impl HiddenNodes {
-    /// Whether a node is hidden. A node that does not answer is treated as visible, so that no member is
-    /// missing.
+    /// Whether a node is hidden. One that doesn't answer counts as visible, so that no member goes missing.
     pub(super) async fn is_hidden(&self, at: SocketAddr, alive: &str, query_name: &str) -> bool {
         let key = (at, alive.to_owned());
         if let Some(known) = self.0.borrow().get(&key) {
             return *known;
         }
+
         let answer = timeout(ANSWER_TIMEOUT, query(at, query_name)).await.unwrap_or(QueryResult::Unavailable);
         let is_hidden = answer == QueryResult::Hidden;
         if answer != QueryResult::Unavailable {
+            tracing::debug!(%at, alive, ?answer, "asked a node whether it is hidden");
             self.0.borrow_mut().insert(key, is_hidden);
         }
         is_hidden
@@ -70,8 +70,8 @@ impl HiddenNodes {
     }
 }
 
-/// Returns the name of this node for queries. It contains the topology, because a node answers only one of
-/// two queries with the same name.
+/// Returns our name for these queries. It includes the topology, because a node answers only one of two
+/// concurrent queries under the same name.
 pub(super) fn query_name(ctx: &Context) -> String {
     let local = ctx.local();
     let name = local.name.as_ref().map(|name| format!("listing-{}-{name}", ctx.topology()));
@@ -85,8 +85,7 @@ async fn query(at: SocketAddr, query_name: &str) -> QueryResult {
         Ok(flags) if flags.has(Flags::PUBLISHED) => QueryResult::Visible,
         Ok(_hidden) => QueryResult::Hidden,
         Err(HandshakeError::Nok) => QueryResult::Unavailable,
-        // A node that closes the connection or sends something else does not support the distribution without
-        // TLS.
+        // The node hung up or sent something else, so it doesn't speak plain distribution.
         Err(_) => QueryResult::Unsupported,
     }
 }

@@ -1,12 +1,12 @@
-//! File `.hosts.erlang`: its search path and its parser.
+//! Finds and parses `.hosts.erlang`.
 //!
 //! ```text
 //! 'db1.example'.     % a quoted atom, which is necessary for characters other than letters, digits, _ and @
 //! db2.               % an atom that ends with a dot and white space
 //! ```
 //!
-//! The file is read like in `net_adm:host_file/0`: the first of three directories that contains it is used.
-//! But a term other than an atom is an error here, while OTP ignores it.
+//! As in `net_adm:host_file/0`, the first of three directories that has the file wins. Unlike OTP, we reject
+//! terms other than atoms, escape sequences, and a dot on a later line than its atom.
 
 use std::{
     env,
@@ -33,7 +33,7 @@ pub(super) struct HostsFilePaths {
     files: Vec<PathBuf>,
 }
 
-/// Environment of this process, for the search of the file.
+/// The parts of the environment that decide where to look for the file.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ErlangEnvironment {
     pub(super) directory: Option<PathBuf>,
@@ -42,7 +42,7 @@ pub(super) struct ErlangEnvironment {
     pub(super) path: Option<OsString>,
 }
 
-/// Error of the file. The known nodes stay.
+/// Why the file is unusable. The known nodes are kept.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum HostsFileError {
     /// None of the files exists.
@@ -69,7 +69,7 @@ pub(super) enum HostsFileError {
         /// What is wrong with the line.
         reason: String,
     },
-    /// The file contains no hosts. It may be incomplete.
+    /// The file lists no hosts, perhaps because it is still being written.
     #[error("{} contains no hosts", file.display())]
     Empty {
         /// Path of the file.
@@ -110,8 +110,8 @@ impl ErlangEnvironment {
         }
     }
 
-    /// Returns the directory of OTP: the value of `ROOTDIR`, which releases set, or the directory of the
-    /// `erl` program.
+    /// Returns OTP's root directory: `ROOTDIR`, which releases set, or else the installation that `erl`
+    /// belongs to.
     fn otp_root(&self) -> Option<PathBuf> {
         if let Some(root) = self.root.as_ref().filter(|root| !root.is_empty()) {
             return Some(root.into());
@@ -138,7 +138,7 @@ impl HostsFilePaths {
         Self { files: directories.into_iter().flatten().map(|directory| directory.join(NAME)).collect() }
     }
 
-    /// Reads the first file that exists. Returns its hosts in order and without duplicates. Blocks.
+    /// Reads the first file that exists, and returns its hosts in order, without duplicates. This blocks.
     pub(super) fn read(&self) -> Result<Vec<String>, HostsFileError> {
         for file in &self.files {
             let text = match read(file) {
@@ -163,7 +163,7 @@ impl HostsFilePaths {
 }
 
 fn read(file: &Path) -> io::Result<String> {
-    // Reading a device or a pipe could take indefinitely.
+    // Reading a device or a pipe could block forever.
     if !fs::metadata(file)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }

@@ -1,4 +1,4 @@
-//! Option `timeout` of libcluster, which has no effect.
+//! libcluster's `timeout` option, which we accept so that configs can be copied, but don't use.
 
 use std::{borrow::Cow, fmt};
 

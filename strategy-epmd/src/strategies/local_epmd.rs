@@ -10,7 +10,7 @@ use cluster_sdk::{
 use super::{hidden_nodes::query_name, name_type, node_lister::NodeLister};
 use crate::epmd::{EpmdClient, default_port};
 
-/// Time limit of one round.
+/// Timeout for one round.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shortest interval.
 pub(super) const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -21,24 +21,21 @@ pub struct LocalEpmd {
     lister: NodeLister,
 }
 
-/// Options of the `local_epmd` strategy, which finds the nodes that are registered at the epmd of this
-/// machine. libcluster queries epmd once at its start, and fails without an epmd. Hidden nodes are ignored.
-/// Remote shells and maintenance scripts of releases
-/// are ignored too, also if they are visible: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`,
-/// `maint1a2b3c4d-app` and `app_maint_1234`.
+/// Finds the nodes registered with this machine's epmd. libcluster asks only once, and fails if epmd isn't
+/// running. Hidden nodes are ignored, and so are releases' remote shells and maintenance scripts, even
+/// visible ones: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` and
+/// `app_maint_1234`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
 #[schemars(crate = "cluster_sdk::schemars")]
 pub struct LocalEpmdConfig {
-    /// Time between two rounds, plus or minus 10 %. Default "5s", at least "100ms". While epmd does not
-    /// answer, the time grows up to 30 s, and the known nodes stay. Not in libcluster.
+    /// Time between rounds, ±10 %, at least "100ms". While epmd is down, it backs off to 30 s and the known
+    /// nodes are kept. Not in libcluster.
     pub polling_interval: ConfigDuration,
-    /// Port of epmd. Default: the environment variable `ERL_EPMD_PORT`, which BEAM nodes use too,
-    /// otherwise 4369. libcluster supports only the environment variable.
+    /// epmd's port. Default: `$ERL_EPMD_PORT`, or else 4369. Not in libcluster.
     pub epmd_port: Option<NonZeroU16>,
-    /// Host part of the node names, for example "10.0.0.7". epmd stores only the part before the `@`. All
-    /// nodes of the machine must have been started with this host. Default: the host part of the name of the
-    /// local node, as in libcluster. Required if the local node has no name in the config.
+    /// The part of the node names after the `@`, which epmd doesn't store. It must be the same for all nodes
+    /// on the machine. Default: the local node's, as in libcluster. Required if that has no name.
     pub host: Option<String>,
 }
 
@@ -85,13 +82,13 @@ impl Discover for LocalEpmd {
     }
 }
 
-/// Returns the error of an invalid host part.
+/// Explains why a host can't be part of a node name, if it can't.
 pub(super) fn host_error(host: &str) -> Option<String> {
     let is_invalid = host.contains('@') || NodeName::check(&format!("n@{host}")).is_err();
     is_invalid.then(|| format!("{host:?} is not a valid host; write the part of the node names after the @"))
 }
 
-/// Returns the error of an interval that is too short.
+/// Rejects a polling interval that is too short.
 pub(super) fn interval_error(interval: ConfigDuration) -> Option<ConfigError> {
     let message = || format!("{interval} is too short; write at least {INTERVAL_MIN:?}");
     (interval.get() < INTERVAL_MIN).then(|| ConfigError::new("polling_interval", message()))

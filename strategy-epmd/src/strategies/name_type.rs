@@ -1,4 +1,4 @@
-//! Compares short and long names. Nodes of the two types never connect.
+//! Catches a mix of short and long node names in the config, since such nodes never connect.
 
 use cluster_sdk::{LocalNode, NodeName};
 
@@ -6,7 +6,7 @@ use crate::dist::dial::is_long;
 
 /// Returns why a node with this host can never connect to the local node.
 pub(super) fn mismatch(host: &str, local: &LocalNode) -> Option<String> {
-    // An Erlang node has this name until it gets a short or a long one.
+    // This is what a node is called before distribution starts, and it is neither short nor long.
     let local: &NodeName = local.name.as_ref().filter(|name| name.as_str() != "nonode@nohost")?;
     let (here, there) = match (is_long(local.host()), is_long(host)) {
         (false, true) => ("a short name", "a long one"),

@@ -12,10 +12,10 @@ use crate::epmd::{EpmdClient, EpmdError, NodeKind};
 /// Maximum number of concurrent queries to one epmd.
 const LOOKUPS_MAX: usize = 8;
 
-/// Lister of visible nodes. It stores which nodes are hidden.
+/// Lists visible nodes, and remembers between rounds which ones are hidden.
 #[derive(Debug, Default)]
 pub(super) struct NodeLister {
-    /// Name of this node for queries to other nodes.
+    /// Our name when we ask a node whether it is hidden.
     pub(super) query_name: String,
     pub(super) hidden_nodes: HiddenNodes,
 }
@@ -23,8 +23,8 @@ pub(super) struct NodeLister {
 impl NodeLister {
     /// Returns the nodes at an epmd without hidden nodes and shells. `host` is the host part of their names.
     ///
-    /// A node that ends during the queries is left out. Any other error makes the complete result an error,
-    /// because an incomplete list would remove nodes.
+    /// A node that stops in the meantime is left out. Any other error fails the whole list, because an
+    /// incomplete one would remove nodes.
     pub(super) async fn members(
         &self,
         epmd: &EpmdClient,
@@ -33,6 +33,8 @@ impl NodeLister {
     ) -> Result<Vec<Node>, EpmdError> {
         let deadline = Instant::now() + within;
         let (names, address) = epmd.names_and_address(within).await?;
+
+        // Forget the nodes that are gone from this epmd, but not those of other hosts.
         let names_and_ports: BTreeSet<_> = names.iter().map(|name| (name.port, name.alive.clone())).collect();
         self.hidden_nodes.retain(|at, alive| {
             at.ip() != address || names_and_ports.contains(&(at.port(), alive.to_owned()))

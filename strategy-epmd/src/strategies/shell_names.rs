@@ -1,4 +1,4 @@
-//! Names of remote shells and maintenance scripts. They are registered at epmd while an operator uses them.
+//! Recognizes remote shells and maintenance scripts, which register with epmd while an operator uses them.
 //!
 //! | name | program |
 //! |---|---|
@@ -6,13 +6,13 @@
 //! | `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` | `bin/app remote_console` and similar, in releases of relx, rebar3 or Distillery |
 //! | `app_maint_1234` | `nodetool` in older releases of relx |
 //!
-//! Nearly all of them are hidden nodes, and detected as such. This is not possible with TLS. The patterns are
-//! narrow, because a real node with such a name would never be found.
+//! Nearly all of them are hidden nodes, but we can't detect that when they use TLS. The patterns are
+//! deliberately narrow, because a real node that matched would never be found.
 
 /// Number of digits of a hexadecimal number in such a name.
 const HEX_DIGITS: std::ops::RangeInclusive<usize> = 4..=8;
 
-/// Whether a name without its host is that of a shell.
+/// Whether the part of a name before the `@` belongs to a shell.
 pub(super) fn is_shell(alive: &str) -> bool {
     is_prefixed(alive) || is_of_nodetool(alive)
 }

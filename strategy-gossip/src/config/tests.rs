@@ -53,7 +53,9 @@ fn options_are_described() {
     assert_eq!(options.len(), 16);
     for (name, option) in options {
         let description = option.get("description").and_then(Value::as_str).unwrap_or_default();
-        assert!(description.contains("Default"), "{name}: {description:?}");
+        assert!(!description.is_empty(), "{name}");
+        let has_default = option.get("default").is_some_and(|default| !default.is_null());
+        assert!(has_default || description.to_lowercase().contains("default"), "{name}: {description:?}");
     }
 }
 

@@ -1,22 +1,26 @@
-//! Change from rare to frequent heartbeats, when the failure detector does not watch all members any more.
+//! Decides when to switch from rare back to frequent heartbeats, because the failure detector has stopped
+//! watching all members.
 //!
-//! The heartbeat of a new node precedes its first answer, by seconds if the cluster is overloaded. Frequent heartbeats
-//! of all nodes would add to that load. So the other daemons learn only of a gap that lasts.
+//! Short gaps are normal: a new node's heartbeat arrives before its first answer to a ping, by seconds if the
+//! cluster is overloaded. Speeding up everyone's heartbeats would add to that load, so we only announce a gap
+//! that lasts.
 
 use std::time::{Duration, Instant};
 
-/// The delay is this part of the heartbeat time-out. The rest is the time for the frequent heartbeats.
+/// The delay is this fraction of the heartbeat timeout. The rest is left for the frequent heartbeats to
+/// arrive.
 const DELAY_DIVISOR: u32 = 4;
 
-/// Each state leads to `Complete` when the failure detector watches all members.
+/// Any state returns to `Complete` once the failure detector watches all members.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) enum Monitoring {
-    /// A member that is not watched leads to `Delayed`.
+    /// All members are watched. An unwatched one leads to `Delayed`.
     Complete,
-    /// The time `until` leads to `Requested`.
+    /// There is a gap that we haven't announced. At `until`, this becomes `Requested`.
     Delayed { until: Instant, deadline: Instant },
-    /// The heartbeats request frequent ones. The `deadline` leads to `Incomplete`.
+    /// Our heartbeats ask everyone for frequent ones. At `deadline`, this becomes `Incomplete`.
     Requested { since: Instant, deadline: Instant },
+    /// Heartbeats are what shows that members are alive.
     #[default]
     Incomplete,
 }
@@ -36,7 +40,7 @@ impl Monitoring {
         matches!(self, Self::Complete | Self::Delayed { .. })
     }
 
-    /// Handles a node with libcluster, which will never answer.
+    /// Announces the gap now. A libcluster node will never answer a ping, so there's no point in waiting.
     pub(super) fn end_delay(&mut self, now: Instant) {
         if let Self::Delayed { until, .. } = self {
             *until = now;
@@ -47,7 +51,8 @@ impl Monitoring {
     pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
         match *self {
             Self::Delayed { until, deadline } if until <= now => {
-                // After a pause of the daemon, the other nodes still need their time.
+                // If we were paused past `until`, the others still need their full time to respond.
+                tracing::debug!("some members are not monitored; requesting frequent heartbeats");
                 *self = Self::Requested { since: now, deadline: deadline + (now - until) };
                 true
             }
@@ -55,8 +60,8 @@ impl Monitoring {
         }
     }
 
-    /// Returns the time of the request, once, when each living node should have followed it. A node that has not is
-    /// silent, although its last heartbeat had the long time-out of a rare one.
+    /// Returns the time of our request, once, when every live node should have responded to it. A node that
+    /// hasn't is silent, even though its last, rare heartbeat came with a long timeout.
     pub(super) fn take_deadline(&mut self, now: Instant) -> Option<Instant> {
         match *self {
             Self::Requested { since, deadline } if deadline <= now => {

@@ -1,7 +1,7 @@
-//! Table of the other nodes, and the changes that have not been reported yet.
+//! The table of other nodes, and the changes we have yet to report.
 //!
-//! A heartbeat without changes only renews its node. Renewals are collected and reported together. Changes
-//! are reported immediately.
+//! An unchanged heartbeat only renews its node. Renewals are batched, while changes are reported almost at
+//! once.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -15,8 +15,8 @@ use cluster_sdk::{Allow, Changes, Node, NodeName};
 use super::Received;
 use crate::{config::Config, message::Sender};
 
-/// Maximum number of names in the table. If it is full, new names are ignored until a node becomes silent. So
-/// invented names cannot replace a living node.
+/// Maximum size of the table. When it's full, new names are ignored until a node goes silent, so forged names
+/// can't push out a live node.
 const PEERS_MAX: usize = 10_000;
 /// Maximum number of names in the table from one machine. The local machine has no such limit.
 const HOST_NAMES_MAX: usize = 64;
@@ -25,31 +25,27 @@ const HOST_NAMES_MAX: usize = 64;
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 /// Minimum time between two reports of changes, so that many new nodes are reported together.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(5);
-/// Time after the last message of the latest incarnation in which messages of earlier ones are ignored,
-/// because they may arrive late. If they still arrive after this time, the node runs with the earlier
-/// incarnation: the leave message was forged, a clock was corrected, or one of two daemons with the same name
-/// has ended.
+/// For how long after the latest incarnation's last message we treat earlier incarnations as stragglers. If
+/// they keep arriving after that, the node really is running with the earlier one: the leave message was
+/// forged, a clock was corrected, or one of two daemons with the same name has exited.
 pub(super) const EARLIER_IGNORED_FOR: Duration = Duration::from_secs(10);
 /// Minimum time between two searches for silent nodes.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of members above which heartbeats become less frequent, so that each node receives the same number
-/// of them.
+/// Above this many members, heartbeats slow down so that each node's incoming rate stays constant.
 const FREQUENT_MEMBERS_MAX: u32 = 100;
 /// The same number while the failure detector watches all members. Then a node receives a heartbeat every
 /// two seconds.
 const MONITORED_MEMBERS_MAX: u32 = 2;
-/// Maximum interval that a node can announce, as a multiple of the own interval. For longer intervals, the
-/// time-out does not grow.
+/// Caps how far intervals and timeouts can stretch, as a multiple of the configured ones.
 const INTERVAL_FACTOR_MAX: f64 = 100.0;
-/// Number of members that a daemon with seeds assumes at least for its rare heartbeats. On most networks with seeds,
-/// nobody hears them.
+/// With seeds, rare heartbeats assume at least this many members. On most such networks, nobody hears them
+/// anyway.
 const SEEDED_MEMBERS_MIN: u32 = 24;
 
 /// Effect of a message on the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum PeerUpdate {
-    /// The node is new, has restarted, or was silent. So it has not received a heartbeat of the local node
-    /// either.
+    /// The node is new, has restarted, or was silent, so it may not have heard from us either.
     New,
     /// The node has changed.
     Changed,
@@ -65,7 +61,7 @@ pub(super) struct Peers {
     peers: BTreeMap<NodeName, Peer>,
     /// Whether a heartbeat of any node has arrived since the start.
     pub(super) has_had_node: bool,
-    /// Hashes of all names since the start.
+    /// Hashes of all names seen since the start, for `max_new_node_names`.
     names: HashSet<u64>,
     hasher: RandomState,
     /// Nodes to report. Those that have left are marked as such.
@@ -81,7 +77,7 @@ pub(super) struct Peers {
 struct Peer {
     /// Node as it was last reported. It is marked as left after a leave message.
     node: Node,
-    /// Latest incarnation. It is kept while heartbeats of libcluster are reported.
+    /// The latest incarnation. It survives libcluster's heartbeats, which have none.
     latest: Option<Latest>,
     /// Address of the machine.
     from: Ipv4Addr,
@@ -166,7 +162,7 @@ impl Peers {
                 self.make_room(now, &name, from)?;
                 PeerUpdate::New
             }
-            // This includes the copies of a leave message, which must not prolong the time.
+            // This also drops repeats of a leave message, which mustn't extend the time for stragglers.
             Some(known) if known.is_later_than(&peer, now) => return Err(Received::Late),
             Some(known) => {
                 peer.latest = peer.latest.or(known.latest);
@@ -185,7 +181,12 @@ impl Peers {
             }
         };
 
-        // Each report has its own time-out, so that the rare heartbeats of one node don't delay that of another.
+        if update != PeerUpdate::Renewed {
+            tracing::debug!(%name, %from, ?update, has_left, "a peer has changed");
+        }
+
+        // Each node gets its own timeout, so that one node's rare heartbeats don't delay noticing another's
+        // silence.
         self.pending.insert(name.clone(), peer.node.clone().with_ttl(self.timeout(peer.interval)));
         self.has_change |= update != PeerUpdate::Renewed;
         self.has_had_node |= !has_left;
@@ -202,7 +203,7 @@ impl Peers {
         self.has_had_node = true;
     }
 
-    /// Ends the time in which the heartbeats of a node that has left count as late.
+    /// Stops treating a departed node's heartbeats as stragglers.
     pub(super) fn forget_leave(&mut self, name: &NodeName) {
         if let Some(peer) = self.peers.get_mut(name) {
             peer.latest.take_if(|latest| latest.has_left);
@@ -251,7 +252,7 @@ impl Peers {
         (!self.pending.is_empty()).then(|| self.reported_at + wait)
     }
 
-    /// Returns the nodes with rare heartbeats that have sent none since a time.
+    /// Returns the nodes with rare heartbeats that we haven't heard from since the given time.
     pub(super) fn rare_and_silent(&self, since: Instant) -> Vec<Node> {
         // The margin of a quarter allows for a sender that knows more members.
         let frequent_max = self.interval(false).mul_f64(1.25);
@@ -259,7 +260,8 @@ impl Peers {
         rare.filter(|peer| peer.received_at < since).map(|peer| peer.node.clone()).collect()
     }
 
-    /// Makes room for a new name. On a machine with too many names, it replaces a node that has ended.
+    /// Checks the limits for a new name. If its machine has too many, it replaces a node there that has
+    /// ended.
     fn make_room(&mut self, now: Instant, name: &NodeName, from: Ipv4Addr) -> Result<(), Received> {
         self.remove_ended(now);
         let hash = self.hasher.hash_one(name);
@@ -296,7 +298,7 @@ impl Peers {
 }
 
 impl Peer {
-    /// Whether a message about the same name is ignored, because it may have arrived late.
+    /// Whether this entry supersedes a message about the same name, which may be a straggler.
     fn is_later_than(&self, other: &Self, now: Instant) -> bool {
         let (Some(latest), Some(other)) = (self.latest, other.latest) else { return false };
         let is_over = other.incarnation < latest.incarnation

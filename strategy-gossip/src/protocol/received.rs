@@ -1,24 +1,25 @@
-//! Results of received datagrams. Each result has a counter. An invalid datagram has no other effect.
+//! What became of a received datagram. Each outcome has a counter, which is all that an invalid datagram
+//! affects.
 
-/// Result of one datagram.
+/// The outcome of one datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Received {
-    /// The datagram is a heartbeat of a node in this cluster.
+    /// A heartbeat from a node in this cluster.
     Accepted,
-    /// The datagram is a leave message of a node in this cluster.
+    /// A leave message from a node in this cluster.
     Leave,
-    /// The datagram is a message of this node that returned.
+    /// Our own message, looped back.
     Own,
-    /// The datagram is a message of another node with the same name, or of an earlier incarnation of this node.
+    /// A message from another node with our name, or from an earlier incarnation of ours.
     Namesake,
     /// The datagram belongs to another cluster. With seeds, that includes a topology with another name.
     OtherCluster,
-    /// The datagram is the copy of a daemon's heartbeat for libcluster.
+    /// The copy of a daemon's heartbeat that is meant for libcluster.
     ForLibcluster,
     /// The datagram is not exactly one complete message, or cannot be read with the secret of this topology.
     /// These cases must not be distinguished: see [`Protection`](super::Protection).
     Unreadable,
-    /// The datagram is a heartbeat of an Erlang node without distribution, `nonode@nohost`.
+    /// A heartbeat from `nonode@nohost`, an Erlang node without distribution.
     Nameless,
     /// The option `allow` excludes the host of the node, or `multicast_if` excludes other machines.
     NotAllowed,
@@ -36,7 +37,7 @@ pub enum Received {
     OverNamesMax,
     /// The datagram comes from a daemon that only listens, such as a watcher or `cluster-host doctor`.
     Probe,
-    /// The datagram is a message that only a later version has.
+    /// A message that only a later version understands.
     Unknown,
 }
 

@@ -1,9 +1,8 @@
-//! Schedule of the heartbeats.
+//! Decides when to send heartbeats.
 //!
-//! As in libcluster, the first heartbeat is sent immediately. Each following one is sent after a random time,
-//! up to the interval. An additional heartbeat is *requested* to answer a new node, or when the local node
-//! has changed. At most one requested heartbeat is sent per [`REQUESTED_INTERVAL`], so that no sender can use
-//! this node to flood others.
+//! As in libcluster, the first goes out immediately, and each later one after a random part of the interval.
+//! An extra heartbeat can be *requested* to answer a new node or announce a local change. Those are limited
+//! to one per [`REQUESTED_INTERVAL`], so that nobody can use us to flood the network.
 
 use std::time::{Duration, Instant};
 
@@ -26,8 +25,8 @@ pub(super) struct Schedule {
     requested_from: Instant,
     /// Number of regular heartbeats so far.
     regular_count: u32,
-    /// Time until which another daemon may need frequent heartbeats. At first, it may ignore this incarnation, because
-    /// another one had a later incarnation.
+    /// Until when another daemon may need frequent heartbeats. It is set at the start too, because the others
+    /// may be ignoring us in favor of a later incarnation.
     frequent_until: Option<Instant>,
     /// Whether the last regular heartbeat was a rare one.
     was_rare: bool,
@@ -82,8 +81,7 @@ impl Schedule {
         requested.map_or(self.regular_at, |at| at.min(self.regular_at))
     }
 
-    /// Returns whether to send a heartbeat now. The next regular one follows within `interval`. If the node
-    /// `is_monitored`, its heartbeats use most of the interval. Only the first rare one has a random time.
+    /// Returns whether to send a heartbeat now, and schedules the next regular one within `interval`.
     pub(super) fn handle_timeout(
         &mut self,
         now: Instant,
@@ -93,9 +91,13 @@ impl Schedule {
     ) -> bool {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
         let is_rare = is_monitored && self.is_settled();
+
+        // Monitored heartbeats use the last quarter of the interval, to save traffic. When they turn rare or
+        // frequent, one wait is fully random, which spreads the nodes out.
         let least_ms =
             if is_monitored && is_rare == self.was_rare { interval_ms - interval_ms / 4 } else { 1 };
         let mut next = || now + Duration::from_millis(random.u64(least_ms..=interval_ms));
+
         if self.regular_at.saturating_duration_since(now) > interval {
             // The interval has become shorter.
             self.regular_at = next();
@@ -103,6 +105,7 @@ impl Schedule {
         if now < self.poll_timeout() {
             return false;
         }
+
         if now >= self.regular_at {
             self.regular_at = next();
             self.was_rare = is_rare;
@@ -110,6 +113,7 @@ impl Schedule {
         } else {
             self.requested_from = now + REQUESTED_INTERVAL;
         }
+        // A regular heartbeat satisfies a pending request too.
         self.requested_at = None;
         true
     }

@@ -1,4 +1,4 @@
-//! Clock of a running topology.
+//! The only place where gossip reads the time.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! Checks for `cluster-host doctor`: whether datagrams return, and which other nodes send.
+//! Checks for `cluster-host doctor`: whether our datagrams loop back, and what other nodes' datagrams reveal.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +25,7 @@ use crate::{
 /// Shortest and longest time to listen.
 const LISTEN_MIN: Duration = Duration::from_secs(3);
 const LISTEN_MAX: Duration = Duration::from_secs(7);
-/// Time to listen if everything works. Other nodes may still show a problem.
+/// How long to listen if everything works, in case another node reveals a problem.
 const LISTEN_ENOUGH: Duration = Duration::from_millis(1_500);
 /// Time between two probes.
 const PROBE_INTERVAL: Duration = Duration::from_millis(300);
@@ -67,6 +67,7 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
             return vec![Check::fail("secret", reason.message(), help)];
         }
     };
+
     let socket = match OpenSocket::try_new(config) {
         Ok(socket) => socket,
         Err(err) => return vec![Check::fail("socket", err.to_string(), err.help)],
@@ -80,6 +81,7 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
         });
         return checks;
     }
+
     let mut observer = Observer {
         config,
         kind,
@@ -125,21 +127,30 @@ impl Observer<'_> {
         let mut probe_at = began;
         let mut buffer = vec![0; BUFFER_BYTES];
 
-        while began.elapsed() < if self.has_probe && !self.nodes.is_empty() { LISTEN_ENOUGH } else { longest }
-        {
+        loop {
+            let is_working = self.has_probe && !self.nodes.is_empty();
+            let duration = if is_working { LISTEN_ENOUGH } else { longest };
+            if began.elapsed() >= duration {
+                break;
+            }
+
             if !self.has_probe && Instant::now() >= probe_at {
                 let mut groups =
                     config.multicast_addr.iter().map(|it| SocketAddrV4::new(*it, config.port.get()));
                 sent = groups.try_for_each(|group| socket.send_to_group(&probe, group).map(drop));
                 probe_at = Instant::now() + PROBE_INTERVAL;
             }
-            // Datagrams of the other groups are received when this ends.
+
+            // Time out regularly, because the other groups' sockets don't wake us.
             let _timeout = timeout(PROBE_INTERVAL, socket.ready()).await;
             while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                 let datagram = buffer.get(..bytes).unwrap_or_default();
                 self.has_probe |= datagram == probe;
                 self.observe(datagram, from);
             }
+
+            // A heartbeat in one of libcluster's default groups that we don't use points to a mismatched
+            // config.
             for (group, socket) in &elsewhere {
                 while let Ok(Some((bytes, from))) = socket.try_receive(&mut buffer) {
                     if Format::of(buffer.get(..bytes).unwrap_or_default()) != Format::Unknown {
@@ -168,7 +179,9 @@ impl Observer<'_> {
         let name = message.sender;
         let own_cluster = &self.local.cluster;
 
-        if let Some(other) = message.cluster.filter(|cluster| cluster != own_cluster) {
+        if let Some(other) = message.cluster
+            && other != own_cluster
+        {
             let message =
                 format!("{from} belongs to cluster {other:.80?}, and this node to cluster {own_cluster:?}");
             let help =
@@ -176,7 +189,10 @@ impl Observer<'_> {
             return self.add("cluster", message, &help, true);
         }
         if self.local.name.as_ref() == Some(&name) {
-            if message.incarnation.is_some_and(|it| it != *self.own_incarnation.get_or_insert(it)) {
+            // The running daemon uses this name too, so it takes two incarnations to prove a clash.
+            let Some(incarnation) = message.incarnation else { return };
+            let first = *self.own_incarnation.get_or_insert(incarnation);
+            if incarnation != first {
                 let message = format!("two nodes use the name {name}, one of them at {from}");
                 self.add("same name", message, "give each node its own name in [node]", true);
             }
@@ -236,7 +252,7 @@ impl Observer<'_> {
         self.findings.entry(check).or_insert_with(|| Finding { message, help: help.to_owned(), is_fatal });
     }
 
-    /// Checks whether sent datagrams return.
+    /// Checks whether our probe has looped back, and if not, looks for the likeliest cause.
     fn check_group(&self, sent: Result<(), SocketError>) -> Check {
         let Config { if_addr, port, .. } = self.config;
         let name = if self.config.broadcast_only { "broadcast" } else { "multicast" };
@@ -264,6 +280,7 @@ impl Observer<'_> {
             "allow UDP port {port} to {groups} in the firewall of this machine ('nft list ruleset' shows it), set \
              multicast_if to the address of an interface that carries multicast, or list some seeds in unicast"
         );
+        // If other nodes' heartbeats arrive, multicast works at least in part.
         if self.nodes.is_empty() {
             Check::fail(name, message, help)
         } else {

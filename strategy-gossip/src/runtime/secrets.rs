@@ -1,4 +1,4 @@
-//! Reads the secrets of a topology repeatedly, because files may change.
+//! Reads a topology's secrets, and notices when they have been rotated.
 
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -47,14 +47,20 @@ impl Secrets {
             };
             Reason::from(format!("{:#}", Error::new(err))).with_help(help)
         })?;
+
         let bytes = |secret: String| if self.is_hex { from_hex(&secret) } else { Some(secret.into_bytes()) };
         let secrets: Vec<_> = secrets.into_iter().map(bytes).collect::<Option<_>>().ok_or_else(|| {
             Reason::from("the secret is not hexadecimal")
                 .with_help("write 0x and two digits for each byte, or remove secret_is_hex")
         })?;
-        if self.hash.replace(self.hasher.hash_one(&secrets)) == self.hash {
+
+        let hash = Some(self.hasher.hash_one(&secrets));
+        if hash == self.hash {
             return Ok(None);
         }
+        self.hash = hash;
+        tracing::debug!(count = secrets.len(), "loaded new secrets");
+
         Ok(Some(match self.kind {
             StrategyKind::Gossip => Protection::gossip(&secrets),
             StrategyKind::Authenticated => Protection::authenticated_gossip(&secrets),

@@ -1,4 +1,4 @@
-//! Running topology: connects the protocol with the sockets and the daemon.
+//! A running topology, which wires the protocol to the socket and the daemon.
 
 use std::{
     collections::BTreeMap,
@@ -19,20 +19,19 @@ use crate::{
 
 /// Maximum number of datagrams that are received before the clock is read again.
 const BATCH_DATAGRAMS_MAX: usize = 64;
-/// Time between two readings of the secret.
+/// How often to reread the secret.
 const SECRET_INTERVAL: Duration = Duration::from_secs(5);
-/// Number of intervals without any heartbeat, including own ones, after which multicast appears to be
-/// blocked.
+/// After this many intervals without even our own heartbeat, multicast is probably blocked.
 const SILENT_INTERVALS: u32 = 3;
 /// Number of copies of a leave message, because datagrams can be lost.
 const LEAVE_COPIES: usize = 3;
 /// Time between these copies, because consecutive datagrams are often lost together.
 const LEAVE_INTERVAL: Duration = Duration::from_millis(5);
-/// Time after a change of the local node in which messages of its previous incarnation may still arrive.
+/// For how long after a local change our previous incarnation's messages may still loop back.
 const LATE_MAX: Duration = Duration::from_secs(2);
-/// Time after the first node in which a watcher receives the others.
+/// How long a watcher waits for the remaining nodes after hearing the first.
 const FIRST_LIST_TIME: Duration = Duration::from_secs(1);
-/// Time after the last such datagram when a problem that datagrams reveal counts as solved.
+/// A problem that datagrams reveal counts as fixed this long after the last of them.
 const PROBLEM_SHOWN_FOR: Duration = Duration::from_secs(15);
 
 /// Running topology.
@@ -47,7 +46,7 @@ pub(super) struct RunningTopology {
     secret_due: Instant,
     /// Time when the last heartbeat was received, or when the socket was opened.
     received_at: Instant,
-    /// End of the first heartbeat interval, if it is in the future. Until then, nodes may still be unknown.
+    /// When the first heartbeat interval ends, until it has. We may not have heard every node before then.
     complete_at: Option<Instant>,
     health: Problems,
     /// Time of the last change of the local node.
@@ -83,9 +82,11 @@ impl RunningTopology {
     /// Handles a change of the local node.
     pub(super) fn handle_local(&mut self, now: Instant) {
         let local = self.ctx.local();
-        if std::mem::replace(&mut self.is_present, local.present) && !local.present {
+        if self.is_present && !local.present {
             tracing::info!("gossip only receives until the local node is part of the cluster");
         }
+        self.is_present = local.present;
+
         match self.protocol.try_set_local(local, now) {
             Ok(()) => self.health.clear(Problem::Size),
             Err(too_large) => {
@@ -105,6 +106,7 @@ impl RunningTopology {
         if self.transport.retry_at().is_some_and(|due| at >= due) {
             self.open(at);
         }
+
         for datagram in self.protocol.poll_transmit(now) {
             self.send(at, &datagram);
         }
@@ -114,12 +116,13 @@ impl RunningTopology {
             // The daemon shows the reason. Each node is reported again with its next heartbeat.
             tracing::debug!(%refused, "changes were refused");
         }
+
         if self.silence_due().is_some_and(|due| at >= due) {
             self.handle_silence(at);
         }
         self.complete_at.take_if(|due| at >= *due);
-        // A watcher cannot distinguish a cluster without nodes from one that it does not reach. With seeds, the
-        // daemon itself reports that.
+        // A watcher can't tell an empty cluster from one that it can't reach. With seeds, the daemon reports
+        // this itself.
         if self.complete_at.is_none() && self.protocol.awaits_first_node() && self.config.unicast.is_empty() {
             let help =
                 "start a node, or check `port` and `secret`; without multicast, list some seeds in `unicast`";
@@ -128,11 +131,14 @@ impl RunningTopology {
             self.health.clear(Problem::NoNode);
             self.complete_at = Some(at + FIRST_LIST_TIME);
         }
+
         match self.health.reason(at) {
             Some(reason) => self.ctx.degraded(reason),
+            // Don't claim to be healthy while the list may still be incomplete.
             None if self.complete_at.is_some() => {}
             None => self.ctx.healthy(),
         }
+
         let due = [
             self.transport.retry_at(),
             Some(self.protocol.poll_timeout()),
@@ -162,8 +168,8 @@ impl RunningTopology {
         self.protocol.request_heartbeat(now);
     }
 
-    /// Returns when missing heartbeats become a problem. This applies only if own multicast heartbeats should
-    /// return.
+    /// Returns when silence becomes a problem. It only does if our own heartbeats ought to loop back, and no
+    /// other problem explains why they don't.
     fn silence_due(&self) -> Option<Instant> {
         let problems = [Problem::Secret, Problem::Socket, Problem::Send];
         let is_expected = self.config.needs_multicast()
@@ -183,10 +189,9 @@ impl RunningTopology {
             )
         };
         let wait = self.protocol.interval() * SILENT_INTERVALS;
-        let reason = format!("no heartbeat has arrived for {wait:?}, not even an own one");
+        let reason = format!("no heartbeat has arrived for {wait:?}, not even from this node");
         self.health.set(Problem::Silence, Reason::from(reason).with_help(help));
-        // The interface may have been replaced. Then this machine is no longer a member of the multicast
-        // groups.
+        // If the interface was replaced, we have lost our group memberships. A new socket joins them again.
         self.open(now);
     }
 
@@ -213,6 +218,7 @@ impl RunningTopology {
                 }
             }
         }
+
         for (received, count) in tally {
             self.ctx.count(received.counter(), count);
             // Any message shows that the network carries heartbeats.
@@ -227,6 +233,7 @@ impl RunningTopology {
     /// Reports problems that a datagram reveals.
     fn handle_received(&mut self, now: Instant, from: Ipv4Addr, received: Received) {
         let (problem, reason) = match received {
+            // Right after a local change, this is probably just our previous incarnation looping back.
             Received::Namesake if now.saturating_duration_since(self.local_since) >= LATE_MAX => {
                 let Some(name) = self.ctx.local().name else { return };
                 let reason = format!("two nodes use the name {name}: this node, and a node at {from}");

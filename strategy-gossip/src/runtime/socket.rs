@@ -1,4 +1,4 @@
-//! UDP socket with the port and the options of libcluster.
+//! The UDP socket, set up the way libcluster does it.
 //!
 //! All datagrams are multicast or broadcast, so every process that shares the port receives them.
 
@@ -13,13 +13,13 @@ use tokio::net::UdpSocket;
 
 use crate::{config::Config, platform, protection::DATAGRAM_BYTES_MAX};
 
-/// Size of a buffer for one datagram. The last byte reveals a datagram that is too long.
+/// One byte more than the largest datagram, so that we can tell when one was too long.
 pub(super) const BUFFER_BYTES: usize = DATAGRAM_BYTES_MAX + 1;
 /// Requested size of the receive buffer: room for several thousand heartbeats. The kernel grants what its
 /// settings allow.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
-/// Open socket.
+/// A bound socket, which may have failed to join its groups.
 #[derive(Debug)]
 pub(super) struct OpenSocket {
     socket: UdpSocket,
@@ -27,7 +27,7 @@ pub(super) struct OpenSocket {
     pub(super) group_error: Option<SocketError>,
 }
 
-/// Error of a socket, with a suggested fix.
+/// A socket error, with a suggested fix.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action}: {source}")]
 pub(super) struct SocketError {
@@ -57,9 +57,11 @@ impl OpenSocket {
         if let Err(err) = socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES) {
             tracing::debug!(%err, "receive buffer keeps its size");
         }
+
         let address = SocketAddrV4::new(config.if_addr, config.port.get());
         platform::share_port(&socket).map_err(failed)?;
         socket.bind(&address.into()).map_err(|source| error(format!("bind {address}"), source, bind_help))?;
+        // Keep the socket even if this fails, because with seeds a machine without multicast is normal.
         let group_error = if config.broadcast_only { None } else { join(&socket, config).err() };
         let socket = UdpSocket::from_std(StdUdpSocket::from(socket)).map_err(failed)?;
         Ok(Self { socket, group_error })
@@ -81,7 +83,7 @@ impl OpenSocket {
 
     /// Sends a datagram to a group, without waiting. Returns `false` if the kernel has no room at the moment.
     pub(super) fn send_to_group(&self, datagram: &[u8], to: SocketAddrV4) -> Result<bool, SocketError> {
-        // tokio cannot send until it has seen the socket ready.
+        // Bypass tokio, whose `try_send_to` fails until the runtime has seen the socket become writable.
         match SockRef::from(&self.socket).send_to(datagram, &to.into()) {
             Ok(_) => Ok(true),
             Err(err) if err.kind() == ErrorKind::WouldBlock => Ok(false),
@@ -98,6 +100,7 @@ impl OpenSocket {
 fn join(socket: &Socket, config: &Config) -> Result<(), SocketError> {
     let interface = config.multicast_if.unwrap_or(Ipv4Addr::UNSPECIFIED);
     let failed = |source| error(format!("use multicast on {interface}"), source, |_| OTHER_INTERFACE);
+    // Other nodes on this machine need to hear us, and our own heartbeats show that multicast works.
     socket.set_multicast_loop_v4(true).map_err(failed)?;
     socket.set_multicast_ttl_v4(config.multicast_ttl.into()).map_err(failed)?;
     platform::exclude_other_groups(socket).map_err(failed)?;

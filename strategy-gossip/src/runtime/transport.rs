@@ -1,4 +1,4 @@
-//! Sends and receives datagrams. If the socket fails, it is opened again after a while.
+//! Sends and receives datagrams, and reopens the socket with backoff when it fails.
 
 use std::{
     future, io,
@@ -53,6 +53,7 @@ impl Transport {
 
     /// Opens the socket, or opens it again.
     pub(super) fn open(&mut self, now: Instant, config: &Config, health: &mut Problems) {
+        // Close the old socket first.
         self.socket = None;
         self.retry_at = None;
         match OpenSocket::try_new(config) {
@@ -91,10 +92,12 @@ impl Transport {
 
     /// Sends a datagram to each group, without waiting. Returns the name of the counter for each attempt.
     pub(super) fn send(&mut self, now: Instant, datagram: &[u8], health: &mut Problems) -> Vec<&'static str> {
-        // If the interface of the groups does not exist, the routing table would choose another one.
-        let Some(socket) = self.socket.as_ref().filter(|socket| socket.group_error.is_none()) else {
+        let Some(socket) = &self.socket else { return Vec::new() };
+        // If the groups' interface doesn't exist, the routing table would send this out through another one.
+        if socket.group_error.is_some() {
             return Vec::new();
-        };
+        }
+
         let results = Vec::from_iter(self.groups.iter().map(|group| socket.send_to_group(datagram, *group)));
         if let Some(err) = results.iter().find_map(|result| result.as_ref().err()) {
             // The interface may have been replaced by another one, which a new socket finds.
@@ -103,6 +106,7 @@ impl Transport {
             health.clear(Problem::Send);
             self.failures = 0;
         }
+
         results
             .iter()
             .map(|it| if matches!(it, Ok(true)) { "datagrams_sent" } else { "datagrams_unsent" })
@@ -114,7 +118,9 @@ impl Transport {
         if self.needs_multicast {
             health.set(problem, err.reason());
         }
+        // Every failed send ends up here, and mustn't postpone a retry that is already scheduled.
         if self.retry_at.is_none() {
+            tracing::debug!(%err, ?problem, "the gossip socket will be reopened");
             self.failures = self.failures.saturating_add(1);
             self.retry_at = Some(now + RETRY.wait(self.failures, fastrand::f64()));
         }

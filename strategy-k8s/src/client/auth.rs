@@ -1,5 +1,5 @@
-//! HTTP middleware for requests to the API server: adds the token, limits the time and the rate, and reports
-//! the outcome.
+//! Middleware for requests to the API server. It adds the token, applies a timeout, rate-limits watches, and
+//! reports each outcome.
 
 use std::{
     future::Future,
@@ -23,10 +23,10 @@ use tower::{BoxError, Service, ServiceExt as _};
 
 use super::token::TokenFile;
 
-/// Time limit until the response begins. The response of a watch begins immediately.
+/// Timeout for the response headers. Even a watch sends those immediately.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Minimum time between the starts of two watches. Without it, a server or proxy that ends each watch
-/// immediately would be flooded.
+/// Minimum time between starting two watches, so that we don't flood a server or proxy that ends each one at
+/// once.
 const WATCH_INTERVAL_MIN: Duration = Duration::from_millis(500);
 
 /// Middleware around an HTTP service.
@@ -41,13 +41,13 @@ pub(crate) struct AuthService<S> {
 /// Channel for the outcome of each request.
 pub(crate) type OutcomeSender = mpsc::UnboundedSender<RequestOutcome>;
 
-/// Outcome of a request.
+/// What became of a request. kube's watcher renews watches silently, so this is the only way to see them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RequestOutcome {
     pub(crate) is_watch: bool,
     /// HTTP status. `None` without a response.
     pub(crate) status: Option<StatusCode>,
-    /// Time for which the API server accepts no further requests.
+    /// The server's `Retry-After`.
     pub(crate) retry_after: Option<Duration>,
 }
 
@@ -74,6 +74,7 @@ where
     type Future = Pin<Box<dyn Future<Output = Result<Response<B>, BoxError>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        // `send_once` waits for the inner service to be ready.
         Poll::Ready(Ok(()))
     }
 
@@ -88,6 +89,7 @@ where
             }
             let outcomes = service.outcomes.clone();
             let response = service.send(parts).await;
+
             let headers = response.as_ref().ok().map(Response::headers);
             let retry_after =
                 headers.and_then(|headers| headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok());
@@ -109,8 +111,8 @@ where
     S::Error: Into<BoxError>,
     S::Future: Send,
 {
-    /// Sends a request without a body. If the token is refused and the file contains another one by now,
-    /// sends the request again.
+    /// Sends a request without a body. If the token is rejected and has been rotated in the meantime, retries
+    /// once with the new one.
     async fn send(self, mut parts: Parts) -> Result<Response<B>, BoxError> {
         let Some(token) = self.token else {
             return send_once(self.inner, parts).await;
@@ -118,6 +120,7 @@ where
         let first = token.header()?;
         parts.headers.insert(AUTHORIZATION, first.clone());
         let response = send_once(self.inner.clone(), parts.clone()).await?;
+
         if response.status() == StatusCode::UNAUTHORIZED {
             let second = token.header()?;
             if second != first {
@@ -142,6 +145,7 @@ where
 }
 
 async fn limit_rate(last_watch: &Mutex<Option<Instant>>) {
+    // Reserve a slot under the lock, but sleep outside it.
     let earliest = {
         let mut last = last_watch.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

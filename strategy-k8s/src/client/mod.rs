@@ -1,4 +1,4 @@
-//! Client of the API server: its address, certificates, credentials and proxy.
+//! Builds the API server's client from its address, certificates, credentials and proxy.
 
 mod auth;
 mod pinned;
@@ -39,7 +39,7 @@ use crate::{
     url::{self, UrlError},
 };
 
-/// Time limit for a connection attempt.
+/// Timeout for a connection attempt.
 const CONNECT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Maximum number of bytes that are read from a connection at a time.
@@ -48,7 +48,7 @@ const READ_BYTES_MAX: usize = 64 * 1024;
 /// Connector for TCP connections to the API server or its proxy.
 type TcpConnector = BoxCloneSyncService<Uri, TokioIo<TcpStream>, io::Error>;
 
-/// Resolved settings of the client.
+/// The client's settings, resolved from the options, the environment and files.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientConfig {
     config: Config,
@@ -60,7 +60,7 @@ pub(crate) struct ClientConfig {
     pub(crate) namespace: Option<String>,
 }
 
-/// Error of the settings. The strategy tries again, because missing files may appear later.
+/// Why the client can't be set up. The strategy retries, because missing files may appear later.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ClientConfigError {
     /// A file of the service account is missing.
@@ -72,7 +72,7 @@ pub(crate) enum ClientConfigError {
     /// The file of the option is missing or invalid.
     #[error("cannot read kubernetes_trusted_peer_cert_file {path:?}: {source}")]
     PinnedCertificates { path: PathBuf, source: io::Error },
-    /// The kubeconfig is missing or invalid. The original error is not stored, because it quotes the file.
+    /// The kubeconfig is missing or invalid. We drop the original error, because it may quote credentials.
     #[error("kubeconfig {path:?}: {message}")]
     Kubeconfig { path: PathBuf, message: String },
     /// The token would be sent without encryption.
@@ -117,6 +117,7 @@ impl ClientConfig {
             Some(path) => Self::of_kubeconfig(path, config.context.as_deref()).await?,
             None => Self::of_service_account(config, environment)?,
         };
+
         if let Some(ca) = &config.ca_file {
             resolved.config.root_cert = Some(Vec::new());
             resolved.config.root_cert_file = Some(readable(ca)?);
@@ -124,8 +125,9 @@ impl ClientConfig {
         if let Some(url) = &config.proxy_url {
             resolved.config.proxy_url = Some(url::proxy_url(url)?);
         }
-        // Only the option can disable the verification. In a kubeconfig, this setting is easily copied by
-        // accident.
+
+        // Only our own option can turn verification off. In a kubeconfig, that setting is too easily copied
+        // by accident.
         resolved.config.accept_invalid_certs = config.insecure_skip_tls_verify;
         if resolved.config.cluster_url.scheme_str() == Some("http") && !config.insecure_skip_tls_verify {
             return Err(ClientConfigError::NoTls(resolved.server()));
@@ -143,6 +145,7 @@ impl ClientConfig {
             (None, Some(in_pod)) => url::api_server_url(in_pod, &domain)?,
             (None, None) => url::api_server_url("kubernetes.default.svc", &domain)?,
         };
+
         let mut kube = Config::new(url);
         let pinned = config.kubernetes_trusted_peer_cert_file.clone();
         if pinned.is_some() {
@@ -153,6 +156,7 @@ impl ClientConfig {
             kube.root_cert = Some(Vec::new());
             kube.root_cert_file = Some(readable(&config.service_account("ca.crt"))?);
         }
+
         let namespace = std::fs::read_to_string(config.service_account("namespace")).ok();
         let namespace = namespace.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
         let token = config.service_account("token");
@@ -168,12 +172,14 @@ impl ClientConfig {
         let kubeconfig = Kubeconfig::read_from(path).map_err(invalid)?;
         let options =
             KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
-        // `kube` would also use a proxy from the environment, which is not in the file.
+
+        // Look up the proxy ourselves, because kube would fall back to one from the environment.
         let named = |name: &str| kubeconfig.contexts.iter().find(|entry| entry.name == name)?.context.clone();
         let cluster =
             context.or(kubeconfig.current_context.as_deref()).and_then(named).map(|context| context.cluster);
         let entry = kubeconfig.clusters.iter().find(|entry| Some(&entry.name) == cluster.as_ref());
         let proxy_url = entry.and_then(|entry| entry.cluster.as_ref()?.proxy_url.clone());
+
         let mut config = Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(invalid)?;
         config.proxy_url =
             proxy_url.filter(|url| !url.is_empty()).map(|url| url::proxy_url(&url)).transpose()?;
@@ -199,13 +205,14 @@ impl ClientConfig {
         self.config.cluster_url.to_string().trim_end_matches('/').to_owned()
     }
 
-    /// Adds TLS to a connector. The CA certificates of a service account are replaced while pods run, so they
-    /// are read for each connection. `kube` alone would read them once a minute.
+    /// Wraps a connector in TLS. A service account's CA certificates can be rotated while pods run, so we
+    /// reread them for each connection, whereas kube would only do so once a minute.
     fn with_tls(
         &self,
         connector: TcpConnector,
     ) -> Result<impl Connect + Clone + Send + Sync + 'static, ClientConfigError> {
         let config = self.clone();
+        // Building one now reports bad certificates at the start rather than on the first request.
         let first = config.https_connector(connector.clone())?;
         let is_replaced =
             self.token.is_some() && (self.config.root_cert_file.is_some() || self.pinned.is_some());
@@ -240,7 +247,7 @@ impl ClientConfig {
         Ok(https.wrap_connector(connector))
     }
 
-    /// Creates a client with a connection of its own. It sends the outcome of each request to `outcomes`.
+    /// Creates a client with its own connection, which sends each request's outcome to `outcomes`.
     pub(crate) fn build(&self, outcomes: OutcomeSender) -> Result<Client, ClientConfigError> {
         let kube = &self.config;
         let failed = |err| ClientConfigError::Client(Box::new(err));
@@ -248,8 +255,9 @@ impl ClientConfig {
         direct.enforce_http(false);
         direct.set_connect_timeout(Some(CONNECT_TIMEOUT));
         let mut builder = HttpClient::builder(TokioExecutor::new());
-        // The buffer of a connection never shrinks.
+        // A connection's buffer never shrinks, so keep it from growing.
         builder.http1_max_buf_size(READ_BYTES_MAX);
+
         let connector = match &kube.proxy_url {
             Some(url) => {
                 let tunnel = Tunnel::new(url.clone(), direct);
@@ -261,6 +269,7 @@ impl ClientConfig {
             }
             None => TcpConnector::new(direct.map_err(io::Error::other)),
         };
+
         let http = builder.build::<_, Body>(self.with_tls(connector)?);
         let http = kube.base_uri_layer().layer(kube.extra_headers_layer().map_err(failed)?.layer(http));
         let token = self.token.clone().map(TokenFile::new);

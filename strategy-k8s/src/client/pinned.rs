@@ -1,5 +1,5 @@
-//! Verifier for `kubernetes_trusted_peer_cert_file`: the API server must have one of the certificates in this
-//! file.
+//! Certificate pinning for `kubernetes_trusted_peer_cert_file`: the API server must present one of the
+//! certificates in that file.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -48,7 +48,8 @@ impl ServerCertVerifier for PinnedVerifier {
             return Err(CertificateError::UnknownIssuer.into());
         }
         match self.inner.verify_server_cert(certificate, intermediates, name, ocsp_response, now) {
-            // `openssl req -x509` makes such certificates. The dates were already verified, but not the name.
+            // `openssl req -x509` marks its certificates as CAs. By this point webpki has checked the dates,
+            // but not the name.
             Err(Error::InvalidCertificate(CertificateError::Other(reason)))
                 if reason.to_string().contains("CaUsedAsEndEntity") =>
             {

@@ -1,4 +1,4 @@
-//! Token of the service account. The kubelet replaces the file before the token expires.
+//! The service account's token, which the kubelet rotates before it expires.
 
 use std::{
     io,
@@ -11,7 +11,7 @@ use http::HeaderValue;
 /// Maximum size of a token in bytes. Most have about 1,000.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
-/// Token file. It is read for each request, which happens about once a minute.
+/// The token file. It is reread for each request, which is only about once a minute.
 #[derive(Debug)]
 pub(crate) struct TokenFile {
     path: PathBuf,
@@ -19,7 +19,7 @@ pub(crate) struct TokenFile {
     last: Mutex<Option<HeaderValue>>,
 }
 
-/// Error of a token file that never contained a valid token.
+/// Why a token file has never yielded a valid token.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TokenError {
     #[error("cannot read the token file {path:?}: {source}")]
@@ -38,19 +38,23 @@ impl TokenFile {
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match self.read() {
             Ok(header) => Ok(last.insert(header).clone()),
-            // The file may be replaced at the moment.
+            // The file may be in the middle of being replaced.
             Err(err) => last.clone().ok_or(err),
         }
     }
 
-    /// Files that were written by hand end with a newline, which is not a part of the token.
     fn read(&self) -> Result<HeaderValue, TokenError> {
-        let unreadable = |source| TokenError::Unreadable { path: self.path.clone(), source };
+        let text = std::fs::read_to_string(&self.path)
+            .map_err(|source| TokenError::Unreadable { path: self.path.clone(), source })?;
+
+        // A hand-written file ends with a newline, which isn't part of the token.
+        let token = text.trim();
         let invalid = || TokenError::Invalid(self.path.clone());
-        let text = std::fs::read_to_string(&self.path).map_err(unreadable)?;
-        let token = Some(text.trim()).filter(|token| (1..=TOKEN_BYTES_MAX).contains(&token.len()));
-        let header = format!("Bearer {}", token.ok_or_else(invalid)?);
-        let mut header = HeaderValue::try_from(header).map_err(|_error| invalid())?;
+        if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
+            return Err(invalid());
+        }
+
+        let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_error| invalid())?;
         header.set_sensitive(true);
         Ok(header)
     }

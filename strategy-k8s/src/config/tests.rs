@@ -67,7 +67,7 @@ fn reports_all_errors_together() {
     let check =
         |value: Value| parse(value).unwrap_err().iter().map(|error| format!("{error}\n")).collect::<String>();
     expect_test::expect![[r#"
-        kubernetes_node_basename: missing: this key is required (Part of the node names before the `@`. For example, "myapp" gives `myapp@10.1.2.3`)
+        kubernetes_node_basename: missing: this key is required (The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`)
     "#]].assert_eq(&check(json!({})));
     expect_test::expect![[r#"
         kubernetes_node_basename: "my@app" cannot be the first part of a node name; write the part before the @, for example "myapp"

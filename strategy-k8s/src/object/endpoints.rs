@@ -1,5 +1,5 @@
-//! Endpoints, the predecessor of EndpointSlices. They contain at most 1,000 addresses, and are deprecated
-//! since Kubernetes 1.33.
+//! Endpoints, the predecessor of EndpointSlices and our fallback. They hold at most 1,000 addresses, and have
+//! been deprecated since Kubernetes 1.33.
 
 use std::sync::Arc;
 
@@ -50,13 +50,15 @@ impl Object for Endpoints {
     /// An address with several ports can be in several subsets. It is ready if it is ready in any of them.
     fn into_endpoints(self, _prefer: Option<IpFamily>) -> Vec<Endpoint> {
         let namespace: Arc<str> = self.metadata.object.namespace.unwrap_or_default().into();
-        let endpoints_of = |(addresses, is_ready): (Option<Vec<Address>>, bool)| {
-            let addresses = addresses.into_iter().flatten();
-            addresses.map(|address| address.into_endpoint(is_ready, &namespace)).collect::<Vec<_>>()
-        };
-        let both = |subset: Subset| [(subset.addresses, true), (subset.not_ready_addresses, false)];
-        let mut endpoints: Vec<Endpoint> =
-            self.subsets.into_iter().flatten().flat_map(both).flat_map(endpoints_of).collect();
+        let mut endpoints = Vec::new();
+        for subset in self.subsets.into_iter().flatten() {
+            for (addresses, is_ready) in [(subset.addresses, true), (subset.not_ready_addresses, false)] {
+                let addresses = addresses.into_iter().flatten();
+                endpoints.extend(addresses.map(|address| address.into_endpoint(is_ready, &namespace)));
+            }
+        }
+
+        // Sort each address's ready entry first, so that it's the one that survives deduplication.
         let is_ready = |endpoint: &Endpoint| endpoint.condition.is_some_and(|condition| condition.ready);
         endpoints.sort_by(|a, b| (&a.address, is_ready(b)).cmp(&(&b.address, is_ready(a))));
         endpoints.dedup_by(|later, earlier| later.address == earlier.address);
@@ -72,7 +74,7 @@ impl Object for Endpoints {
 }
 
 impl Address {
-    /// Endpoints do not show which pods terminate: such pods are not ready, or missing.
+    /// Endpoints don't mark terminating pods. They are just not ready, or missing.
     fn into_endpoint(self, is_ready: bool, namespace: &Arc<str>) -> Endpoint {
         let (pod, namespace) = pod_of(self.target_ref, namespace);
         Endpoint {

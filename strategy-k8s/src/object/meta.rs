@@ -1,9 +1,9 @@
-//! Metadata of an object without unused fields. `managedFields` alone would be a third of a list.
+//! Object metadata without the fields we don't use. `managedFields` alone makes up a third of a list.
 
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
-/// Annotation of Endpoints that contain only a part of their addresses.
+/// The annotation that marks truncated Endpoints.
 pub(super) const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 
 /// Metadata of an object.
@@ -27,6 +27,7 @@ impl<'de> Deserialize<'de> for Meta {
             annotations: Option<std::collections::BTreeMap<String, String>>,
             deletion_timestamp: Option<IgnoredAny>,
         }
+
         let raw = RawMeta::deserialize(deserializer)?;
         let annotations = raw.annotations.map(|mut annotations| {
             annotations.retain(|key, _| key == OVER_CAPACITY);

@@ -1,6 +1,6 @@
-//! Types for the objects of the Kubernetes API. They contain only the necessary fields.
+//! Minimal types for the API objects that we read.
 //!
-//! The types of `k8s-openapi` have many more fields, which would be parsed and dropped for thousands of
+//! The types in `k8s-openapi` have many more fields, which we would parse and throw away for thousands of
 //! objects.
 
 mod endpoints;
@@ -50,7 +50,7 @@ pub(crate) trait Object:
 {
     /// Kind of the object.
     const KIND: ObjectKind;
-    /// Number of objects per page of a list. A page is in memory as JSON and as objects at the same time.
+    /// How many objects to request per page. A page is held in memory twice, as JSON and parsed.
     const PAGE: u32;
 
     /// Returns the endpoints. For a pod with both IP families, this is the address of the preferred family,
@@ -62,7 +62,7 @@ pub(crate) trait Object:
         None
     }
 
-    /// Whether the object contains only a part of its addresses.
+    /// Whether the object lists only some of its addresses.
     fn is_truncated(&self) -> bool {
         false
     }

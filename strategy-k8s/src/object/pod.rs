@@ -1,4 +1,4 @@
-//! Pods, for clusters of pods without a Service.
+//! Pods, for clusters that have no Service.
 
 use serde::Deserialize;
 
@@ -73,10 +73,14 @@ impl Pod {
     fn address(&self, prefer: Option<IpFamily>) -> Option<&str> {
         let mut addresses =
             self.status.pod_ips.iter().filter_map(|ip| ip.ip.as_deref()).filter(|ip| !ip.is_empty());
-        let preferred =
-            prefer.and_then(|_| addresses.clone().find(|address| IpFamily::of(address) == prefer));
-        let main = self.status.pod_ip.as_deref().filter(|ip| !ip.is_empty());
-        preferred.or(main).or_else(|| addresses.next())
+        if prefer.is_some()
+            && let Some(preferred) = addresses.clone().find(|address| IpFamily::of(address) == prefer)
+        {
+            return Some(preferred);
+        }
+
+        let primary = self.status.pod_ip.as_deref().filter(|ip| !ip.is_empty());
+        primary.or_else(|| addresses.next())
     }
 
     fn into_endpoint(self, address: String) -> Endpoint {
@@ -84,9 +88,11 @@ impl Pod {
         let is_ready =
             status.conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True");
         let condition = match status.phase.as_str() {
+            // A finished pod still shows its address, which may already belong to another pod.
             "Succeeded" | "Failed" => None,
             _ => Some(Condition::new(Some(is_ready), None, Some(metadata.is_terminating))),
         };
+
         let labels = metadata.object.labels.unwrap_or_default();
         let uid = metadata.object.uid.unwrap_or_default();
         Endpoint {

@@ -1,4 +1,4 @@
-//! EndpointSlices, which contain the pods of a Service, up to 100 each.
+//! EndpointSlices, each of which lists up to 100 of a Service's pods.
 
 use std::sync::Arc;
 
@@ -99,12 +99,13 @@ impl SliceEndpoint {
     }
 }
 
-/// Returns the pod of an endpoint, and its namespace. An endpoint that was written by hand has no pod, and
-/// the namespace of its object.
+/// Returns an endpoint's pod and namespace. A hand-written endpoint has no pod, and takes its object's
+/// namespace.
 pub(super) fn pod_of(target: Option<TargetRef>, namespace: &Arc<str>) -> (Option<PodRef>, Arc<str>) {
     let Some(target) = target else {
         return (None, Arc::clone(namespace));
     };
+    // Share the object's string in the usual case, where the namespace is the same.
     let other = target.namespace.as_deref().filter(|other| **other != **namespace && !other.is_empty());
     let namespace = other.map_or_else(|| Arc::clone(namespace), Into::into);
     let name = if target.kind == "Pod" { target.name } else { None };

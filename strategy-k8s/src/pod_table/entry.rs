@@ -1,4 +1,4 @@
-//! Entries of the pod table.
+//! The pod table's entries.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use cluster_sdk::{Node, NodeName};
 
 use crate::{endpoint::Endpoint, naming::NamingError, object::ObjectKey, observation::ObservedPod};
 
-/// Identity of a pod. For an address without a pod, it is the address.
+/// Identifies a pod by its UID, or an address without a pod by that address.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) struct PodKey(Arc<str>);
 
@@ -24,14 +24,14 @@ pub(super) struct PodEntry {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum PodState {
     Node(Node),
-    /// The pod is not included: it terminates, has ended, or is not ready.
+    /// The pod has ended.
     Excluded,
     /// No object contains the pod, except with an address of the other IP family.
     #[default]
     Unlisted,
     /// The pod has no valid node name.
     NamingError(NamingError),
-    /// This process runs in the pod, and the local node has another name than this one.
+    /// This is our own pod, but the local node isn't called by this name.
     OwnPod(NodeName),
 }
 
@@ -53,8 +53,8 @@ impl PodState {
         }
     }
 
-    /// Whether a pod that changes to the state `next` has left. Its objects show this, or showed it before
-    /// they stopped to contain the pod.
+    /// Whether a pod that moves to `next` has really left: its objects say so, or said so before they dropped
+    /// it.
     pub(super) fn has_left(&self, next: &Self) -> bool {
         *next == Self::Excluded || matches!(self, Self::Node(node) if node.is_leaving() || !node.is_ready())
     }

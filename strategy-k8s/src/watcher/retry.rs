@@ -1,4 +1,4 @@
-//! Waiting times between attempts, and when to check an unexpected response again.
+//! Decides how long to wait between attempts, and when to double-check a surprising response.
 
 use std::time::Duration;
 
@@ -8,24 +8,24 @@ use tokio::time::Instant;
 
 use crate::client::RequestOutcome;
 
-/// Backoff between attempts. The maximum is short, because an operator who fixes a problem waits for the
-/// result.
+/// Backoff between attempts. The cap is low, because an operator who has fixed a problem is waiting to see it
+/// work.
 pub(crate) const BACKOFF: Backoff =
     Backoff { first: Duration::from_millis(100), cap: Duration::from_millis(1_500) };
-/// Backoff while the API server refuses all requests. Its maximum is longer, because all pods lack the same
-/// permission.
+/// Backoff while every request is refused. The cap is higher, because all pods lack the same permission and
+/// retry together.
 const REFUSAL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(30) };
-/// Maximum wait that the API server can request.
+/// The longest `Retry-After` that we honor.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
 /// Time without an error after which a watch is healthy.
 const HEALTHY_AFTER: Duration = Duration::from_millis(200);
-/// Maximum duration of an interrupted watch. An interrupted watch has sent no event.
+/// A watch that ends sooner than this without an event was cut short.
 const SHORT_WATCH_MAX: Duration = Duration::from_secs(5);
 /// Number of interrupted watches in a row after which the strategy polls.
 const SHORT_WATCHES_MAX: u32 = 5;
 /// Minimum age of the last list for an immediate new list.
 const RELIST_INTERVAL_MIN: Duration = Duration::from_millis(500);
-/// Number of times that an unexpected response is checked again.
+/// How many times a surprising response is double-checked.
 const RECHECKS_MAX: u32 = 5;
 
 /// State that is kept between attempts.
@@ -69,12 +69,14 @@ impl RetryState {
         self.last_list.is_none_or(|at| now.saturating_duration_since(at) >= RELIST_INTERVAL_MIN)
     }
 
-    /// Whether to check a sudden refusal or an empty list again. An API server that has just started sends
-    /// such responses until it has read its Roles and objects. Counts the response.
+    /// Whether to double-check a sudden refusal or an empty list, and counts the attempt. An API server that
+    /// has just started sends those until it has loaded its Roles and objects.
     pub(crate) fn should_recheck(&mut self) -> bool {
-        let should_recheck = self.rechecks < RECHECKS_MAX;
-        self.rechecks += u32::from(should_recheck);
-        should_recheck
+        if self.rechecks >= RECHECKS_MAX {
+            return false;
+        }
+        self.rechecks += 1;
+        true
     }
 
     /// Handles the outcome of a request.
@@ -85,6 +87,7 @@ impl RetryState {
                 self.last_watch.is_some_and(|last| now.saturating_duration_since(last) < SHORT_WATCH_MAX);
             self.short_watches = if is_short { self.short_watches.saturating_add(1) } else { 0 };
             self.last_watch = Some(now);
+            // A 200 doesn't prove much, because an error can still arrive as the watch's first event.
             if self.is_failing() {
                 self.healthy_at = Some(now + HEALTHY_AFTER);
             }

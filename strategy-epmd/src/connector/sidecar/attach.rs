@@ -1,4 +1,4 @@
-//! Connects to the local BEAM node, reads its settings, and starts to watch its connections.
+//! Connects to the local BEAM node, reads its settings, and starts watching its connections.
 
 use std::{
     rc::{Rc, Weak},
@@ -31,20 +31,20 @@ use crate::{
     epmd::EpmdError,
 };
 
-/// Time limit of a connection attempt to the local node.
+/// Timeout for connecting to the local node.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time limit of a request to the local node.
+/// Timeout for a request to the local node.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of queued events.
 const EVENTS_MAX: usize = 4_096;
 
-/// Established session with its events.
+/// A new session and its events.
 pub(super) struct Attached {
     pub(super) session: BeamSession,
     pub(super) events: mpsc::Receiver<SessionEvent>,
 }
 
-/// Reason why `cluster-host` cannot connect to the local BEAM node.
+/// Why we couldn't attach to the local BEAM node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AttachError {
     #[error("{0}")]
@@ -57,8 +57,8 @@ pub(super) enum AttachError {
     Unnamed,
 }
 
-/// Class of a failure. Further failures of the same class are not reported, because only their details
-/// differ.
+/// What a failure means to an operator. Failures of one class differ only in detail, so just the first is
+/// reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FailureClass {
     /// The node does not run.
@@ -170,21 +170,21 @@ pub(super) async fn attach(
     Ok(Attached { session, events })
 }
 
-/// Handles the messages of the BEAM node: responses and requests are answered here, events are passed to the
-/// session. The caller owns the connection.
+/// Handles everything the BEAM node sends: completes calls, answers requests, and forwards events to the
+/// session. The reference to `rpc` is weak so that this task doesn't keep the connection open.
 async fn handle_messages(mut events: Events, rpc: Weak<Rpc>, sender: mpsc::Sender<SessionEvent>) {
-    while let Some(word) = events.recv().await {
+    while let Some(received) = events.recv().await {
         let Some(rpc) = rpc.upgrade() else {
             return;
         };
-        let event = match word {
+        let event = match received {
             ConnectionEvent::Message(Control::Send { .. }, Some(payload)) => rpc
                 .handle_message(&payload)
                 .and_then(|message| NodeEvent::from_term(&message))
                 .map(SessionEvent::Node),
             ConnectionEvent::Message(control, payload) => {
                 if let Some((control, payload)) = responder::respond(control, payload.as_ref()) {
-                    // A closed connection reports its end itself.
+                    // If this fails, a `Closed` event follows.
                     rpc.control(&control, payload.as_ref()).unwrap_or_default();
                 }
                 None
@@ -195,7 +195,7 @@ async fn handle_messages(mut events: Events, rpc: Weak<Rpc>, sender: mpsc::Sende
             }
         };
         if let Some(event) = event {
-            // The session is dropped when the connector stops. Until then, calls are still answered.
+            // The session is gone once the connector stops, but calls in flight still need their answers.
             sender.send(event).await.unwrap_or_default();
         }
     }

@@ -1,7 +1,7 @@
-//! Nodes to which the local BEAM node is connected.
+//! Tracks which nodes the local BEAM node is connected to.
 //!
-//! A hidden node is reported only if `cluster-host` requested the connection. All other hidden nodes are
-//! instances of `cluster-host`, or shells of operators.
+//! A hidden node is reported only if we asked for the connection. The others are daemons or remote shells,
+//! not members.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use cluster_sdk::NodeName;
 /// Maximum number of requested nodes. Beyond it, hidden nodes are not reported.
 const REQUESTED_MAX: usize = 200_000;
 
-/// Connected nodes.
+/// The BEAM node's connections, and the ones we have asked for.
 #[derive(Debug, Default)]
 pub(super) struct ConnectedNodes {
     /// Connected nodes, and whether they are hidden.
@@ -26,14 +26,14 @@ pub(super) struct ConnectionChanges {
 }
 
 impl ConnectedNodes {
-    /// Handles the request to connect to a node.
+    /// Records that we asked to connect to a node.
     pub(super) fn request(&mut self, node: &NodeName) {
         if self.requested.len() < REQUESTED_MAX {
             self.requested.insert(node.clone());
         }
     }
 
-    /// Handles the request to disconnect a node.
+    /// Records that we no longer want the connection.
     pub(super) fn cancel_request(&mut self, node: &NodeName) {
         self.requested.remove(node);
     }
@@ -67,13 +67,14 @@ impl ConnectedNodes {
         self.connected.remove(node).is_some_and(|hidden| self.is_reported(node, hidden))
     }
 
-    /// Replaces the list of all connections. Returns the difference between the reported ones.
+    /// Replaces all connections, and returns how the reported ones have changed.
     pub(super) fn set(&mut self, visible: &[String], hidden: &[String]) -> ConnectionChanges {
         let named = |names: &[String], is_hidden: bool| {
             // A node with an invalid name cannot be a member.
             let names = names.iter().filter_map(|name| NodeName::try_new(name).ok());
             names.map(move |name| (name, is_hidden)).collect::<Vec<_>>()
         };
+
         let before: BTreeSet<_> = self.reported().into_iter().collect();
         self.connected = named(visible, false).into_iter().chain(named(hidden, true)).collect();
         let after: BTreeSet<_> = self.reported().into_iter().collect();

@@ -1,4 +1,4 @@
-//! Settings of the local BEAM node, which are read once per session.
+//! Reads the local BEAM node's settings, once per session.
 
 use std::time::Duration;
 
@@ -9,16 +9,16 @@ use crate::dist::{
     term::Term,
 };
 
-/// Settings that affect the connections of a BEAM node.
+/// The settings that affect a BEAM node's connections. `None` means unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NodeSettings {
     /// `net_ticktime`, if the node returns it.
     pub(super) net_ticktime: Option<Duration>,
     /// Whether the node uses long names.
     pub(super) long_names: Option<bool>,
-    /// `prevent_overlapping_partitions` of the kernel. The default is true since OTP 25.
+    /// The kernel's `prevent_overlapping_partitions`, on by default since OTP 25.
     prevents_partitions: Option<bool>,
-    /// `connect_all` of the kernel. The default is true.
+    /// The kernel's `connect_all`, on by default.
     connects_all: Option<bool>,
 }
 
@@ -26,8 +26,7 @@ pub(super) struct NodeSettings {
 const PREVENTS_SINCE: u32 = 25;
 
 impl NodeSettings {
-    /// Reads the settings. A setting that the node does not return stays unknown. No response at all is an
-    /// error.
+    /// Reads the settings. One that the node can't provide stays unknown, but no answer at all is an error.
     pub(super) async fn read(rpc: &Rpc, within: Duration) -> Result<Self, RpcError> {
         let env = |key: &str| {
             rpc.call("application", "get_env", vec![Term::atom("kernel"), Term::atom(key)], within)
@@ -40,13 +39,17 @@ impl NodeSettings {
             env("connect_all"),
             rpc.call("init", "get_argument", vec![Term::atom("connect_all")], within),
         );
+
         let release = value_of(release)?.and_then(|release| match release {
             Term::Text(text) => String::from_utf8(text).ok()?.parse::<u32>().ok(),
             _ => None,
         });
         let default = release.map(|release| release >= PREVENTS_SINCE);
+
+        // `connect_all` can be turned off on the command line as well as in the kernel's environment.
         let by_argument = value_of(argument)?.is_some_and(|value| is_false_argument(&value));
         let connects = if by_argument { Some(false) } else { setting(value_of(connects)?, Some(true)) };
+
         Ok(Self {
             net_ticktime: value_of(ticktime)?.and_then(|value| seconds(&value)),
             long_names: value_of(long_names)?.and_then(|value| truth(&value)),
@@ -55,7 +58,7 @@ impl NodeSettings {
         })
     }
 
-    /// Returns why closing one connection could close others too, unless this is certainly impossible.
+    /// Returns why closing one connection could close others too, or `None` if it's known to be safe.
     pub(super) fn disconnect_risk(&self) -> Option<&'static str> {
         match (self.prevents_partitions, self.connects_all) {
             (Some(false), _) | (_, Some(false)) => None,
@@ -71,7 +74,7 @@ impl NodeSettings {
     }
 }
 
-/// Returns the value of a function, or `None` if the function does not exist on the node.
+/// Turns a call that failed on the node, such as one to a missing function, into `None`.
 fn value_of(value: Result<Term, RpcError>) -> Result<Option<Term>, RpcError> {
     match value {
         Ok(value) => Ok(Some(value)),

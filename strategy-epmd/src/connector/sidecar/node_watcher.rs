@@ -1,7 +1,7 @@
-//! Process on the local BEAM node that reports the connected nodes and their changes.
+//! A process on the local BEAM node that reports its connections as they come and go.
 //!
-//! The process evaluates an expression, so no code is loaded on the BEAM node. It ends together with the
-//! connection, and never opens a new one.
+//! The process runs in `erl_eval`, so we load no code on the node. It exits when our connection ends, and
+//! never opens a new one.
 
 use std::time::Duration;
 
@@ -10,8 +10,8 @@ use crate::dist::{
     term::{Pid, Term},
 };
 
-/// Source of the process. `N` is this node, and `P` the process of this node. One process sends all messages,
-/// so they arrive in order.
+/// The process's source code. `N` is our node and `P` our pid. A single process sends all messages, so they
+/// arrive in order.
 const SOURCE: &str = "
 process_flag(trap_exit, true),
 erlang:monitor_node(N, true),
@@ -31,7 +31,7 @@ end,
 F(F, tell).
 ";
 
-/// Message of the process.
+/// A message from the process.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum NodeEvent {
     /// List of all connected nodes.
@@ -54,10 +54,12 @@ pub(super) enum NodeEvent {
 pub(super) async fn start(rpc: &Rpc, within: Duration) -> Result<(), RpcError> {
     let unexpected =
         |value: &Term| RpcError::Failed { function: "erl_eval".to_owned(), reason: value.summary() };
+    // The node scans and parses the source itself, which saves us from building its syntax tree.
     let scanned = rpc.call("erl_scan", "string", vec![Term::text(SOURCE)], within).await?;
     let Some([_, tokens, _]) = scanned.as_tuple() else {
         return Err(unexpected(&scanned));
     };
+
     let parsed = rpc.call("erl_parse", "parse_exprs", vec![tokens.clone()], within).await?;
     let expressions = match parsed.as_tuple() {
         Some([status, expressions]) if status.is_atom("ok") => expressions,
@@ -85,7 +87,8 @@ impl NodeEvent {
         let (word, rest) = elements.split_first()?;
         match (word.as_atom()?, rest) {
             ("nodes", [Term::Pid(watcher), visible, hidden]) => {
-                let (visible, hidden) = (names(visible)?, names(hidden)?);
+                let visible = names(visible)?;
+                let hidden = names(hidden)?;
                 Some(Self::Nodes { watcher: watcher.clone(), visible, hidden })
             }
             ("nodeup", [node, kind]) => {

@@ -1,17 +1,17 @@
 //! Keeps a paused node from splitting the healthy nodes.
 //!
-//! A node that continues after a pause finds its connections closed, and reports each loss to all nodes that
-//! it is connected to. Over a new connection, these reports make `global` disconnect the healthy nodes from
-//! each other. So two nodes are connected only if both answer, and both have had the time for their reports.
+//! When a node resumes after a pause, it finds its connections closed and reports each loss to every node it
+//! is connected to. If it has already reconnected, those reports make `global` disconnect the healthy nodes
+//! from each other. So we connect two nodes only once both respond and have had time to send their reports.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use cluster_sdk::NodeName;
 use tokio::time::Instant;
 
-/// Time that a node has for its reports.
+/// How long a resumed node gets to send its reports.
 const SETTLE: Duration = Duration::from_secs(1);
-/// A node that answers a probe later may have continued during the probe.
+/// A node that takes longer to answer a probe may have resumed in the meantime.
 const PROMPT_MAX: Duration = Duration::from_millis(250);
 /// Maximum number of suspects. Beyond it, the first by name is forgotten.
 const SUSPECTS_MAX: usize = 10_000;
@@ -21,7 +21,7 @@ const SUSPECTS_MAX: usize = 10_000;
 pub(super) struct Pauses {
     /// Nodes whose connection was lost, or whose last probe got no answer.
     suspects: BTreeSet<NodeName>,
-    /// Time when the local node answered again, after its connection to `cluster-host` had ended.
+    /// When we last reattached to the local node without it having restarted.
     pub(super) local_continued: Option<Instant>,
 }
 
@@ -34,7 +34,7 @@ impl Pauses {
         }
     }
 
-    /// Returns the time to wait before connecting a node. Both nodes have answered a probe that began at
+    /// Returns how long to wait before connecting to a node. Both nodes have answered a probe that started at
     /// `probed`.
     pub(super) fn wait(&self, node: &NodeName, probed: Instant, now: Instant) -> Duration {
         let has_continued = self.local_continued.is_some_and(|continued| now < continued + SETTLE);

@@ -1,14 +1,14 @@
-//! Node names that the local BEAM node received. It stores each name as an atom until it ends, and a full
-//! atom table ends it.
+//! Limits how many node names we send to the local BEAM node. Each becomes an atom that is never freed, and
+//! the node crashes when its atom table is full.
 
 use std::{cell::RefCell, collections::BTreeSet};
 
 use cluster_sdk::NodeName;
 
-/// Maximum number of names. The default limit of atoms is 1,048,576.
+/// About a fifth of the default atom limit of 1,048,576.
 pub(super) const NAMES_MAX: usize = 200_000;
 
-/// Different names that one BEAM node received.
+/// The distinct names that one BEAM node has received.
 #[derive(Debug, Default)]
 pub(super) struct SentNames(RefCell<BTreeSet<NodeName>>);
 
@@ -27,7 +27,7 @@ impl SentNames {
         self.0.borrow().contains(node)
     }
 
-    /// Handles a restart of the BEAM node.
+    /// Forgets all names, because the BEAM node has restarted.
     pub(super) fn clear(&self) {
         self.0.borrow_mut().clear();
     }

@@ -1,4 +1,4 @@
-//! Session with the local BEAM node: one connection, from its first event to its end.
+//! A session with the local BEAM node, which lasts as long as our connection to it.
 
 use std::{
     cell::{Cell, RefCell},
@@ -35,24 +35,23 @@ use crate::{
     epmd::EpmdError,
 };
 
-/// Time between two complete lists of the connected nodes. Changes in between arrive as events.
+/// How often to ask for the full list of connections. Changes in between arrive as events.
 const LIST_INTERVAL: Duration = Duration::from_secs(5);
-/// Time between an answer of the BEAM node and the next ping.
+/// Time from the BEAM node's answer to the next ping.
 const PING_INTERVAL: Duration = Duration::from_secs(1);
-/// Intervals after an unanswered ping until the node is frozen, which is 5 s after its last answer. They are counted
-/// instead of time, so that a pause of the complete machine is no freeze.
+/// How many intervals a ping may go unanswered before the node counts as frozen, 5 s after its last answer.
+/// Counting intervals instead of time means that pausing the whole machine doesn't look like a freeze.
 const FROZEN_AFTER_INTERVALS: u32 = 4;
-/// Time limit for the check that a node runs.
+/// Timeout for checking that a node is running.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Time limit for the request to connect a node. An unreachable node takes 7 s (`net_setuptime` of the BEAM
-/// node).
+/// Timeout for `connect_node`. The BEAM node gives up on an unreachable node after 7 s (`net_setuptime`).
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(9);
-/// Time without a response after which this node starts its own attempt, to find out the reason.
+/// How long `connect_node` may take before we try the connection ourselves, to find out what's wrong.
 const DIAGNOSIS_AFTER: Duration = Duration::from_secs(1);
-/// Time limit of all other requests.
+/// Timeout for all other requests.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Event for the session.
+/// What the connection's task tells the session.
 #[derive(Debug)]
 pub(super) enum SessionEvent {
     Node(NodeEvent),
@@ -60,7 +59,7 @@ pub(super) enum SessionEvent {
     Closed(String),
 }
 
-/// Information about the BEAM node and its connection.
+/// What we learned about the BEAM node while attaching.
 #[derive(Debug)]
 pub(super) struct SessionInfo {
     pub(super) name: NodeName,
@@ -68,8 +67,7 @@ pub(super) struct SessionInfo {
     pub(super) settings: NodeSettings,
     pub(super) cookie: Cookie,
     pub(super) dialer: Dialer,
-    /// Warning about a setting that an operator should fix, although everything works. `doctor` reports it
-    /// too.
+    /// Something that works but that an operator should fix. `doctor` reports it too.
     pub(super) warning: Option<Reason>,
     pub(super) silence: TickTime,
 }
@@ -86,7 +84,7 @@ pub(super) struct BeamSession {
     ctx: RefCell<Option<ConnectorContext>>,
     /// Notified after each complete list of the nodes.
     list_received: Notify,
-    /// Time of the first unanswered request for a list.
+    /// When we sent the oldest request for a list that is still unanswered.
     requested_at: Cell<Option<Instant>>,
 }
 
@@ -125,18 +123,18 @@ impl BeamSession {
         LocalIdentity::new(self.info.name.clone(), self.info.creation.into()).outliving_host()
     }
 
-    /// Starts to report the connections, beginning with the existing ones.
+    /// Starts reporting connections, beginning with the existing ones.
     pub(super) fn begin(&self, ctx: ConnectorContext) {
         ctx.set_connections(&self.nodes.borrow().reported());
         self.ctx.replace(Some(ctx));
     }
 
-    /// Handles a sign that the BEAM node has just continued after a pause.
+    /// Records that the BEAM node may have just resumed after a pause.
     pub(super) fn handle_local_pause(&self) {
         self.pauses.borrow_mut().local_continued = Some(Instant::now());
     }
 
-    /// Handles the events of the BEAM node until the connection ends. Returns the reason.
+    /// Handles the BEAM node's events until the connection ends, and returns why it ended.
     pub(super) async fn run(&self, mut events: mpsc::Receiver<SessionEvent>) -> String {
         let mut list_interval = interval_at(Instant::now() + LIST_INTERVAL, LIST_INTERVAL);
         loop {
@@ -148,7 +146,9 @@ impl BeamSession {
                 },
                 now = list_interval.tick() => {
                     let silence_max = self.info.silence.silence_max();
-                    if self.requested_at.get().is_some_and(|requested_at| now.saturating_duration_since(requested_at) > silence_max) {
+                    // Ticks can keep the connection alive even though the watcher process is stuck or gone.
+                    let waited = self.requested_at.get().map(|at| now.saturating_duration_since(at));
+                    if waited > Some(silence_max) {
                         return format!("the BEAM node has not answered for {silence_max:?}");
                     }
                     if self.request_list().is_err() {
@@ -159,12 +159,12 @@ impl BeamSession {
         }
     }
 
-    /// Pings the BEAM node, and reports when it becomes frozen, and when it continues.
+    /// Pings the BEAM node, and calls `report` when it freezes (`true`) and when it resumes (`false`).
     pub(super) async fn watch(&self, report: impl Fn(bool)) -> Infallible {
         let mut missed = 0;
         loop {
             sleep(PING_INTERVAL).await;
-            // One ping is enough, because a frozen node keeps it.
+            // One ping is enough, because a frozen node answers it when it resumes.
             let mut ping = pin!(self.rpc.call("erlang", "node", vec![], self.info.silence.silence_max()));
             let answer = loop {
                 if let Ok(answer) = timeout(PING_INTERVAL, &mut ping).await {
@@ -172,11 +172,18 @@ impl BeamSession {
                 }
                 missed += 1;
                 if missed == FROZEN_AFTER_INTERVALS {
+                    tracing::debug!(node = %self.name(), "the BEAM node is frozen");
                     report(true);
                 }
             };
-            if answer.is_ok() && std::mem::take(&mut missed) >= FROZEN_AFTER_INTERVALS {
-                report(false);
+
+            // A failed ping is no sign of life, so the count carries over to the next one.
+            if answer.is_ok() {
+                if missed >= FROZEN_AFTER_INTERVALS {
+                    tracing::debug!(node = %self.name(), "the BEAM node has resumed");
+                    report(false);
+                }
+                missed = 0;
             }
         }
     }
@@ -199,16 +206,17 @@ impl BeamSession {
                 self.list_received.notify_waiters();
             }
             NodeEvent::Up { node, is_hidden } => {
-                if let Ok(node) = NodeName::try_new(&node)
-                    && self.nodes.borrow_mut().up(&node, is_hidden)
-                {
+                // A node with an invalid name can't be a member.
+                let Ok(node) = NodeName::try_new(&node) else { return };
+                let is_reported = self.nodes.borrow_mut().up(&node, is_hidden);
+                if is_reported {
                     self.report(&ConnectionChanges { up: vec![node], down: vec![] }, "");
                 }
             }
             NodeEvent::Down { node, reason } => {
-                if let Ok(node) = NodeName::try_new(&node)
-                    && self.nodes.borrow_mut().down(&node)
-                {
+                let Ok(node) = NodeName::try_new(&node) else { return };
+                let was_reported = self.nodes.borrow_mut().down(&node);
+                if was_reported {
                     self.report(&ConnectionChanges { up: vec![], down: vec![node] }, &explain(&reason));
                 }
             }
@@ -220,12 +228,14 @@ impl BeamSession {
     }
 
     fn report(&self, change: &ConnectionChanges, reason: &str) {
+        // A pause is one way to lose a connection, so reconnect to such a node with care.
         for node in &change.down {
             self.pauses.borrow_mut().set_suspect(node, true);
         }
         for node in &change.up {
             self.pauses.borrow_mut().set_suspect(node, false);
         }
+
         if let Some(ctx) = &*self.ctx.borrow() {
             for node in &change.down {
                 ctx.connection_down(node, reason);
@@ -254,6 +264,7 @@ impl BeamSession {
         Ok(self.nodes.borrow().reported())
     }
 
+    /// Asks the BEAM node to connect to another node.
     pub(super) async fn connect(&self, node: &NodeName, names: &SentNames) -> Outcome {
         if node == self.name() {
             return Outcome::Unreachable("this is the local BEAM node itself".into());
@@ -264,6 +275,9 @@ impl BeamSession {
         {
             return Outcome::Unreachable(reason.into());
         }
+
+        // Record the request even if the node is already connected: a hidden node is only reported from now
+        // on.
         self.nodes.borrow_mut().request(node);
         if self.nodes.borrow().is_connected(node) {
             return Outcome::Done;
@@ -271,15 +285,20 @@ impl BeamSession {
         if let Err(reason) = self.wait_until_safe(node).await {
             return Outcome::Unreachable(reason.into());
         }
+
         if !names.add(node) {
             let reason =
                 format!("{} has received {NAMES_MAX} node names, and stores each of them", self.name());
             let help = "find out which strategy reports so many names, and restart the BEAM node";
             return Outcome::Unreachable(Reason::new(reason).with_help(help));
         }
+
         let name = vec![Term::atom(node.as_str())];
         let mut connecting = pin!(self.rpc.call("net_kernel", "connect_node", name, CONNECT_TIMEOUT));
         let mut diagnosis = pin!(self.diagnose(node));
+
+        // The BEAM node takes seconds to give up, and then only says `false`. If it's slow, race it with our own
+        // attempt, which says why it fails.
         let answer = match timeout(DIAGNOSIS_AFTER, &mut connecting).await {
             Ok(answer) => answer,
             Err(_elapsed) => tokio::select! {
@@ -287,7 +306,7 @@ impl BeamSession {
                 answer = &mut connecting => answer,
                 found = &mut diagnosis => match found {
                     Some(reason) => return Outcome::Unreachable(reason.into()),
-                    // This node can connect, so the response of the BEAM node may still be positive.
+                    // We can connect, so the BEAM node may yet succeed.
                     None => return self.connect_outcome(node, connecting.await, async { None }).await,
                 },
             },
@@ -295,18 +314,21 @@ impl BeamSession {
         self.connect_outcome(node, answer, diagnosis).await
     }
 
-    /// Checks that both nodes run, and waits if one of them may have just continued after a pause.
+    /// Checks that both nodes are running, and waits if either may have just resumed. See [`Pauses`].
     async fn wait_until_safe(&self, node: &NodeName) -> Result<(), String> {
         let probed = Instant::now();
         if let Err(error) = self.info.dialer.probe(node, PROBE_TIMEOUT).await {
+            // A paused node times out, whereas one that is down refuses the connection.
             let is_silent =
                 matches!(error, DialError::Timeout { .. } | DialError::Epmd(EpmdError::Timeout { .. }));
             self.pauses.borrow_mut().set_suspect(node, is_silent);
             let is_known = |other: &NodeName| other == self.name() || self.nodes.borrow().is_known(other);
             return Err(reason_with_names(&error, &self.info.dialer, node, is_known).await);
         }
+
+        // The wait is only needed where `global` reacts to lost connections.
         if self.disconnect_risk().is_some() {
-            // A paused local node would carry out the request to connect as soon as it continues.
+            // A paused local node would queue our request, and connect the moment it resumes.
             let local = self.rpc.call("erlang", "node", vec![], PROBE_TIMEOUT).await;
             local.map_err(|error| error.to_string())?;
             let wait = self.pauses.borrow().wait(node, probed, Instant::now());
@@ -317,7 +339,7 @@ impl BeamSession {
         Ok(())
     }
 
-    /// Converts the response of the BEAM node. If it is negative, `diagnosis` returns the reason.
+    /// Interprets the result of `connect_node`. `diagnosis` is only awaited if the result is `false`.
     async fn connect_outcome(
         &self,
         node: &NodeName,
@@ -352,6 +374,7 @@ impl BeamSession {
 
     pub(super) async fn disconnect(&self, node: &NodeName, names: &SentNames) -> Outcome {
         self.nodes.borrow_mut().cancel_request(node);
+        // Don't create an atom for a name that the BEAM node has never heard of.
         if !names.contains(node) && !self.nodes.borrow().is_connected(node) {
             return Outcome::Done;
         }
@@ -369,7 +392,7 @@ impl BeamSession {
         }
     }
 
-    /// Keeps the connection to a node that should be disconnected.
+    /// Declines to disconnect a node, for the given reason.
     pub(super) fn keep(&self, node: &NodeName, reason: &str) -> Outcome {
         let mut nodes = self.nodes.borrow_mut();
         nodes.cancel_request(node);
@@ -381,11 +404,11 @@ impl BeamSession {
     }
 }
 
-/// Explains the reasons of Erlang for a lost connection.
+/// Puts Erlang's `nodedown_reason` into words.
 fn explain(reason: &str) -> String {
     let meaning = match reason {
         "connection_closed" => "the other node closed the connection, or ended",
-        "disconnect" => "one of the nodes was requested to disconnect",
+        "disconnect" => "one of the nodes was asked to disconnect",
         "net_tick_timeout" => "nothing was received for net_ticktime",
         "net_kernel_terminated" => "the distribution of the BEAM node was stopped",
         "no_network" => "there is no network",

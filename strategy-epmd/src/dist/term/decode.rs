@@ -1,9 +1,9 @@
-//! Decoder for terms.
+//! Decodes terms from untrusted input.
 
 use super::{DEPTH_MAX, Pid, REFERENCE_WORDS_MAX, Reference, TERMS_MAX, Term, VERSION, tag};
 use crate::byte_reader::{ByteReader, Truncated};
 
-/// Error of an encoded term.
+/// Why a term couldn't be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TermError {
     /// The input ends too early, or a length exceeds the remaining input.
@@ -26,7 +26,7 @@ pub(crate) enum TermError {
     Malformed,
 }
 
-/// Decodes a term. Also returns the remaining bytes.
+/// Decodes one term, and returns it with the remaining bytes.
 ///
 /// # Errors
 /// [`TermError`].
@@ -60,6 +60,7 @@ impl Decoder<'_> {
         if self.terms > TERMS_MAX {
             return Err(TermError::TooMany);
         }
+
         let before = self.bytes;
         let tag = self.bytes.u8()?;
         match tag {
@@ -89,6 +90,7 @@ impl Decoder<'_> {
             tag::NEW_PID => Ok(Term::Pid(self.pid()?)),
             tag::NEWER_REFERENCE => Ok(Term::Reference(self.reference()?)),
             tag::ATOM | tag::SMALL_ATOM | tag::ATOM_UTF8 | tag::SMALL_ATOM_UTF8 => {
+                // Rewind, because `atom` reads the tag itself.
                 self.bytes = before;
                 Ok(Term::Atom(self.atom()?))
             }
@@ -100,8 +102,9 @@ impl Decoder<'_> {
         }
     }
 
-    /// Each element has at least one byte, so a larger count is invalid. It never determines an allocation.
+    /// Decodes `count` terms. The count is untrusted, so the vector grows as they arrive.
     fn sequence(&mut self, count: usize, depth: usize) -> Result<Vec<Term>, TermError> {
+        // Each term takes at least one byte.
         if count > self.bytes.len() {
             return Err(TermError::Truncated);
         }
@@ -120,6 +123,7 @@ impl Decoder<'_> {
             other => return Err(TermError::Tag(other)),
         };
         let bytes = self.bytes.take(length)?;
+        // The two old tags hold Latin-1.
         if matches!(tag, tag::ATOM | tag::SMALL_ATOM) {
             return Ok(bytes.iter().copied().map(char::from).collect());
         }
@@ -128,8 +132,7 @@ impl Decoder<'_> {
 
     fn pid(&mut self) -> Result<Pid, TermError> {
         let node = self.atom()?;
-        let (id, serial, creation) = (self.bytes.u32()?, self.bytes.u32()?, self.bytes.u32()?);
-        Ok(Pid { node, id, serial, creation })
+        Ok(Pid { node, id: self.bytes.u32()?, serial: self.bytes.u32()?, creation: self.bytes.u32()? })
     }
 
     fn reference(&mut self) -> Result<Reference, TermError> {

@@ -1,5 +1,4 @@
-//! Encoder for terms. Atoms are encoded like in OTP 26 (tags 118 and 119), which all versions since R16 can
-//! read.
+//! Encodes terms. Atoms use the UTF-8 tags, as in OTP 26, which every release since R16 can read.
 
 use super::{Pid, Reference, Term, VERSION, tag};
 

@@ -1,4 +1,4 @@
-//! Errors of TLS connections, with suggested fixes.
+//! Translates TLS failures into errors that say how to fix them.
 
 use std::{
     fmt, io,
@@ -11,8 +11,7 @@ use rustls::{
     pki_types::{InvalidDnsNameError, UnixTime, pem},
 };
 
-/// Reason why a TLS connection failed. The next attempt reads the files again, so a fix takes effect without
-/// a restart.
+/// Why a TLS connection failed. The next attempt rereads the files, so a fix needs no restart.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TlsError {
     /// A file cannot be read.
@@ -175,10 +174,10 @@ pub(crate) enum TlsError {
     Io(#[source] io::Error),
 }
 
-/// Formats a time as ` 3 days ago`, or nothing if it is unknown.
+/// Displays as ` 3 days ago`, or as nothing if the time is unknown.
 struct Ago(Option<Duration>);
 
-/// Formats the part that the other node refuses.
+/// Displays what the node has refused: our certificate if we sent one, or else the connection.
 struct RefusedPart<'a>(Option<&'a Path>);
 
 impl TlsError {
@@ -211,7 +210,7 @@ impl TlsError {
     fn of_certificate(error: &CertificateError, cacertfile: Option<&Path>) -> Self {
         let other = |reason: &str| Self::PeerCertificate { reason: reason.to_owned() };
         match error {
-            // A new CA with the name of an old one causes a bad signature.
+            // A new CA that reuses an old one's name shows up as a bad signature.
             CertificateError::UnknownIssuer | CertificateError::BadSignature => match cacertfile {
                 Some(path) => Self::UnknownCa { cacertfile: path.to_owned() },
                 None => Self::PeerCertificate { reason: error.to_string() },
@@ -249,6 +248,7 @@ impl TlsError {
             }
             AlertDescription::UnknownCA => "its cacertfile does not contain the CA",
             AlertDescription::CertificateExpired => "it expired",
+            // With TLS 1.2, the BEAM sends this generic alert for a missing certificate.
             AlertDescription::HandshakeFailure if certfile.is_none() => {
                 "certfile is not set, and the node may require a certificate (fail_if_no_peer_cert); read its log"
             }

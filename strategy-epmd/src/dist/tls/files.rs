@@ -14,10 +14,10 @@ use rustls::{
 
 use super::error::TlsError;
 
-/// Maximum size of a file in bytes. A bundle of all public CAs needs a quarter of it.
+/// Maximum file size, about four times that of a bundle of all public CAs.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Certificate of this node, with the intermediate CA certificates and the private key.
+/// Our certificate chain and its private key.
 pub(super) struct Identity {
     pub(super) chain: Vec<CertificateDer<'static>>,
     pub(super) key: PrivateKeyDer<'static>,
@@ -30,14 +30,14 @@ pub(super) struct Authorities {
     pub(super) roots: RootCertStore,
 }
 
-/// Paths for errors of rustls about their content.
+/// The paths to blame when rustls rejects an identity.
 pub(super) struct IdentityFiles {
     certfile: PathBuf,
     keyfile: PathBuf,
 }
 
 impl Identity {
-    /// Reads both files. `key` is the option with the path of the private key, and the path.
+    /// Reads both files. `key` is the name of the option that points to the private key, and its path.
     pub(super) fn read(certfile: &Path, key: (&'static str, &Path)) -> Result<Self, TlsError> {
         let chain = certificates("certfile", certfile)?;
         let files = IdentityFiles { certfile: certfile.to_owned(), keyfile: key.1.to_owned() };
@@ -101,7 +101,7 @@ fn read(option: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
 }
 
 fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
-    // Checked before the file is opened: opening a pipe would wait for its writer.
+    // Check this first, because opening a pipe would block until it has a writer.
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
