@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use crate::node::{Entries, push_text};
+use crate::node::{push_text, text_entries};
 
 /// Attribute with the name of the service that a member is an instance of.
 pub const SERVICE_ATTRIBUTE: &str = "service";
@@ -30,8 +30,7 @@ pub struct Attributes(Arc<[u8]>);
 impl Attributes {
     /// Returns the keys and values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let text = |bytes| str::from_utf8(bytes).unwrap_or("");
-        Entries::of(&self.0).map_while(Result::ok).map(move |(key, value)| (text(key), text(value)))
+        text_entries(&self.0)
     }
 
     /// Returns the value of a key.

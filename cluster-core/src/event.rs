@@ -11,14 +11,13 @@ use crate::{
 
 /// A change of the cluster. It contains the complete new state of the member or the topology, so that
 /// [`Snapshot::apply`](crate::Snapshot::apply) needs nothing else.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Event {
     /// Number of the event. It grows by one with each event.
     pub revision: u64,
     /// Kind of the change.
-    #[cfg_attr(feature = "serde", serde(rename = "type"))]
+    #[serde(rename = "type")]
     pub kind: EventKind,
     /// Name of the node; absent for [`EventKind::TopologyChanged`].
     pub node: Option<NodeName>,
@@ -31,17 +30,16 @@ pub struct Event {
     /// Topology that caused the change.
     pub topology: Option<TopologyName>,
     /// Status of the topology after [`EventKind::TopologyChanged`]; absent if it was removed.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub status: Option<Arc<TopologyStatus>>,
     /// Reason for the change.
-    #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
+    #[serde(flatten, with = "crate::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Whether the daemon is [isolated](crate::Snapshot::is_isolated) after the change; absent if it is not.
-    #[cfg_attr(feature = "serde", serde(rename = "isolated"))]
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    #[serde(rename = "isolated", default, skip_serializing_if = "crate::json::is_default")]
     pub is_isolated: bool,
     /// Time of the change.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub at: SystemTime,
 }
 

@@ -2,6 +2,8 @@
 
 use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     member::{ConnectionState, Member},
     name::{NodeName, TopologyName},
@@ -15,8 +17,7 @@ use crate::{
 
 /// Everything that the membership knows about a node. Returned by
 /// [`Membership::explain`](crate::Membership::explain).
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Explanation {
     /// Name of the node.
@@ -46,13 +47,12 @@ pub struct Explanation {
     /// except the local one, and without that option.
     pub disconnect_obstacles: Option<Vec<Obstacle>>,
     /// Time when a member that answers again is up, if it was unreachable repeatedly.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    #[serde(with = "crate::Rfc3339Option")]
     pub damped_until: Option<SystemTime>,
 }
 
 /// Report of a node by one topology.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct ReportDetails {
     /// Name of the topology.
@@ -60,21 +60,20 @@ pub struct ReportDetails {
     /// The node as the strategy reports it.
     pub node: Node,
     /// Time since which the strategy reports the node without interruption.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Time of the last report.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub renewed_at: SystemTime,
     /// End of the time to live of the last report. Afterwards, the node is silent.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    #[serde(with = "crate::Rfc3339Option")]
     pub expires_at: Option<SystemTime>,
     /// Why the node is still there, if the strategy does not report it any more.
     pub missing: Option<MissingNode>,
 }
 
 /// Connection to a node by one connector.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct ConnectionDetails {
     /// Name of the connector.
@@ -82,14 +81,14 @@ pub struct ConnectionDetails {
     /// State of the connection.
     pub state: ConnectionState,
     /// Time of the last change of the state.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Number of failed attempts and flaps since the last stable connection. The back-off doubles with each.
     pub failures: u32,
     /// Last eight attempts, oldest first.
     pub attempts: Vec<Attempt>,
     /// Time of the next attempt.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    #[serde(with = "crate::Rfc3339Option")]
     pub next_attempt: Option<SystemTime>,
     /// Whether the next attempt waits for a heartbeat of the node, or for a renewal of its entry in a registry.
     pub awaits_heartbeat: bool,
@@ -98,14 +97,13 @@ pub struct ConnectionDetails {
 }
 
 /// Attempt to connect to a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Attempt {
     /// Time of the result.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub at: SystemTime,
     /// Why the attempt failed. It is absent after a success.
-    #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
+    #[serde(flatten, with = "crate::json::ReasonFields")]
     pub failure: Option<Reason>,
 }

@@ -25,8 +25,7 @@
 pub type DiskId = u32;
 
 /// What one disk has promised to the others.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub struct Ballot {
     /// The disk that holds this ballot.
     pub disk: DiskId,

@@ -56,7 +56,7 @@ pub struct Rfc3339Option;
 
 /// Serde format of an optional [`Reason`]: the keys `reason`, `reason_code` and `help`. Fields use it with
 /// `flatten`.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub(crate) struct ReasonFields {
     /// Reason, or null.
@@ -130,18 +130,13 @@ impl ReasonFields {
         reason: &Option<Reason>,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        #[derive(Serialize)]
-        struct Fields<'a> {
-            reason: Option<&'a str>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            reason_code: Option<ReasonCode>,
-            #[serde(skip_serializing_if = "Option::is_none")]
-            help: Option<&'a str>,
-        }
-
         let reason = reason.as_ref();
-        let (reason_code, help) = (reason.and_then(Reason::code), reason.and_then(Reason::help));
-        Fields { reason: reason.map(Reason::message), reason_code, help }.serialize(serializer)
+        let fields = Self {
+            reason: reason.map(Reason::to_string),
+            reason_code: reason.and_then(Reason::code),
+            help: reason.and_then(Reason::help).map(str::to_owned),
+        };
+        Serialize::serialize(&fields, serializer)
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(

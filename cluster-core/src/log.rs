@@ -39,21 +39,22 @@
 
 mod segment;
 mod subscription;
-mod wakers;
 
 use std::{
-    fmt,
+    collections::BTreeMap,
+    fmt, mem,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
+    task::Waker,
 };
 
+use self::segment::Segments;
 pub use self::{
     segment::Batch,
     subscription::{Delivery, ResyncReason, Subscription},
 };
-use self::{segment::Segments, wakers::WakerSet};
 use crate::{
     cursor::{Cursor, Epoch},
     event::Event,
@@ -110,7 +111,9 @@ struct LogState<E, S> {
     segments: Segments<E>,
     retention_events_max: usize,
     snapshot: S,
-    wakers: WakerSet,
+    /// Wakers of the subscriptions that are waiting, by subscription id.
+    wakers: BTreeMap<u64, Waker>,
+    last_id: u64,
     subscribers: usize,
     closed: bool,
 }
@@ -126,7 +129,8 @@ impl<E, S> Log<E, S> {
             segments,
             retention_events_max,
             snapshot,
-            wakers: WakerSet::default(),
+            wakers: BTreeMap::new(),
+            last_id: 0,
             subscribers: 0,
             closed: false,
         };
@@ -148,24 +152,20 @@ impl<E, S> Log<E, S> {
         // released. So they cannot delay a reader or cause a deadlock. Collecting a `Vec` again does not copy
         // it.
         let events: Vec<E> = events.into_iter().collect();
-        let shared = self.shared();
-        let mut state = shared.lock();
+        let mut state = self.shared().lock();
         if state.closed {
-            drop(state);
             return;
         }
+
+        let previous = mem::replace(&mut state.snapshot, snapshot);
         if events.is_empty() {
-            let previous = std::mem::replace(&mut state.snapshot, snapshot);
+            // Subscribers have nothing to read, so let them sleep.
             drop(state);
-            drop(previous);
             return;
         }
+
         let expired = state.segments.append(events);
-        let previous = std::mem::replace(&mut state.snapshot, snapshot);
-        let wakers = state.wakers.take();
-        shared.revision.store(state.segments.revision(), Ordering::Release);
-        drop(state);
-        wakers::wake(wakers);
+        self.shared().notify(state);
         drop((expired, previous));
     }
 
@@ -188,21 +188,16 @@ impl<E, S> Log<E, S> {
     /// assert!(subscription.try_next().is_none());
     /// ```
     pub fn begin_epoch(&self, epoch: Epoch, revision: u64, snapshot: S) {
-        let shared = self.shared();
-        let mut state = shared.lock();
+        let mut state = self.shared().lock();
         if state.closed {
-            drop(state);
             return;
         }
+
         let segments = Segments::new(revision, state.retention_events_max);
-        let expired = std::mem::replace(&mut state.segments, segments);
-        let previous = std::mem::replace(&mut state.snapshot, snapshot);
+        let expired = mem::replace(&mut state.segments, segments);
+        let previous = mem::replace(&mut state.snapshot, snapshot);
         state.epoch = epoch;
-        let wakers = state.wakers.take();
-        shared.epoch.store(epoch.0, Ordering::Release);
-        shared.revision.store(revision, Ordering::Release);
-        drop(state);
-        wakers::wake(wakers);
+        self.shared().notify(state);
         drop((expired, previous));
     }
 
@@ -306,9 +301,17 @@ impl<E, S> Shared<E, S> {
     fn close(&self) {
         let mut state = self.lock();
         state.closed = true;
-        let wakers = state.wakers.take();
+        self.notify(state);
+    }
+
+    /// Makes a change visible to the lock-free readers, releases the lock, and then wakes the subscribers.
+    fn notify(&self, mut state: MutexGuard<'_, LogState<E, S>>) {
+        self.epoch.store(state.epoch.0, Ordering::Release);
+        self.revision.store(state.segments.revision(), Ordering::Release);
+
+        let wakers = mem::take(&mut state.wakers);
         drop(state);
-        wakers::wake(wakers);
+        wakers.into_values().for_each(Waker::wake);
     }
 }
 

@@ -8,6 +8,8 @@ use std::{
     time::SystemTime,
 };
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     attributes::{Attributes, SERVICE_ATTRIBUTE},
     name::{NodeName, TopologyName, names},
@@ -17,14 +19,13 @@ use crate::{
 };
 
 /// A node that the cluster tracks. It never changes: each change creates a new value.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Member {
     /// Name of the node.
     pub name: NodeName,
     /// Whether this is the local node.
-    #[cfg_attr(feature = "serde", serde(rename = "self"))]
+    #[serde(rename = "self")]
     pub is_self: bool,
     /// State of the member.
     pub state: MemberState,
@@ -39,58 +40,57 @@ pub struct Member {
     /// Topologies that report the node.
     pub topologies: Arc<[MemberTopology]>,
     /// Time of the last change of the state.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Why the member is not up.
-    #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
+    #[serde(flatten, with = "crate::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Evidence that a restart of the daemon needs. It is absent if all its values have their defaults.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    #[serde(default, skip_serializing_if = "crate::json::is_default")]
     pub evidence: SavedEvidence,
 }
 
 /// Evidence about a member that its other fields do not show. The daemon saves it with the member, and
 /// continues with it after a restart. A key with its default is absent.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(default))]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct SavedEvidence {
     /// Whether this incarnation of the node has answered the failure detector.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     pub answered: bool,
     /// Result of the failure detector, while it keeps the member from being up.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub liveness: Option<Liveness>,
     /// Readiness in the newest description of the node by itself.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     pub readiness: Readiness,
     /// Why the node fails its check, in that description.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<Arc<str>>,
     /// Whether a member that is `leaving` has never been up.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     pub never_up: bool,
     /// Whether the sources of the local node don't list it as ready.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unlisted: bool,
     /// Keys of the attributes of the local node that were set or removed at run time.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     pub runtime_attributes: Arc<[String]>,
     /// What the daemon needs to notice a restart of the draining local application.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub drain: Option<Arc<SavedDrain>>,
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "crate::json::is_default"))]
+    #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unreachable_hosts: Arc<[IpAddr]>,
     /// Present if the addresses and attributes have several origins.
-    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub origins: Option<Arc<Origins>>,
 }
 
 /// Identifies the start of the application that a drain belongs to.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct SavedDrain {
     /// Inode numbers of the sockets that listen at the application's port.
@@ -100,15 +100,14 @@ pub struct SavedDrain {
 }
 
 /// The parts of a member that come from the lists of its topologies, and those that come from the node itself.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Origins {
     /// Addresses in each list that does not have all addresses of the member.
     pub listed_addresses: BTreeMap<TopologyName, Vec<String>>,
     /// Addresses in the heartbeats of each topology that has heartbeats in place of a list.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "BTreeMap::is_empty"))]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub heartbeat_addresses: BTreeMap<TopologyName, Vec<String>>,
     /// Addresses that the node announces.
     pub own_addresses: Vec<String>,
@@ -117,8 +116,7 @@ pub struct Origins {
 }
 
 /// A topology that reports a member, and the connection there.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct MemberTopology {
     /// Name of the topology.
@@ -126,20 +124,20 @@ pub struct MemberTopology {
     /// State of the connection that the connector of the topology makes.
     pub connection: ConnectionState,
     /// Time of the last change of the connection. Without a connector, time of the first report.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Why the connection is not up, or why the member is missing.
-    #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
+    #[serde(flatten, with = "crate::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Time when the topology removes the member, unless its strategy reports it again.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    #[serde(with = "crate::Rfc3339Option")]
     pub removed_at: Option<SystemTime>,
     /// Readiness according to the source, as far as it affects the state. It is absent if it is `ready`.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    #[serde(default, skip_serializing_if = "crate::json::is_default")]
     pub readiness: Readiness,
     /// Whether heartbeats are missing, and neither an answer nor a connection replaces them. It is absent if
     /// it is false.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "crate::json::is_default"))]
+    #[serde(default, skip_serializing_if = "crate::json::is_default")]
     pub silent: bool,
 }
 

@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     collections::BTreeMap,
-    fmt,
+    fmt, iter,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -140,14 +140,6 @@ pub struct NodeRef<'a> {
     pub(crate) entries: &'a [u8],
 }
 
-/// Preference among nodes with one name. The first variant is preferred.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Rank {
-    Ready,
-    NotReady,
-    Leaving,
-}
-
 impl Node {
     /// Creates a node without addresses and attributes.
     #[must_use]
@@ -247,10 +239,7 @@ impl Node {
     /// reason is cut off after [`FAILURE_BYTES_MAX`] bytes.
     #[must_use]
     pub fn with_failure(self, reason: &str) -> Self {
-        self.with_entry(
-            FAILURE,
-            reason.get(..reason.floor_char_boundary(FAILURE_BYTES_MAX)).unwrap_or(reason),
-        )
+        self.with_entry(FAILURE, truncated(reason, FAILURE_BYTES_MAX))
     }
 
     /// Marks the node as not ready. Connectors do not connect it. In a topology without a connector, it is
@@ -325,7 +314,7 @@ impl Node {
     }
 
     fn has_entry(&self, wanted: &str) -> bool {
-        Entries::of(&self.entries).flatten().any(|(key, _)| key == wanted.as_bytes())
+        raw_entries(&self.entries).any(|(key, _)| key == wanted.as_bytes())
     }
 
     fn with_entry(self, key: &str, value: &str) -> Self {
@@ -415,7 +404,7 @@ impl Node {
     }
 
     pub(crate) fn readiness(&self) -> Readiness {
-        let marks = Entries::of(&self.entries).flatten().map(|(key, _)| match str::from_utf8(key) {
+        let marks = raw_entries(&self.entries).map(|(key, _)| match str::from_utf8(key) {
             Ok(LEFT) => Readiness::Left,
             Ok(LEAVING) => Readiness::Leaving,
             Ok(NOT_READY) => Readiness::NotReady,
@@ -510,9 +499,7 @@ impl Node {
     }
 
     fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
-        Entries::of(&self.entries)
-            .map_while(Result::ok)
-            .map(|(key, value)| (str::from_utf8(key).unwrap_or(""), str::from_utf8(value).unwrap_or("")))
+        text_entries(&self.entries)
     }
 }
 
@@ -549,13 +536,14 @@ impl<'a> NodeRef<'a> {
         Some((Self { name, entries }, rest))
     }
 
-    pub(crate) fn rank(&self) -> Rank {
-        let ranks = Entries::of(self.entries).flatten().map(|(key, _)| match str::from_utf8(key) {
-            Ok(LEAVING) => Rank::Leaving,
-            Ok(NOT_READY | FAILURE) => Rank::NotReady,
-            _ => Rank::Ready,
+    /// Ranks records with the same name, lowest first. A failing check counts as not ready.
+    pub(crate) fn rank(&self) -> Readiness {
+        let ranks = raw_entries(self.entries).map(|(key, _)| match str::from_utf8(key) {
+            Ok(LEAVING) => Readiness::Leaving,
+            Ok(NOT_READY | FAILURE) => Readiness::NotReady,
+            _ => Readiness::Ready,
         });
-        ranks.max().unwrap_or(Rank::Ready)
+        ranks.max().unwrap_or_default()
     }
 
     /// Whether this record has the same bytes as `node`.
@@ -587,64 +575,58 @@ impl<'a> NodeRef<'a> {
     }
 }
 
-/// Iterator over the encoded entries. After an error, it ends.
-pub(crate) struct Entries<'a> {
-    rest: &'a [u8],
+/// Iterates over encoded keys and values.
+pub(crate) fn text_entries(bytes: &[u8]) -> impl Iterator<Item = (&str, &str)> {
+    raw_entries(bytes)
+        .map(|(key, value)| (str::from_utf8(key).unwrap_or(""), str::from_utf8(value).unwrap_or("")))
 }
 
-impl<'a> Entries<'a> {
-    pub(crate) fn of(entries: &'a [u8]) -> Self {
-        Self { rest: entries }
-    }
+/// Like [`text_entries`], without the cost of checking UTF-8. It stops at the first malformed entry.
+fn raw_entries(mut bytes: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    iter::from_fn(move || next_entry(&mut bytes))
 }
 
-impl<'a> Iterator for Entries<'a> {
-    type Item = Result<(&'a [u8], &'a [u8]), ()>;
-
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let entry = split_text(self.rest).and_then(|(key, rest)| {
-            let (value, rest) = split_text(rest)?;
-            Some((key, value, rest))
-        });
-        match entry {
-            Some((key, value, rest)) => {
-                self.rest = rest;
-                Some(Ok((key, value)))
-            }
-            None => {
-                self.rest = &[];
-                Some(Err(()))
-            }
-        }
-    }
+fn next_entry<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let (key, rest) = split_text(bytes)?;
+    let (value, rest) = split_text(rest)?;
+    *bytes = rest;
+    Some((key, value))
 }
 
-fn check_entries(name: &NodeName, entries: &[u8]) -> Result<(), NodeError> {
-    for (count, entry) in Entries::of(entries).enumerate() {
-        if count >= NODE_ENTRIES_MAX {
+fn check_entries(name: &NodeName, mut entries: &[u8]) -> Result<(), NodeError> {
+    let mut count = 0;
+    while !entries.is_empty() {
+        count += 1;
+        if count > NODE_ENTRIES_MAX {
             return Err(NodeError::TooManyEntries(name.clone()));
         }
-        let (key, value) = entry.map_err(|()| NodeError::Malformed(0))?;
-        let bad =
-            || NodeError::BadEntry { node: name.clone(), key: String::from_utf8_lossy(key).into_owned() };
-        let text = str::from_utf8(value).map_err(|_not_utf8| bad())?;
-        match str::from_utf8(key) {
-            Ok("") | Err(_) => return Err(bad()),
-            Ok(INCARNATION) if text.parse::<u64>().is_err() => return Err(bad()),
-            Ok(_) => {}
+
+        let (key, value) = next_entry(&mut entries).ok_or(NodeError::Malformed(0))?;
+        let is_valid = match (str::from_utf8(key), str::from_utf8(value)) {
+            (Ok(INCARNATION), Ok(number)) => number.parse::<u64>().is_ok(),
+            // Unknown reserved keys pass, because a later version may add some.
+            (Ok(key), Ok(_)) => !key.is_empty(),
+            _ => false,
+        };
+        if !is_valid {
+            return Err(NodeError::BadEntry {
+                node: name.clone(),
+                key: String::from_utf8_lossy(key).into_owned(),
+            });
         }
     }
     Ok(())
 }
 
+/// Appends a string after its length, cutting it off where a `u16` runs out.
 pub(crate) fn push_text(buffer: &mut Vec<u8>, text: &str) {
-    let length = u16::try_from(text.len()).unwrap_or(u16::MAX);
-    let text = text.get(..text.floor_char_boundary(usize::from(length))).unwrap_or(text);
+    let text = truncated(text, u16::MAX.into());
     buffer.extend_from_slice(&u16::try_from(text.len()).unwrap_or(u16::MAX).to_le_bytes());
     buffer.extend_from_slice(text.as_bytes());
+}
+
+fn truncated(text: &str, bytes_max: usize) -> &str {
+    text.get(..text.floor_char_boundary(bytes_max)).unwrap_or(text)
 }
 
 fn split_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {

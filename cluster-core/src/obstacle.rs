@@ -4,8 +4,7 @@ use crate::name::NodeName;
 
 /// Connected Erlang node that cannot agree to close a connection. While there is one, only Erlang's tick ends the
 /// connection to a dead machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Obstacle {

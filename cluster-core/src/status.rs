@@ -2,6 +2,8 @@
 
 use std::{fmt, time::SystemTime};
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     health::Health,
     name::{NodeName, names},
@@ -9,26 +11,25 @@ use crate::{
 };
 
 /// Status of a topology.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct TopologyStatus {
     /// Health of the topology.
     pub health: Health,
     /// Why it is not [`Health::Running`].
-    #[cfg_attr(feature = "serde", serde(flatten, with = "crate::json::ReasonFields"))]
+    #[serde(flatten, with = "crate::json::ReasonFields")]
     pub reason: Option<Reason>,
     /// Time of the last change of the health.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Whether the nodes of the topology are known: its strategy has answered, or the daemon has restored
     /// them. A failure is not an answer. A change of this value causes no event.
     pub answered: bool,
     /// Whether the strategy announces the local node, or lists it. A change of this value causes no event.
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default)]
     pub includes_self: bool,
     /// Whether one of the topology's seeds answers. It is absent if the topology has no seeds.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeds_answer: Option<bool>,
     /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. In a
     /// registry, a renewal of the entry counts as a heartbeat. A change of this value causes no event.
@@ -63,8 +64,7 @@ names!(MissingCause {
 } else NotListed);
 
 /// A node that its strategy does not report any more, and that the topology has not removed yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct MissingNode {
     /// Name of the node.
@@ -74,9 +74,9 @@ pub struct MissingNode {
     /// Message for the cause. If no removal is planned, it also contains why the node stays.
     pub reason: Reason,
     /// Time since which the strategy does not report it.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339"))]
+    #[serde(with = "crate::Rfc3339")]
     pub since: SystemTime,
     /// Time when it is removed, unless the strategy reports it again.
-    #[cfg_attr(feature = "serde", serde(with = "crate::Rfc3339Option"))]
+    #[serde(with = "crate::Rfc3339Option")]
     pub removed_at: Option<SystemTime>,
 }

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use crate::{
     name::NodeName,
-    node::{LIST_BYTES_MAX, Node, NodeError, NodeRef, Rank},
+    node::{LIST_BYTES_MAX, Node, NodeError, NodeRef, Readiness},
 };
 
 /// Maximum number of parts of a source, such as namespaces or DNS names. Each node has one bit for each part.
@@ -132,12 +132,7 @@ impl View {
 
     /// Creates a partial view. Nodes that it does not contain do not change.
     pub fn partial(nodes: impl IntoIterator<Item = Node>) -> Self {
-        Self {
-            part: None,
-            completeness: Completeness::Partial,
-            ttl: None,
-            nodes: nodes.into_iter().collect(),
-        }
+        Self { completeness: Completeness::Partial, ..Self::complete(nodes) }
     }
 
     /// Returns the names of the nodes, sorted.
@@ -225,7 +220,7 @@ impl NodeList {
         for same in offsets.chunk_by(|a, b| list.at(*a).name == list.at(*b).name) {
             let [first, others @ ..] = same else { continue };
             index.push(*first);
-            let rivals = others.iter().filter(|offset| list.at(**offset).rank() == Rank::Ready).count();
+            let rivals = others.iter().filter(|offset| list.at(**offset).rank() == Readiness::Ready).count();
             if rivals > 0
                 && let Ok(name) = list.at(*first).to_name()
             {

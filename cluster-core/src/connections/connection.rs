@@ -96,8 +96,9 @@ pub(crate) enum Wanted {
 }
 
 /// Way in which a node has become available again. Each variant implies the earlier ones.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recovery {
+    #[default]
     None,
     /// A node that was silent sends heartbeats. An attempt starts immediately.
     Resumed,

@@ -205,13 +205,11 @@ impl Topology {
         if self.awaits_list {
             return Err(ReportRefused::ChangesBeforeList);
         }
-        let upserts = changes.upserts.iter().map(|record| record.to_node());
-        let mut upserts = upserts.collect::<Result<Vec<_>, _>>()?;
+        let mut upserts = decode(&changes.upserts)?;
         // Candidates are for the failure detector.
         upserts.retain(|node| !node.is_candidate());
-        let removals = changes.removals.iter().map(|record| record.to_node());
-        let removals = removals.collect::<Result<Vec<_>, _>>()?;
-        let silent = changes.silent.iter().map(|record| record.to_node()).collect::<Result<Vec<_>, _>>()?;
+        let removals = decode(&changes.removals)?;
+        let silent = decode(&changes.silent)?;
         let index = self.part_index(changes.part.as_ref())?;
         if changes.part.is_some() || !upserts.is_empty() {
             self.add_part(index, changes.part.clone(), now);
@@ -227,6 +225,8 @@ impl Topology {
         if let Ok(position) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
             self.confirm_local(upserts.remove(position), index);
         }
+        let is_upserted =
+            |name: &NodeName| upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
         let mut accepted = Accepted::default();
         for mut removal in removals {
             let is_unauthenticated = removal.take_unauthenticated();
@@ -234,8 +234,7 @@ impl Topology {
             // The end of an earlier incarnation changes nothing while a later one lives.
             let is_earlier = self.spec.has_heartbeats
                 && removal.incarnation().is_some_and(|it| Some(it) < living.incarnation);
-            let is_present = upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
-            if is_present || is_earlier {
+            if is_upserted(name) || is_earlier {
                 continue;
             }
             if is_unauthenticated && living.is_protected {
@@ -245,8 +244,7 @@ impl Topology {
                 accepted.changes.push(NodeChange::left(name));
             }
         }
-        let is_absent = |name: &NodeName| upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_err();
-        for node in silent.iter().filter(|node| is_absent(node.name())) {
+        for node in silent.iter().filter(|node| !is_upserted(node.name())) {
             accepted.changes.extend(self.silence(node, now));
         }
         if !upserts.is_empty() {
@@ -381,6 +379,10 @@ impl Difference {
         }
         Ok(())
     }
+}
+
+fn decode(nodes: &NodeList) -> Result<Vec<Node>, NodeError> {
+    nodes.iter().map(|record| record.to_node()).collect()
 }
 
 /// Returns whether a new description of a known node shows that it has recovered.

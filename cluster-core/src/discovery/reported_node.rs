@@ -22,15 +22,15 @@ pub(super) type Parts = u64;
 #[derive(Debug)]
 pub(crate) struct ReportedNode {
     /// The node as it was last reported.
-    pub(super) node: Node,
+    pub(crate) node: Node,
     /// Whether the node has sent that report itself. After a change of the strategy, the reports of a topology
     /// can differ in this.
-    pub(super) is_heartbeat: bool,
+    pub(crate) is_heartbeat: bool,
     /// Whether the last report was an answer to the failure detector, which never expires. See the module `learning`.
     pub(super) is_learned: bool,
     /// See [`Node::with_unauthenticated`].
-    pub(super) is_unauthenticated: bool,
-    pub(super) since: SystemTime,
+    pub(crate) is_unauthenticated: bool,
+    pub(crate) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
     pub(super) reported_at: Instant,
     /// Own time to live of that report: see [`Node::with_ttl`].
@@ -40,7 +40,7 @@ pub(crate) struct ReportedNode {
     pub(super) dead_at: Option<Instant>,
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,
-    pub(super) status: Status,
+    pub(crate) status: Status,
     /// Time of the removal, which the membership decides.
     pub(super) removed_at: Option<Now>,
 }
@@ -115,26 +115,6 @@ impl ReportedNode {
             status: Status::Confirmed,
             removed_at: None,
         }
-    }
-
-    pub(crate) fn node(&self) -> &Node {
-        &self.node
-    }
-
-    pub(crate) fn is_heartbeat(&self) -> bool {
-        self.is_heartbeat
-    }
-
-    pub(crate) fn is_unauthenticated(&self) -> bool {
-        self.is_unauthenticated
-    }
-
-    pub(crate) fn since(&self) -> SystemTime {
-        self.since
-    }
-
-    pub(crate) fn status(&self) -> Status {
-        self.status
     }
 
     pub(crate) fn absence(&self) -> Option<Absence> {

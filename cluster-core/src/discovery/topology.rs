@@ -60,7 +60,7 @@ pub struct TopologySpec {
 
 #[derive(Debug)]
 pub(crate) struct Topology {
-    pub(super) spec: TopologySpec,
+    pub(crate) spec: TopologySpec,
     pub(super) nodes: BTreeMap<NodeName, ReportedNode>,
     /// Names of the nodes that are not confirmed.
     pub(super) unconfirmed: BTreeSet<NodeName>,
@@ -176,14 +176,6 @@ impl Topology {
         }
     }
 
-    pub(crate) fn spec(&self) -> &TopologySpec {
-        &self.spec
-    }
-
-    pub(crate) fn set_spec(&mut self, spec: TopologySpec) {
-        self.spec = spec;
-    }
-
     /// Returns the health that the strategy or its supervisor reported. The reason for a refused report is
     /// more precise.
     pub(crate) fn health(&self) -> (Health, Option<Reason>) {
@@ -248,11 +240,6 @@ impl Topology {
             .into_iter()
             .chain(after)
             .any(|(other, node)| other.basename() == name.basename() && node.status == Status::Confirmed)
-    }
-
-    /// Returns the readiness of a node according to this source alone.
-    pub(crate) fn readiness(&self, node: &ReportedNode) -> Readiness {
-        if self.departures.is_leaving(node) { Readiness::Leaving } else { node.node.readiness() }
     }
 
     /// Whether the strategy announces the local node, or lists it.
@@ -367,10 +354,12 @@ impl Topology {
 
     /// Handles a new name of the local node, which the source may have reported as another node.
     pub(crate) fn set_local(&mut self, name: &NodeName) {
-        self.local_parts = self.get(name).map_or(0, |local| local.parts);
-        self.local = self.get(name).map(|local| local.node.clone());
-        self.departures
-            .reset(self.get(name).filter(|it| it.absence().is_none()).map_or(0, |local| local.parts));
+        let reported = self.nodes.get(name);
+        self.local_parts = reported.map_or(0, |it| it.parts);
+        self.local = reported.map(|it| it.node.clone());
+
+        let is_confirmed = reported.is_some_and(|it| it.status == Status::Confirmed);
+        self.departures.reset(if is_confirmed { self.local_parts } else { 0 });
         self.remove(name);
     }
 
@@ -424,13 +413,20 @@ impl Topology {
             _ => (None, at),
         };
         let others_since = known.or(if is_empty { None } else { Some(at) });
-        let status = Status::Unconfirmed { absence: Absence::Missing { others_since }, since };
-        if node.status == status {
+        let absence = Absence::Missing { others_since };
+        if node.status == (Status::Unconfirmed { absence, since }) {
             return None;
         }
-        node.status = status;
-        self.unconfirmed.insert(name.clone());
+        self.set_absent(name, absence, since);
         Some(NodeChange::new(name))
+    }
+
+    /// Records that the source no longer confirms a node.
+    fn set_absent(&mut self, name: &NodeName, absence: Absence, since: Now) {
+        if let Some(node) = self.nodes.get_mut(name) {
+            node.status = Status::Unconfirmed { absence, since };
+            self.unconfirmed.insert(name.clone());
+        }
     }
 
     /// Returns the next deadline.
@@ -452,23 +448,21 @@ impl Topology {
             silent.into_iter().map(|(name, _)| NodeChange::because(name, reason.clone())).collect();
         self.expiry_due = next.map(|next| next.min(self.next_search(now.instant).unwrap_or(next)));
         for change in &changes {
-            if let Some(node) = self.nodes.get_mut(&change.node) {
-                node.status = Status::Unconfirmed { absence: Absence::Silent, since: now };
-                self.unconfirmed.insert(change.node.clone());
-            }
+            self.set_absent(&change.node, Absence::Silent, now);
         }
         changes
     }
 
     /// Handles a node that its strategy reports as silent. A report about another incarnation changes nothing.
     pub(super) fn silence(&mut self, silent: &Node, now: Now) -> Option<NodeChange> {
-        let is_meant = |known: &&mut ReportedNode| {
-            known.absence() != Some(Absence::Silent)
-                && silent.incarnation().is_none_or(|it| Some(it) == known.node.incarnation())
-        };
-        let known = self.nodes.get_mut(silent.name()).filter(is_meant)?;
-        known.status = Status::Unconfirmed { absence: Absence::Silent, since: now };
-        self.unconfirmed.insert(silent.name().clone());
+        let known = self.nodes.get(silent.name())?;
+        let is_other_incarnation =
+            silent.incarnation().is_some_and(|it| Some(it) != known.node.incarnation());
+        if is_other_incarnation || known.absence() == Some(Absence::Silent) {
+            return None;
+        }
+
+        self.set_absent(silent.name(), Absence::Silent, now);
         Some(NodeChange::because(silent.name(), ReasonCode::Silent.because("its strategy has lost it")))
     }
 
@@ -498,15 +492,17 @@ impl Topology {
         while self.is_running()
             && let Some(node) = self.next_removal(now)
         {
-            let change = match (node.status, node.removed_at) {
-                (Status::Unconfirmed { absence: Absence::Silent, since }, at) if at != Some(since) => {
-                    NodeChange::because(node.node.name(), ReasonCode::Expired.because("down for too long"))
+            let name = node.node.name();
+            let change = match node.status {
+                // Only a node that has said goodbye is due the moment it falls silent.
+                Status::Unconfirmed { absence: Absence::Silent, since } if node.removed_at == Some(since) => {
+                    NodeChange::left(name)
                 }
-                (Status::Unconfirmed { absence: Absence::Silent, .. }, _) => {
-                    NodeChange::left(node.node.name())
+                Status::Unconfirmed { absence: Absence::Silent, .. } => {
+                    NodeChange::because(name, ReasonCode::Expired.because("down for too long"))
                 }
                 _ => NodeChange::because(
-                    node.node.name(),
+                    name,
                     ReasonCode::Missing.because("no longer reported by its strategy"),
                 ),
             };

@@ -24,7 +24,7 @@ pub(super) struct Segments<E> {
 }
 
 /// Consecutive events. A segment in [`Segments`] is never empty.
-struct Segment<E> {
+pub(super) struct Segment<E> {
     /// Revision before the first event.
     after: u64,
     events: Vec<E>,
@@ -52,9 +52,6 @@ pub struct Batch<E> {
     skipped: usize,
 }
 
-/// Removed segments. The caller drops them after it has released the lock.
-pub(super) struct Expired<E>(#[expect(dead_code, reason = "only dropped, never read")] Vec<Arc<Segment<E>>>);
-
 fn distance(from: u64, to: u64) -> usize {
     usize::try_from(to.saturating_sub(from)).unwrap_or(usize::MAX)
 }
@@ -75,30 +72,22 @@ impl<E> Segments<E> {
         self.segments.front().map_or(self.revision, |segment| segment.after)
     }
 
-    /// Appends events, and returns the segments that are no longer retained.
-    pub(super) fn append(&mut self, events: Vec<E>) -> Expired<E> {
-        let mut events = events.into_iter();
-        while events.len() > 0 {
-            let mut last = self.segments.pop_back();
-            let free = last.as_mut().and_then(Arc::get_mut);
-            let taken = match free.filter(|segment| segment.events.len() < self.segment_events_max) {
-                Some(segment) => segment.fill(&mut events, self.segment_events_max),
-                None => {
-                    self.segments.extend(last.take());
-                    let mut segment = Segment { after: self.revision, events: Vec::new() };
-                    let taken = segment.fill(&mut events, self.segment_events_max);
-                    last = Some(Arc::new(segment));
-                    taken
-                }
-            };
-            self.segments.extend(last);
-            self.revision = self.revision.saturating_add(taken);
+    /// Appends events. Returns the segments that have expired, for the caller to drop once it has released the lock.
+    pub(super) fn append(&mut self, events: Vec<E>) -> Vec<Arc<Segment<E>>> {
+        for event in events {
+            // `get_mut` fails while a reader holds the segment. Starting a new one saves us from waiting for it.
+            match self.segments.back_mut().and_then(Arc::get_mut) {
+                Some(last) if last.events.len() < self.segment_events_max => last.events.push(event),
+                _ => self.segments.push_back(Arc::new(Segment { after: self.revision, events: vec![event] })),
+            }
+            self.revision = self.revision.saturating_add(1);
         }
+
         let mut expired = Vec::new();
         while distance(self.oldest(), self.revision) > self.events_max {
             expired.extend(self.segments.pop_front());
         }
-        Expired(expired)
+        expired
     }
 
     /// Returns the events after `revision` that are in the same segment. Returns `None` if there are no
@@ -112,21 +101,6 @@ impl<E> Segments<E> {
         })?;
         let skipped = distance(segment.after, revision);
         (skipped < segment.events.len()).then(|| Batch { segment: Arc::clone(segment), skipped })
-    }
-}
-
-impl<E> Segment<E> {
-    /// Moves events into this segment until it is full. Returns their number.
-    fn fill(&mut self, events: &mut impl ExactSizeIterator<Item = E>, events_max: usize) -> u64 {
-        let stored = self.events.len();
-        let wanted = stored.saturating_add(events.len()).min(events_max);
-        if wanted > self.events.capacity() {
-            // Grow like a vector, but not beyond the size of a segment.
-            let room = wanted.max(stored.saturating_mul(2).min(events_max));
-            self.events.reserve_exact(room.saturating_sub(stored));
-        }
-        self.events.extend(events.take(wanted.saturating_sub(stored)));
-        u64::try_from(self.events.len().saturating_sub(stored)).unwrap_or(u64::MAX)
     }
 }
 

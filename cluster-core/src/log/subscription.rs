@@ -7,7 +7,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use super::{LogState, Shared, Start, segment::Batch, wakers::Slot};
+use super::{LogState, Shared, Start, segment::Batch};
 use crate::cursor::{Cursor, Epoch};
 
 /// Position of a subscriber in a log.
@@ -35,24 +35,24 @@ use crate::cursor::{Cursor, Epoch};
 pub struct Subscription<E, S> {
     shared: Arc<Shared<E, S>>,
     position: Position,
-    /// Position of the waker that was stored last.
-    slot: Option<Slot>,
+    /// Key of this subscription's waker in the log.
+    id: u64,
 }
 
 #[derive(Clone, Copy)]
 struct Position {
-    epoch: Epoch,
-    /// Revision of the last event that was returned.
-    revision: u64,
-    /// Resync that must be returned first.
-    pending: Option<PendingResync>,
+    /// Just after the last event returned. Until the first delivery, it's the cursor that was asked for.
+    cursor: Cursor,
+    next: Next,
 }
 
-#[derive(Clone, Copy)]
-struct PendingResync {
-    /// Cursor that was requested.
-    cursor: Cursor,
-    reason: Option<ResyncReason>,
+/// What a subscription delivers next.
+#[derive(Clone, Copy, PartialEq)]
+enum Next {
+    /// The events after the cursor, if the log still has them.
+    Events,
+    /// A snapshot, even if the log has reached the cursor by then.
+    Resync(Option<ResyncReason>),
 }
 
 /// Result of reading a subscription: new events, or a new snapshot.
@@ -87,32 +87,20 @@ impl<E, S> Subscription<E, S> {
     pub(super) fn new(shared: Arc<Shared<E, S>>, start: Start) -> Self {
         let mut state = shared.lock();
         state.subscribers = state.subscribers.saturating_add(1);
-        let (epoch, revision) = (state.epoch, state.segments.revision());
-        let known = state.segments.oldest()..=revision;
-        drop(state);
-        let (revision, pending) = match start {
-            Start::Now => (revision, None),
-            Start::After(cursor) if cursor.epoch == epoch && known.contains(&cursor.revision) => {
-                (cursor.revision, None)
-            }
-            Start::After(cursor) => {
-                let reason = if cursor.epoch != epoch {
-                    ResyncReason::EpochEnded(cursor.epoch)
-                } else if cursor.revision > revision {
-                    ResyncReason::UnknownRevision(cursor.revision)
-                } else {
-                    ResyncReason::Expired(cursor.revision)
-                };
-                (revision, Some(PendingResync { cursor, reason: Some(reason) }))
-            }
-            // No log reaches this revision, so that a subscriber that resumes with it also starts with a
-            // snapshot.
-            Start::Snapshot => {
-                let cursor = Cursor { epoch, revision: u64::MAX };
-                (revision, Some(PendingResync { cursor, reason: None }))
-            }
+        state.last_id = state.last_id.wrapping_add(1);
+        let id = state.last_id;
+
+        let position = match start {
+            Start::Now => Position { cursor: state.cursor(), next: Next::Events },
+            Start::After(cursor) => Position { cursor, next: Next::at(cursor, &state) },
+            // No log ever reaches this revision, so a subscriber that resumes from it also starts with a snapshot.
+            Start::Snapshot => Position {
+                cursor: Cursor { epoch: state.epoch, revision: u64::MAX },
+                next: Next::Resync(None),
+            },
         };
-        Self { shared, position: Position { epoch, revision, pending }, slot: None }
+        drop(state);
+        Self { shared, position, id }
     }
 
     /// Returns the cursor after the last event that was returned. A new subscription with this cursor
@@ -120,17 +108,16 @@ impl<E, S> Subscription<E, S> {
     /// one.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
-        let Position { epoch, revision, pending } = self.position;
-        pending.map_or(Cursor { epoch, revision }, |pending| pending.cursor)
+        self.position.cursor
     }
 
     /// Whether there are no new events. This does not take the lock, so an event may be published at the same
     /// time.
     fn is_current(&self) -> bool {
-        let Position { epoch, revision, pending } = self.position;
-        pending.is_none()
-            && epoch == self.shared.epoch()
-            && revision == self.shared.revision.load(Ordering::Acquire)
+        let Position { cursor, next } = self.position;
+        next == Next::Events
+            && cursor.epoch == self.shared.epoch()
+            && cursor.revision == self.shared.revision.load(Ordering::Acquire)
     }
 }
 
@@ -185,7 +172,7 @@ impl<E, S: Clone> Subscription<E, S> {
             return Poll::Ready(None);
         }
         let waker = waker.unwrap_or_else(|| cx.waker().clone());
-        let replaced = state.wakers.insert(&mut self.slot, waker);
+        let replaced = state.wakers.insert(self.id, waker);
         drop(state);
         drop(replaced);
         Poll::Pending
@@ -196,7 +183,7 @@ impl<E, S> Drop for Subscription<E, S> {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
         state.subscribers = state.subscribers.saturating_sub(1);
-        let waker = self.slot.and_then(|slot| state.wakers.remove(slot));
+        let waker = state.wakers.remove(&self.id);
         drop(state);
         drop(waker);
     }
@@ -211,20 +198,39 @@ impl<E, S> fmt::Debug for Subscription<E, S> {
 impl Position {
     /// Returns the next delivery and advances the position, if there is anything new.
     fn advance<E, S: Clone>(&mut self, state: &LogState<E, S>) -> Option<Delivery<E, S>> {
-        let reason = if let Some(pending) = self.pending {
-            pending.reason
-        } else if self.epoch != state.epoch {
-            Some(ResyncReason::EpochEnded(self.epoch))
-        } else if self.revision < state.segments.oldest() {
-            Some(ResyncReason::Expired(self.revision))
+        // The log may have moved on since the last delivery.
+        if self.next == Next::Events {
+            self.next = Next::at(self.cursor, state);
+        }
+
+        if let Next::Resync(reason) = self.next {
+            *self = Self { cursor: state.cursor(), next: Next::Events };
+            return Some(Delivery::Resync {
+                revision: self.cursor.revision,
+                snapshot: state.snapshot.clone(),
+                reason,
+            });
+        }
+
+        let batch = state.segments.after(self.cursor.revision)?;
+        self.cursor.revision = batch.last();
+        Some(Delivery::Events(batch))
+    }
+}
+
+impl Next {
+    /// Decides whether the log can continue from a cursor.
+    fn at<E, S>(cursor: Cursor, state: &LogState<E, S>) -> Self {
+        let reason = if cursor.epoch != state.epoch {
+            ResyncReason::EpochEnded(cursor.epoch)
+        } else if cursor.revision > state.segments.revision() {
+            ResyncReason::UnknownRevision(cursor.revision)
+        } else if cursor.revision < state.segments.oldest() {
+            ResyncReason::Expired(cursor.revision)
         } else {
-            let batch = state.segments.after(self.revision)?;
-            self.revision = batch.last();
-            return Some(Delivery::Events(batch));
+            return Self::Events;
         };
-        let revision = state.segments.revision();
-        *self = Self { epoch: state.epoch, revision, pending: None };
-        Some(Delivery::Resync { revision, snapshot: state.snapshot.clone(), reason })
+        Self::Resync(Some(reason))
     }
 }
 

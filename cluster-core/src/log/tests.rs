@@ -178,7 +178,7 @@ fn poll<E, S: Clone>(subscription: &mut Subscription<E, S>, waker: &Waker) -> Po
 }
 
 fn waker_places<E, S>(log: &Log<E, S>) -> usize {
-    log.shared().lock().wakers.slots()
+    log.shared().lock().wakers.len()
 }
 
 #[test]

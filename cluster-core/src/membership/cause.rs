@@ -1,6 +1,7 @@
 //! Cause of a change of a member.
 
 use crate::{
+    connections::Recovery,
     name::TopologyName,
     reason::{Reason, ReasonCode},
 };
@@ -12,8 +13,7 @@ pub(super) struct Cause {
     pub(super) reason: Option<Reason>,
     /// Whether an attempt to connect has failed.
     pub(super) has_failed: bool,
-    /// Whether the node has started again.
-    pub(super) has_restarted: bool,
+    pub(super) recovery: Recovery,
 }
 
 impl Cause {

@@ -2,14 +2,12 @@
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
-use imbl::OrdSet;
-
 use super::{
     Membership,
     cause::Cause,
     decision::{Decision, decide},
     evidence::{Claim, Evidence, ProbeStatus},
-    overview::Standing,
+    overview::{Standing, set},
     record::Record,
 };
 use crate::{
@@ -39,8 +37,8 @@ struct Change<'a> {
 
 impl Membership {
     /// Updates the connections and the member of a node after a change in a topology.
-    pub(super) fn update(&mut self, node: &NodeName, recovery: Recovery, cause: &Cause, now: Now) {
-        self.update_with(Change { node, cause, now }, recovery, None);
+    pub(super) fn update(&mut self, node: &NodeName, cause: &Cause, now: Now) {
+        self.update_with(node, cause, None, now);
     }
 
     /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
@@ -66,7 +64,7 @@ impl Membership {
         }
         let is_loss = observation.liveness() == Liveness::Unreachable;
         let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
-        self.update_with(Change { node, cause: &cause, now }, Recovery::None, Some(observation));
+        self.update_with(node, &cause, Some(observation), now);
         if is_loss {
             self.end_damping_of_common_loss(now);
         }
@@ -95,13 +93,12 @@ impl Membership {
         }
         let damped = lost.into_iter().filter_map(|(name, record)| record.end_damping().then(|| name.clone()));
         for name in Vec::from_iter(damped) {
-            self.update(&name, Recovery::None, &Cause::default(), now);
+            self.update(&name, &Cause::default(), now);
         }
     }
 
-    fn update_with(&mut self, change: Change<'_>, recovery: Recovery, observation: Option<Observation>) {
-        let Change { node, cause, now } = change;
-        let recovery = self.update_record(node, observation, now).max(recovery);
+    fn update_with(&mut self, node: &NodeName, cause: &Cause, observation: Option<Observation>, now: Now) {
+        let recovery = self.update_record(node, observation, now).max(cause.recovery);
         if !self.connectors.is_empty() {
             let decision = self.evidence(node).as_ref().map(decide);
             for id in Vec::from_iter(self.connectors.keys().copied()) {
@@ -111,7 +108,7 @@ impl Membership {
                 }
             }
         }
-        self.refresh(node, &Cause { has_restarted: recovery == Recovery::Started, ..cause.clone() }, now);
+        self.refresh(node, &Cause { recovery, ..cause.clone() }, now);
     }
 
     /// Updates the record of a node. Returns how the node has recovered, according to the record.
@@ -129,7 +126,7 @@ impl Membership {
             self.expire_overruled(name, &record, now);
         }
         let heartbeats =
-            self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat());
+            self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat);
         let has_heartbeats = heartbeats.clone().next().is_some();
         if !is_watched && !has_heartbeats {
             return Recovery::None;
@@ -146,9 +143,9 @@ impl Membership {
         if !has_heartbeats {
             record.drop_heartbeats();
         }
-        let current = heartbeats.filter(|it| it.status() == Status::Confirmed);
+        let current = heartbeats.filter(|it| it.status == Status::Confirmed);
         // Of equal incarnations, the first topology by name takes precedence.
-        let newest = current.min_by_key(|it| Reverse((!record.overrules(it), it.node().incarnation())));
+        let newest = current.min_by_key(|it| Reverse((!record.overrules(it), it.node.incarnation())));
         record.describe(newest);
         let recovery = match incarnation.zip(record.incarnation()) {
             Some((old, new)) if old != new => Recovery::Started,
@@ -164,8 +161,7 @@ impl Membership {
     fn expire_overruled(&mut self, name: &NodeName, record: &Record, now: Now) {
         for topology in self.topologies.values_mut() {
             let report = topology.get(name);
-            if report.is_some_and(|it| record.overrules(it) && it.node().incarnation() > record.incarnation())
-            {
+            if report.is_some_and(|it| record.overrules(it) && it.node.incarnation() > record.incarnation()) {
                 topology.expire_heartbeat(name, now);
             }
         }
@@ -196,10 +192,9 @@ impl Membership {
             Demand { wanted: Wanted::No, addresses: Arc::default(), lease: None, recovery, sighting };
         let mut addresses = Vec::new();
         let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
-        for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec().connector == Some(connector))
-        {
+        for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec.connector == Some(connector)) {
             demand.wanted = demand.wanted.max(decided.dial);
-            demand.lease = demand.lease.max(reported.node().lease());
+            demand.lease = demand.lease.max(reported.node.lease());
             for address in self.addresses(reported) {
                 if !addresses.iter().any(|known| known == address) {
                     addresses.push(address.to_owned());
@@ -219,10 +214,8 @@ impl Membership {
         let is_unconfirmed = known
             .is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up))
             || (self.local_state.is_unconfirmed && self.local_name() == Some(node));
-        let is_unwatched = known.is_some_and(|(it, decision)| {
-            matches!(it.probe, ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart)
-                && decision.state == MemberState::Up
-        });
+        let is_unwatched =
+            known.is_some_and(|(it, decision)| it.probe.is_unanswered() && decision.state == MemberState::Up);
         set(&mut self.overview.needing_heartbeats, node, depends_on_heartbeats);
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
@@ -327,8 +320,9 @@ impl Membership {
             (Some(old), Some(new)) => {
                 // A connection ends when its node restarts. Without a connection, only the incarnation shows
                 // the restart.
-                let is_next_start =
-                    cause.has_restarted && old.incarnation != new.incarnation && !new.has_connector();
+                let is_next_start = cause.recovery == Recovery::Started
+                    && old.incarnation != new.incarnation
+                    && !new.has_connector();
                 if is_next_start && was_up && new.is_up() {
                     let reason = Some(ReasonCode::Restarted.because("the node has started again"));
                     self.emit(EventKind::NodeDown, Some(Member::down(&old, reason, now.wall)), change);
@@ -377,10 +371,9 @@ impl Membership {
 
 /// Whether the record gives a reason to expect that an attempt to connect fails.
 fn is_impaired(record: &Record) -> bool {
-    matches!(
-        record.probe(),
-        ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart | ProbeStatus::Dead { .. }
-    ) || !record.description().is_none_or(Node::serves)
+    record.probe().is_unanswered()
+        || matches!(record.probe(), ProbeStatus::Dead { .. })
+        || !record.description().is_none_or(Node::serves)
 }
 
 /// Whether only its heartbeats can show that a member dies.
@@ -396,12 +389,4 @@ fn needs_heartbeats(evidence: &Evidence<'_>, decision: &Decision) -> bool {
             }
             ProbeStatus::Pending | ProbeStatus::Alive { .. } => false,
         }
-}
-
-fn set(names: &mut OrdSet<NodeName>, name: &NodeName, is_in: bool) {
-    match (names.contains(name), is_in) {
-        (true, false) => names.remove(name),
-        (false, true) => names.insert(name.clone()),
-        _ => None,
-    };
 }

@@ -155,7 +155,7 @@ fn state(
     let Evidence { sources, description, probe, previous, .. } = evidence;
     let not_up = if evidence.has_been_up { MemberState::Down } else { MemberState::Discovered };
     let life = sources.iter().map(|source| life(evidence, source)).max().unwrap_or(Life::Unsupported);
-    let has_connector = sources.iter().any(|source| source.connection.is_some());
+    let has_connector = evidence.has_connector();
     let failure = sources.iter().find_map(|source| source.service.failure).or(description.failure);
     let has_left = description.readiness == Readiness::Left;
     // A connection can be faster than the first answer, which shows whether the node serves.
@@ -269,11 +269,11 @@ fn is_sending(evidence: &Evidence<'_>) -> bool {
 
 /// Whether the evidence for the state `up` has arrived. The saved answer of a list is as good as a new one.
 fn is_confirmed(evidence: &Evidence<'_>) -> bool {
-    let has_connector = evidence.sources.iter().any(|source| source.connection.is_some());
     evidence.sources.iter().any(|source| match source.connection {
         Some(_) => connection(evidence, source).is_some_and(|it| !it.is_restored),
         None => {
-            !has_connector && (source.claim == Claim::Listed || life(evidence, source) == Life::Supported)
+            !evidence.has_connector()
+                && (source.claim == Claim::Listed || life(evidence, source) == Life::Supported)
         }
     })
 }
@@ -312,8 +312,7 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
         (_, Readiness::NotReady) if life != Life::Unsupported => Some("its daemon reports it as not ready"),
         _ => None,
     };
-    let unanswered = matches!(evidence.probe, ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart)
-        && life == Life::Unsupported;
+    let unanswered = evidence.probe.is_unanswered() && life == Life::Unsupported;
     let reason = (source.connection.and_then(|it| it.reason.cloned()))
         .or_else(|| absence.map(|absence| absence.reason(&source.prune, removed_at.is_some())))
         .or_else(|| not_ready.map(|reason| ReasonCode::NotReady.because(reason)))

@@ -84,7 +84,17 @@ pub(super) enum ProbeStatus {
     Dead { liveness: Liveness, since: Now, is_damped: bool },
 }
 
+impl Evidence<'_> {
+    pub(super) fn has_connector(&self) -> bool {
+        self.sources.iter().any(|source| source.connection.is_some())
+    }
+}
+
 impl ProbeStatus {
+    pub(super) fn is_unanswered(self) -> bool {
+        matches!(self, Self::Unanswered | Self::UnansweredSinceRestart)
+    }
+
     pub(super) fn answers(self) -> bool {
         matches!(self, Self::Alive { .. })
     }

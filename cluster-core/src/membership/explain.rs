@@ -14,12 +14,12 @@ impl Membership {
     #[must_use]
     pub fn explain(&self, name: &NodeName, now: Now) -> Option<Explanation> {
         let reported_by = self.reports(name).map(|(topology, reported)| ReportDetails {
-            topology: topology.spec().name.clone(),
-            node: reported.node().clone(),
-            since: reported.since(),
+            topology: topology.spec.name.clone(),
+            node: reported.node.clone(),
+            since: reported.since,
             renewed_at: now.wall_at(topology.reported_at(reported)),
             expires_at: topology.expires_at(reported).map(|at| now.wall_at(at)),
-            missing: reported.missing(&topology.spec().prune),
+            missing: reported.missing(&topology.spec.prune),
         });
         let is_silent = self.reports(name).any(|(_, reported)| reported.absence() == Some(Absence::Silent));
         let connections = self.connectors.values().filter_map(|connector| {

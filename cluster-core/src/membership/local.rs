@@ -62,8 +62,7 @@ impl Membership {
                 && (!saved.is_leaving() || saved.incarnation() == local.incarnation())
         };
 
-        // As in `stated_readiness`, leaving one Service means nothing while another one selects the pod.
-        let is_selected = self.topologies.values().any(|it| it.departures.is_enabled && it.includes_local());
+        let is_selected = self.is_selected(local.name());
         let sources =
             self.topologies.values().filter(|it| !(is_selected && it.departures.is_local_leaving()));
         let current = sources.filter_map(|topology| topology.listing(local.name()));

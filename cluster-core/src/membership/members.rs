@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     attributes::MAINTENANCE_ATTRIBUTE,
-    connections::{Connection, Reachability},
+    connections::{Connection, Connector, Reachability},
     discovery::{ReportedNode, Topology},
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
     name::NodeName,
@@ -50,50 +50,63 @@ impl Membership {
     }
 
     fn source<'a>(&'a self, topology: &Topology, reported: &'a ReportedNode) -> Source<'a> {
-        let spec = topology.spec();
+        let spec = &topology.spec;
         let stated =
-            Service { readiness: self.stated_readiness(topology, reported), ..service(reported.node()) };
-        let (claim, service) = match (reported.is_heartbeat(), spec.uses_failure_detector) {
+            Service { readiness: self.stated_readiness(topology, reported), ..service(&reported.node) };
+        let (claim, service) = match (reported.is_heartbeat, spec.uses_failure_detector) {
             (true, _) => (Claim::Heartbeat, Service::default()),
             (false, true) => (Claim::Exists, stated),
             (false, false) => (Claim::Listed, stated),
         };
-        let connection = self.connection(topology, reported.node().name());
+        let connection = self.connection(topology, reported.node.name());
         let connection = spec.connector.map(|_| ConnectionEvidence {
             reachability: connection.map_or(Reachability::Unknown, Connection::reachability),
             is_restored: connection.is_some_and(Connection::is_restored),
             reason: connection.and_then(Connection::reason),
         });
-        let is_serving = reported.node().is_serving();
-        Source { claim, status: reported.status(), service, is_serving, prune: spec.prune, connection }
+        let is_serving = reported.node.is_serving();
+        Source { claim, status: reported.status, service, is_serving, prune: spec.prune, connection }
     }
 
-    /// Returns the readiness of a node according to a source. A pod that leaves one Service isn't about to end as long
-    /// as another one selects it.
+    /// Returns a node's readiness according to one source.
     fn stated_readiness(&self, topology: &Topology, reported: &ReportedNode) -> Readiness {
-        let selects =
-            |(it, report): (&Topology, _)| it.departures.is_enabled && !it.departures.is_leaving(report);
-        if topology.departures.is_leaving(reported) && self.reports(reported.node().name()).any(selects) {
+        if !topology.departures.is_leaving(reported) {
+            reported.node.readiness()
+        } else if self.is_selected(reported.node.name()) {
             // From now on, only the other Service can vouch for the pod.
-            return Readiness::NotReady;
+            Readiness::NotReady
+        } else {
+            Readiness::Leaving
         }
-        topology.readiness(reported)
+    }
+
+    /// Whether a source that reports departures still lists a node, which may be the local one. A pod that drops out of
+    /// one Service isn't terminating as long as another one selects it.
+    pub(super) fn is_selected(&self, name: &NodeName) -> bool {
+        let mut sources = self.topologies.values().filter(|topology| topology.departures.is_enabled);
+        sources.any(|topology| match topology.get(name) {
+            Some(reported) => !topology.departures.is_leaving(reported),
+            None => self.local_name() == Some(name) && topology.includes_local(),
+        })
     }
 
     /// Returns the connection to a node by the connector of a topology.
     fn connection(&self, topology: &Topology, node: &NodeName) -> Option<&Connection> {
-        self.connectors.get(&topology.spec().connector?)?.connections().get(node)
+        self.connector(topology)?.connections().get(node)
+    }
+
+    pub(super) fn connector(&self, topology: &Topology) -> Option<&Connector> {
+        self.connectors.get(&topology.spec.connector?)
     }
 
     /// Returns the addresses in a report. Those in the heartbeat of another incarnation are not of the member.
     pub(super) fn addresses<'a>(&'a self, reported: &'a ReportedNode) -> impl Iterator<Item = &'a str> {
-        let record = self.records.get(reported.node().name());
-        let (description, is_overruled) =
-            (record.and_then(Record::description), record.is_some_and(|it| it.overrules(reported)));
+        let record = self.records.get(reported.node.name());
+        let is_overruled = record.is_some_and(|it| it.overrules(reported));
         let is_other = |it: &&Node| {
-            is_overruled || (reported.is_heartbeat() && it.incarnation() != reported.node().incarnation())
+            is_overruled || (reported.is_heartbeat && it.incarnation() != reported.node.incarnation())
         };
-        description.filter(is_other).unwrap_or_else(|| reported.node()).addresses()
+        record.and_then(Record::description).filter(is_other).unwrap_or(&reported.node).addresses()
     }
 
     /// Returns the member that shows a decision.
@@ -103,7 +116,7 @@ impl Membership {
 
         // What the node says about itself takes precedence over any list.
         let (heartbeats, lists): (Vec<_>, Vec<_>) =
-            self.reports(name).map(|(_, reported)| reported).partition(|reported| reported.is_heartbeat());
+            self.reports(name).map(|(_, reported)| reported).partition(|reported| reported.is_heartbeat);
         // The addresses in heartbeats have passed their strategy's filters, so they replace those in the answers.
         let answer = if heartbeats.is_empty() { description } else { None };
         let reported = heartbeats.iter().chain(&lists).flat_map(|reported| self.addresses(reported));
@@ -116,7 +129,7 @@ impl Membership {
 
         // A description has replaced the heartbeats, which may be older.
         let heartbeats = if description.is_some() { &[][..] } else { &heartbeats };
-        let reported = heartbeats.iter().chain(&lists).map(|reported| reported.node());
+        let reported = heartbeats.iter().chain(&lists).map(|reported| &reported.node);
         let nodes: Vec<_> = description.into_iter().chain(reported).collect();
         let topologies = self.reports(name).zip(decision.sources);
         let topologies =
@@ -137,11 +150,11 @@ impl Membership {
         member.evidence.liveness = decision.death;
         member.evidence.unreachable_hosts =
             record.map(|it| Arc::clone(&it.unreachable_hosts)).unwrap_or_default();
-        let lists = self.reports(name).filter(|(_, reported)| !reported.is_heartbeat());
-        let lists = lists.map(|(topology, reported)| (&topology.spec().name, reported.node()));
-        let heartbeats = self.reports(name).filter(|(_, reported)| reported.is_heartbeat());
+        let lists = self.reports(name).filter(|(_, reported)| !reported.is_heartbeat);
+        let lists = lists.map(|(topology, reported)| (&topology.spec.name, &reported.node));
+        let heartbeats = self.reports(name).filter(|(_, reported)| reported.is_heartbeat);
         let heartbeats = heartbeats.map(|(topology, reported)| {
-            (topology.spec().name.clone(), self.addresses(reported).map(str::to_owned).collect())
+            (topology.spec.name.clone(), self.addresses(reported).map(str::to_owned).collect())
         });
         member.evidence.origins = origins::save(&member, lists, heartbeats, description);
         if member.has_connector() && member.evidence.readiness == Readiness::NotReady {
@@ -160,19 +173,19 @@ impl Membership {
         reported: &ReportedNode,
         decided: SourceDecision,
     ) -> MemberTopology {
-        let (connection, since) = match self.connection(topology, reported.node().name()) {
+        let (connection, since) = match self.connection(topology, reported.node.name()) {
             Some(connection) => connection.shown(),
-            None if topology.spec().connector.is_some() => (ConnectionState::Down, reported.since()),
-            None => (ConnectionState::None, reported.since()),
+            None if topology.spec.connector.is_some() => (ConnectionState::Down, reported.since),
+            None => (ConnectionState::None, reported.since),
         };
         let readiness = match self.stated_readiness(topology, reported) {
-            _ if reported.is_heartbeat() => Readiness::Ready,
+            _ if reported.is_heartbeat => Readiness::Ready,
             // The connection decides, so the readiness must cause no event.
             Readiness::NotReady if connection != ConnectionState::None => Readiness::Ready,
             readiness => readiness,
         };
         MemberTopology {
-            name: topology.spec().name.clone(),
+            name: topology.spec.name.clone(),
             connection,
             since,
             reason: decided.reason,

@@ -210,7 +210,7 @@ impl Membership {
             let reason = Some(ReasonCode::Left.because("the local node has another name"));
             self.refresh(previous.name(), &Cause { reason, ..Cause::default() }, now);
         }
-        self.update(&name, Recovery::None, &Cause::default(), now);
+        self.update(&name, &Cause::default(), now);
         self.finish(now);
     }
 
@@ -288,16 +288,16 @@ impl Membership {
         let Some(topology) = self.topologies.get_mut(&spec.name) else {
             return self.add_topology(spec, now);
         };
-        let old = topology.spec().clone();
+        let old = topology.spec.clone();
         if old != spec {
             let cause = if old.connector == spec.connector {
                 Cause::default()
             } else {
                 Cause::reconfigured(&old.name, "its topology has another connector")
             };
-            topology.set_spec(spec);
+            topology.spec = spec;
             for node in Vec::from_iter(topology.names().cloned()) {
-                self.update(&node, Recovery::None, &cause, now);
+                self.update(&node, &cause, now);
             }
         }
         self.finish(now);
@@ -335,15 +335,15 @@ impl Membership {
     /// starts.
     pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
         if let Some(topology) = self.topologies.get_mut(name) {
-            let cleared = std::mem::replace(topology, Topology::new(topology.spec().clone()));
+            let cleared = std::mem::replace(topology, Topology::new(topology.spec.clone()));
             self.drop_nodes(&cleared, "the topology has other seeds", now);
         }
     }
 
     fn drop_nodes(&mut self, topology: &Topology, reason: &str, now: Now) {
-        let cause = Cause::reconfigured(&topology.spec().name, reason);
+        let cause = Cause::reconfigured(&topology.spec.name, reason);
         for node in topology.names() {
-            self.update(node, Recovery::None, &cause, now);
+            self.update(node, &cause, now);
         }
         self.finish(now);
     }
@@ -382,7 +382,7 @@ impl Membership {
             SeedEvent::Moved(node, reason) => {
                 topology.remove(&node);
                 let cause = Cause::new(name, Some(reason.with_code(ReasonCode::Left)));
-                self.update(&node, Recovery::None, &cause, now);
+                self.update(&node, &cause, now);
             }
         }
         self.finish(now);
@@ -423,7 +423,7 @@ impl Membership {
         // Heartbeats are rare while the failure detector watches, so the last one outlives its sender by minutes.
         let is_gone = |reported: &ReportedNode| {
             reported.absence().is_some()
-                || (is_dead && reported.is_heartbeat() && reported.node().lease().is_none())
+                || (is_dead && reported.is_heartbeat && reported.node.lease().is_none())
         };
         let topologies = self.topologies.iter_mut().filter(|(_, it)| it.get(node).is_some_and(is_gone));
         let names: Vec<_> = topologies
@@ -434,7 +434,7 @@ impl Membership {
             .collect();
         for name in &names {
             let reason = ReasonCode::Forgotten.because("an operator removed the node");
-            self.update(node, Recovery::None, &Cause::new(name, Some(reason)), now);
+            self.update(node, &Cause::new(name, Some(reason)), now);
         }
         self.finish(now);
         names
@@ -446,12 +446,8 @@ impl Membership {
             let report = self.topologies.get(topology).and_then(|topology| topology.get(&node));
             let is_overruled =
                 self.records.get(&node).zip(report).is_some_and(|(it, report)| it.overrules(report));
-            self.update(
-                &node,
-                if is_overruled { Recovery::None } else { recovery },
-                &Cause::new(topology, reason),
-                now,
-            );
+            let recovery = if is_overruled { Recovery::None } else { recovery };
+            self.update(&node, &Cause { recovery, ..Cause::new(topology, reason) }, now);
         }
     }
 
@@ -459,7 +455,7 @@ impl Membership {
     fn refresh_unconfirmed(&mut self, name: &TopologyName, now: Now) {
         let unconfirmed = self.topologies.get(name).into_iter().flat_map(Topology::unconfirmed);
         for node in Vec::from_iter(unconfirmed.map(|(node, _)| node.clone())) {
-            self.update(&node, Recovery::None, &Cause::default(), now);
+            self.update(&node, &Cause::default(), now);
         }
     }
 
@@ -517,11 +513,9 @@ impl Membership {
             if has_handshake && let Some(record) = self.records.get_mut(&node) {
                 record.handle_handshake();
             }
-            let mut topologies =
-                self.topologies.iter().filter(|(_, topology)| topology.spec().connector == Some(id));
-            let topology = topologies.find(|(_, topology)| topology.get(&node).is_some());
-            let topology = topology.map(|(name, _)| name.clone());
-            self.refresh(&node, &Cause { topology, reason, has_failed, has_restarted: false }, now);
+            let source = self.reports(&node).find(|(topology, _)| topology.spec.connector == Some(id));
+            let topology = source.map(|(topology, _)| topology.spec.name.clone());
+            self.refresh(&node, &Cause { topology, reason, has_failed, recovery: Recovery::None }, now);
         }
     }
 
@@ -540,7 +534,7 @@ impl Membership {
             connector.handle_timeout(now);
         }
         while let Some(node) = self.releases.oldest(now.instant).cloned() {
-            self.update(&node, Recovery::None, &Cause::default(), now);
+            self.update(&node, &Cause::default(), now);
         }
         self.finish(now);
     }
@@ -607,7 +601,7 @@ impl Membership {
     #[must_use]
     pub fn is_monitored(&self) -> bool {
         self.overview.needing_heartbeats.is_empty()
-            && self.topologies.values().any(|topology| topology.spec().uses_failure_detector)
+            && self.topologies.values().any(|topology| topology.spec.uses_failure_detector)
     }
 
     /// Whether the failure detector has to watch a member, because one of its topologies uses it.
@@ -620,7 +614,7 @@ impl Membership {
     /// Returns an address from which the heartbeats of a member arrive. See [`Node::with_source`].
     #[must_use]
     pub fn heartbeat_source(&self, name: &NodeName) -> Option<IpAddr> {
-        self.reports(name).find_map(|(_, reported)| reported.node().source())
+        self.reports(name).find_map(|(_, reported)| reported.node.source())
     }
 
     /// Returns the name of the local node.
@@ -637,7 +631,7 @@ fn heartbeat_filter(
     now: Now,
 ) -> impl Fn(&NodeName, Instant) -> bool {
     move |node, since| {
-        let mut own = topologies.values().filter(|topology| topology.spec().connector == Some(connector));
+        let mut own = topologies.values().filter(|topology| topology.spec.connector == Some(connector));
         own.any(|topology| topology.has_heartbeat(node, since, now.instant))
     }
 }

@@ -45,7 +45,7 @@ fn addresses(node: &Node) -> Vec<String> {
 /// Returns the saved local member with only the attributes that its sources have added.
 pub(super) fn listed_local(member: &Member) -> Node {
     let origins = member.evidence.origins.as_ref();
-    node(member, &[], |key| origins.is_some_and(|it| !it.own_attributes.iter().any(|own| own == key)))
+    node(member, &[], |key| origins.is_some_and(|it| !is_own(it, key)))
 }
 
 /// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.
@@ -55,21 +55,24 @@ pub(super) fn reported(member: &Member, topology: &TopologySpec) -> (Node, bool)
     let Some(origins) = &member.evidence.origins else {
         return (node(member, &member.addresses, |_| true), topology.has_heartbeats);
     };
-    let is_own = |key: &str| origins.own_attributes.iter().any(|own| own == key);
     if let Some(addresses) = origins.heartbeat_addresses.get(&topology.name) {
-        return (node(member, addresses, is_own), true);
+        return (node(member, addresses, |key| is_own(origins, key)), true);
     }
     let addresses = origins.listed_addresses.get(&topology.name).map_or(&*member.addresses, Vec::as_slice);
-    (node(member, addresses, |key| !is_own(key)), false)
+    (node(member, addresses, |key| !is_own(origins, key)), false)
 }
 
 /// Returns a saved member as it has described itself. `is_listed` is whether only lists report it.
 pub(super) fn described(member: &Member, is_listed: bool) -> Node {
     match &member.evidence.origins {
-        Some(it) => node(member, &it.own_addresses, |key| it.own_attributes.iter().any(|own| own == key)),
+        Some(it) => node(member, &it.own_addresses, |key| is_own(it, key)),
         None if is_listed => node(member, &[], |_| false),
         None => node(member, &member.addresses, |_| true),
     }
+}
+
+fn is_own(origins: &Origins, key: &str) -> bool {
+    origins.own_attributes.iter().any(|own| own == key)
 }
 
 fn node(member: &Member, addresses: &[String], has_attribute: impl Fn(&str) -> bool) -> Node {

@@ -1,6 +1,6 @@
 //! Facts about the whole cluster, which follow from the decisions about its members.
 
-use std::{collections::BTreeSet, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use imbl::OrdSet;
 
@@ -31,8 +31,8 @@ pub(super) struct Overview {
 
 #[derive(Debug, Default)]
 struct Contacts {
-    reached: BTreeSet<NodeName>,
-    lost: BTreeSet<NodeName>,
+    reached: OrdSet<NodeName>,
+    lost: OrdSet<NodeName>,
 }
 
 /// What the decision about one member means for the daemon's reach.
@@ -112,12 +112,16 @@ impl Overview {
 
 impl Contacts {
     fn set(&mut self, name: &NodeName, contact: Option<Contact>) {
-        for (names, kind) in [(&mut self.reached, Contact::Reached), (&mut self.lost, Contact::Lost)] {
-            if contact != Some(kind) {
-                names.remove(name);
-            } else if !names.contains(name) {
-                names.insert(name.clone());
-            }
-        }
+        set(&mut self.reached, name, contact == Some(Contact::Reached));
+        set(&mut self.lost, name, contact == Some(Contact::Lost));
     }
+}
+
+/// Adds a name to a set, or removes it. It only writes on a change, because snapshots share the set until then.
+pub(super) fn set(names: &mut OrdSet<NodeName>, name: &NodeName, is_in: bool) {
+    match (names.contains(name), is_in) {
+        (true, false) => names.remove(name),
+        (false, true) => names.insert(name.clone()),
+        _ => None,
+    };
 }

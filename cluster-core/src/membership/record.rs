@@ -87,9 +87,9 @@ impl Record {
         // A later incarnation may be real, as after a rollback. So it counts as new when the answers have ended.
         let is_held = |it: &&ReportedNode| {
             self.overrules(it)
-                && self.answer.as_ref().is_none_or(|answer| it.node().incarnation() > answer.incarnation())
+                && self.answer.as_ref().is_none_or(|answer| it.node.incarnation() > answer.incarnation())
         };
-        let heartbeat = heartbeat.filter(|it| !is_held(it)).map(ReportedNode::node);
+        let heartbeat = heartbeat.filter(|it| !is_held(it)).map(|it| &it.node);
         let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
         self.ignores_heartbeats = self.saved_until.is_some() && heartbeat.is_some_and(is_earlier);
         let heartbeat = if self.ignores_heartbeats { None } else { heartbeat };
@@ -251,7 +251,7 @@ impl Record {
 
     /// Whether a report has no effect, because any machine could have sent it.
     pub(super) fn overrules(&self, report: &ReportedNode) -> bool {
-        report.is_unauthenticated() && self.is_protected()
+        report.is_unauthenticated && self.is_protected()
     }
 
     /// Whether the member answers, or its first probe after a restart of the daemon runs.

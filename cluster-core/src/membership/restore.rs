@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use super::{Membership, cause::Cause, origins, record::Record};
 use crate::{
-    connections::Recovery,
     member::{Member, MemberTopology},
     name::TopologyName,
     time::Now,
@@ -43,7 +42,7 @@ impl Membership {
         self.update_listing();
         for member in &members {
             let cause = self.removal_cause(member);
-            self.update(&member.name, Recovery::None, &cause, now);
+            self.update(&member.name, &cause, now);
         }
         for name in topologies {
             if !self.topologies.contains_key(name) {
@@ -57,10 +56,10 @@ impl Membership {
         let mut is_listed = true;
         for report in member.topologies.iter() {
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-            let (node, is_heartbeat) = origins::reported(member, topology.spec());
+            let (node, is_heartbeat) = origins::reported(member, &topology.spec);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
-            if let Some(connector) = topology.spec().connector.and_then(|id| self.connectors.get_mut(&id)) {
+            if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {
                 connector.restore(&member.name, report, now);
             }
         }

@@ -16,8 +16,8 @@ use crate::{
 impl Membership {
     /// Updates the status of each topology. A change of the health or its reason causes an event.
     pub(super) fn publish_statuses(&mut self, now: Now) {
-        let removed = self.statuses.keys().filter(|name| !self.topologies.contains_key(*name));
-        let removed: Vec<_> = removed.cloned().collect();
+        let removed =
+            Vec::from_iter(self.statuses.keys().filter(|name| !self.topologies.contains_key(*name)).cloned());
         for name in &removed {
             self.statuses.remove(name);
             self.publish_topology(name, Some("the topology was removed".into()), now);
@@ -59,8 +59,8 @@ impl Membership {
     }
 
     fn status(&self, topology: &Topology, old: Option<&TopologyStatus>, now: Now) -> TopologyStatus {
-        let connector = topology.spec().connector.and_then(|id| self.connectors.get(&id));
-        let missing = topology.unconfirmed().filter_map(|(_, node)| node.missing(&topology.spec().prune));
+        let connector = self.connector(topology);
+        let missing = topology.unconfirmed().filter_map(|(_, node)| node.missing(&topology.spec.prune));
         let unmanaged = connector.into_iter().flat_map(|connector| connector.unmanaged());
         let (health, reason) = self.health(topology);
         TopologyStatus {
@@ -83,7 +83,7 @@ impl Membership {
         if !matches!(health, Health::Starting | Health::Running) {
             return (health, reason);
         }
-        let connector = topology.spec().connector.and_then(|id| self.connectors.get(&id));
+        let connector = self.connector(topology);
         let name = connector.map_or("", |connector| &*connector.spec.name);
         if let Some(unavailable) = connector.and_then(|connector| connector.unavailable.as_ref()) {
             let reason = unavailable.clone().context(format_args!("connector {name} is unavailable"));

@@ -158,12 +158,8 @@ impl Detector {
     /// Returns the address of a member's daemon. Unless the member has answered, it is the first one to try.
     #[must_use]
     pub fn address(&self, name: &NodeName) -> Option<SocketAddr> {
-        self.peers
-            .get(NodeId::of(name))?
-            .route
-            .destinations(self.options.port, Search::Addresses)
-            .first()
-            .copied()
+        let route = &self.peers.get(NodeId::of(name))?.route;
+        route.destinations(self.options.port, Search::Addresses).first().copied()
     }
 
     /// Returns the members that answer by TCP, and not by UDP.
@@ -291,7 +287,7 @@ impl Detector {
     /// Removes a member.
     pub fn remove_member(&mut self, name: &NodeName, now: Instant) {
         let id = NodeId::of(name);
-        let endpoints = self.peers.endpoints([&id], self.transports());
+        let endpoints = self.endpoints([&id]);
         if let Some(peer) = self.peers.remove(id).filter(|peer| peer.is_alive() && !peer.has_left) {
             self.send(endpoints, Body::Unsubscribe);
             // If the member has just died, it names no other observer.
@@ -318,7 +314,7 @@ impl Detector {
     }
 
     fn send_forget(&mut self, name: &NodeName, members: &[NodeId]) {
-        let mut destinations = self.peers.endpoints(members, self.transports());
+        let mut destinations = self.endpoints(members);
         destinations.extend(self.subscribers.endpoints());
         self.send(destinations, Body::Forget(NodeId::of(name)));
     }

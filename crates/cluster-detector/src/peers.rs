@@ -10,7 +10,6 @@ use std::{
 use cluster_core::{Liveness, NodeName};
 
 use crate::{
-    datagram::{Endpoint, Transport},
     digest::Digest,
     message::{NodeId, ProbeResult},
     peer::{GRACE_PERIOD, Peer, Subscription},
@@ -70,18 +69,6 @@ impl Peers {
         self.alive.iter().copied().filter(|id| self.get(*id).is_some_and(|peer| peer.is_guarded))
     }
 
-    /// Returns the addresses of these peers, with each transport.
-    pub(crate) fn endpoints<'a>(
-        &self,
-        ids: impl IntoIterator<Item = &'a NodeId>,
-        transports: &[Transport],
-    ) -> Vec<Endpoint> {
-        let addresses = ids.into_iter().filter_map(|id| self.get(*id)?.route.address());
-        addresses
-            .flat_map(|address| transports.iter().map(move |it| Endpoint { address, transport: *it }))
-            .collect()
-    }
-
     pub(crate) fn digest(&self) -> Digest {
         self.digest
     }
@@ -89,13 +76,11 @@ impl Peers {
     /// Whether the result of another observer is news about the current incarnation of a peer. An answer within the
     /// grace period refutes [`Liveness::Frozen`].
     pub(crate) fn applies(&self, target: NodeId, result: ProbeResult, now: Instant) -> bool {
-        let answered_at = self.get(target).and_then(|peer| peer.answered_at);
-        if result.liveness == Liveness::Frozen && answered_at.is_some_and(|at| now < at + GRACE_PERIOD) {
-            return false;
-        }
-        let is_news =
-            |peer: &Peer| !peer.has_died(result.incarnation) && !peer.supersedes(result.incarnation);
-        result.liveness.is_dead() && self.get(target).is_some_and(is_news)
+        let Some(peer) = self.get(target) else { return false };
+        let is_refuted =
+            result.liveness == Liveness::Frozen && peer.answered_at.is_some_and(|at| now < at + GRACE_PERIOD);
+        let is_outdated = peer.has_died(result.incarnation) || peer.supersedes(result.incarnation);
+        result.liveness.is_dead() && !is_refuted && !is_outdated
     }
 
     /// Whether a peer has the host of the local node, or an address of another peer.

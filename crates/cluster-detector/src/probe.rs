@@ -110,7 +110,7 @@ impl Probe {
 
     /// Handles the nack of a request. It may belong to an earlier round, if round trips are long.
     pub(crate) fn handle_nack(&mut self, sent_at: Instant, round_trip: u32) {
-        if self.began <= sent_at && self.last_witnessed < Some(sent_at) {
+        if self.last_witnessed < Some(sent_at) {
             self.last_witnessed = Some(sent_at);
             self.witnessed += 1;
             self.round_trip = Some(self.round_trip.unwrap_or(ROUNDS).min(round_trip));

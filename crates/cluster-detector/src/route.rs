@@ -68,6 +68,13 @@ impl Location {
     }
 }
 
+/// Translates an address that `sender` has passed on. A daemon reaches those on its own machine by loopback, which is
+/// of no use from another machine.
+pub(crate) fn as_seen_from(address: SocketAddr, sender: SocketAddr) -> SocketAddr {
+    let is_relative = address.ip().is_loopback() && !sender.ip().is_loopback();
+    SocketAddr::new(if is_relative { sender.ip() } else { address.ip() }, address.port())
+}
+
 impl Route {
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address

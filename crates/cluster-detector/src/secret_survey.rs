@@ -8,6 +8,7 @@ use crate::{
     Detector,
     datagram::Endpoint,
     message::{Body, ITEMS_MAX, Message, Secrets},
+    route::as_seen_from,
 };
 
 /// Maximum number of daemons in a survey.
@@ -33,7 +34,7 @@ impl SecretSurvey {
     pub fn ask(&self, detector: &mut Detector) -> bool {
         let mut to = Vec::new();
         for (address, _) in self.reports.iter().filter(|(_, report)| report.is_none()) {
-            to.extend(detector.transports().iter().map(|it| Endpoint { address: *address, transport: *it }));
+            to.extend(detector.endpoints_at(*address));
         }
         let is_waiting = !to.is_empty();
         detector.send(to, Body::SecretsRequest);
@@ -59,10 +60,7 @@ impl SecretSurvey {
                 let Some(report) = self.reports.get_mut(&from.address) else { return };
                 *report = Some(fingerprints.clone());
                 for watcher in watchers.iter().take(DAEMONS_MAX.saturating_sub(self.reports.len())) {
-                    // The sender reaches the daemons on its own machine by loopback.
-                    let is_relative = watcher.ip().is_loopback() && !from.address.ip().is_loopback();
-                    let ip = if is_relative { from.address.ip() } else { watcher.ip() };
-                    self.reports.entry(SocketAddr::new(ip, watcher.port())).or_default();
+                    self.reports.entry(as_seen_from(*watcher, from.address)).or_default();
                 }
             }
             _ => {}

@@ -147,9 +147,9 @@ fn check_connections(world: &World) {
         return;
     }
     for topology in membership.topologies.values() {
-        let Some(id) = topology.spec().connector else { continue };
+        let Some(id) = topology.spec.connector else { continue };
         let is_silent = |node| {
-            topology.get(node).is_some_and(|it| it.is_heartbeat() || it.absence() == Some(Absence::Silent))
+            topology.get(node).is_some_and(|it| it.is_heartbeat || it.absence() == Some(Absence::Silent))
         };
         for node in topology.names().filter(|node| !is_kept(world, node) && !is_silent(node)) {
             let reachability = membership.connectors[&id].connections()[node].reachability();
@@ -160,7 +160,7 @@ fn check_connections(world: &World) {
     for (id, connector) in &membership.connectors {
         for node in connector.connections().keys() {
             let mut topologies =
-                membership.topologies.values().filter(|topology| topology.spec().connector == Some(*id));
+                membership.topologies.values().filter(|topology| topology.spec.connector == Some(*id));
             let is_wanted = topologies.any(|topology| topology.get(node).is_some());
             assert!(
                 is_wanted || connector.unmanaged().contains(node),
@@ -176,7 +176,7 @@ fn is_kept(world: &World, node: &NodeName) -> bool {
     let mut topologies = world.membership.topologies.values();
     let is_kept = |node: &crate::Node| node.is_leaving() || !node.is_ready();
     world.membership.records.get(node).and_then(|record| record.description()).is_some_and(is_kept)
-        || topologies.any(|topology| topology.get(node).is_some_and(|reported| is_kept(reported.node())))
+        || topologies.any(|topology| topology.get(node).is_some_and(|reported| is_kept(&reported.node)))
 }
 
 proptest! {
@@ -243,7 +243,7 @@ proptest! {
         world.run(&Op::Restart(&[]));
         let after = world.membership.snapshot().members;
         assert!(before.keys().eq(after.keys()), "{before:?} {after:?}");
-        let is_own = |name| world.membership.topologies[name].spec().connector == TCP;
+        let is_own = |name| world.membership.topologies[name].spec.connector == TCP;
         for (old, new) in before.values().zip(after.values()) {
             if !old.topologies.iter().any(|report| is_own(&report.name)) {
                 let plain = |member: &Member| {

@@ -42,7 +42,7 @@ pub(super) fn check_report(membership: &Membership, op: &Op) {
     }
     if matches!(op, Op::Complete(..)) {
         for (node, reported) in topology.unconfirmed() {
-            let has_left = !reported.is_heartbeat() && !reported.node().serves();
+            let has_left = !reported.is_heartbeat && !reported.node.serves();
             assert!(
                 !has_left,
                 "{node} was leaving or not ready and is no longer listed, but was not removed"
@@ -78,7 +78,7 @@ pub(super) fn check_event(event: &Event, before: Option<&Member>) {
 
 /// Checks rules 2 and 5, long after the last report: no node is missing any more, and no silent node is down.
 pub(super) fn check_removals(membership: &Membership) {
-    for topology in membership.topologies.values().filter(|topology| !topology.spec().prune.never) {
+    for topology in membership.topologies.values().filter(|topology| !topology.spec.prune.never) {
         for (node, reported) in topology.unconfirmed() {
             let mut connections = membership.connectors.values().filter_map(|it| it.connections().get(node));
             let is_up = connections.any(|connection| connection.reachability() == Reachability::Up);

@@ -138,7 +138,7 @@ impl World {
                     .add_topology(TopologySpec { members_max: 3, ..TopologySpec::new(topology(name)) }, now);
             }
             Op::Heartbeats(name, has_heartbeats) => {
-                if let Some(old) = self.membership.topologies.get(*name).map(|it| it.spec().clone()) {
+                if let Some(old) = self.membership.topologies.get(*name).map(|it| it.spec.clone()) {
                     self.membership
                         .change_topology(TopologySpec { has_heartbeats: *has_heartbeats, ..old }, now);
                 }
@@ -211,7 +211,7 @@ impl World {
         let is_there = |name: &&TopologyName| !without.contains(&name.as_str());
         let names: Vec<_> = before.topologies.keys().filter(is_there).cloned().collect();
         for name in &names {
-            membership.add_topology(before.topologies[name].spec().clone(), now);
+            membership.add_topology(before.topologies[name].spec.clone(), now);
         }
         membership.set_presence(before.absence.clone().map_or(Ok(()), Err), now);
         membership.set_local(before.local.clone().unwrap(), now);
@@ -525,7 +525,7 @@ impl World {
                 let is_kept = self.membership.connectors[&connector].unmanaged().contains(&node);
                 assert!(!is_kept, "{node} is disconnected although it is unmanaged");
                 let reports = |topology: &super::super::Topology| {
-                    topology.spec().connector == Some(connector) && topology.get(&node).is_some()
+                    topology.spec.connector == Some(connector) && topology.get(&node).is_some()
                 };
                 let is_reported = self.membership.topologies.values().any(reports);
                 assert!(!is_reported || Some(connector) == TCP, "{node} is reported, but is disconnected");

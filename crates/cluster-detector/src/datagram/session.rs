@@ -192,12 +192,6 @@ impl Sessions {
         }
     }
 
-    /// Replaces the version in the handshakes, which is [`Version::current`] by default.
-    #[must_use]
-    pub fn with_version(self, version: Version) -> Self {
-        Self { version, ..self }
-    }
-
     /// Returns the version of the daemon at an address, if there is a session.
     #[must_use]
     pub fn version(&self, address: SocketAddr) -> Option<&Version> {

@@ -66,7 +66,7 @@ impl Detector {
                 self.peers.set_subscription(observer, Subscription::Inactive);
             }
             Some(_) => {
-                let to = self.peers.endpoints([&observer], self.transports());
+                let to = self.endpoints([&observer]);
                 self.send(to, Body::Description(self.local.clone()));
             }
             None => {}

@@ -77,7 +77,7 @@ impl Detector {
         for id in self.turns.alive.take(self.peers.alive(), count) {
             self.probe(id, now);
         }
-        self.send(self.peers.endpoints([&partner], self.transports()), Body::DeadPeersRequest);
+        self.send(self.endpoints([&partner]), Body::DeadPeersRequest);
     }
 
     /// Sends some dead peers to a daemon that may have lost several alerts.

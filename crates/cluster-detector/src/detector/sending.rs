@@ -1,10 +1,10 @@
 //! Chooses the addresses and the transports of the messages of the detector.
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{collections::BTreeMap, net::SocketAddr, time::Instant};
 
 use super::Detector;
 use crate::{
-    datagram::{Endpoint, Transport},
+    datagram::Endpoint,
     message::{ADVERTISE_ATTRIBUTE, Body, ITEMS_MAX, Join, Message, NodeId, Ping, PingRequest, Target},
     output::Output,
     peer::Subscription,
@@ -20,8 +20,15 @@ impl Detector {
         self.send_with_join(to, Body::Ping(ping), topologies);
     }
 
-    pub(crate) fn transports(&self) -> &'static [Transport] {
-        if self.uses_tcp() { &[Transport::Udp, Transport::Tcp] } else { &[Transport::Udp] }
+    /// Returns where to send a message for these peers.
+    pub(crate) fn endpoints<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>) -> Vec<Endpoint> {
+        let addresses = ids.into_iter().filter_map(|id| self.peers.get(*id)?.route.address());
+        addresses.flat_map(|address| self.endpoints_at(address)).collect()
+    }
+
+    /// Returns the UDP endpoint at an address, and the TCP one too while UDP is failing.
+    pub(crate) fn endpoints_at(&self, address: SocketAddr) -> impl Iterator<Item = Endpoint> {
+        [Endpoint::udp(address)].into_iter().chain(self.uses_tcp().then_some(Endpoint::tcp(address)))
     }
 
     /// Sends the requests for indirect pings. They share witnesses and datagrams, because many nodes can die together.
@@ -53,7 +60,7 @@ impl Detector {
         }
         let number = self.clock.number(now);
         for (witness, targets) in requests {
-            for to in self.peers.endpoints([&witness], self.transports()) {
+            for to in self.endpoints([&witness]) {
                 for targets in targets.chunks(ITEMS_MAX) {
                     let request = PingRequest { number, targets: targets.to_vec(), transport: to.transport };
                     self.send(vec![to], Body::PingRequest(request));
@@ -81,8 +88,7 @@ impl Detector {
     pub(super) fn send_news(&mut self, body: Body) {
         let is_subscribed =
             |id: &&NodeId| self.peers.get(**id).is_some_and(|it| it.subscription != Subscription::None);
-        let mut destinations =
-            self.peers.endpoints(self.peers.alive().iter().filter(is_subscribed), self.transports());
+        let mut destinations = self.endpoints(self.peers.alive().iter().filter(is_subscribed));
         destinations.extend(self.subscribers.endpoints());
         self.send(destinations, body);
     }

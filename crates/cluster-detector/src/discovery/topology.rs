@@ -16,6 +16,7 @@ use crate::{
     message::{Body, Group, Members, MembersRequest, Message, NodeId, Recall, TopologyTag},
     peer::{Peer, Subscription},
     peers::around,
+    route::as_seen_from,
 };
 
 /// Wait for the first answer of a seed. It doubles with each miss, up to [`JOIN_TIME`].
@@ -333,10 +334,7 @@ impl Topology {
         }
         for (name, address) in &page.members {
             let Ok(name) = name.parse() else { continue };
-            // The sender reaches the daemons on its own machine by loopback.
-            let ip =
-                if address.ip().is_loopback() && !from.ip().is_loopback() { from.ip() } else { address.ip() };
-            let address = SocketAddr::new(ip, address.port());
+            let address = as_seen_from(*address, from);
             self.add_candidate(detector, &name, address, Origin::Hearsay(source), now);
         }
     }
@@ -698,7 +696,7 @@ fn send_request(detector: &mut Detector, to: Vec<Endpoint>, request: MembersRequ
 /// Sends a request that only this peer answers, and only if it hasn't moved to another cluster.
 fn recall(detector: &mut Detector, peer: NodeId, saved: SavedPeer, request: &MembersRequest) {
     let recall = Some(Recall { peer, seeds: saved.seeds });
-    let to = detector.transports().iter().map(|it| Endpoint { address: saved.address, transport: *it });
+    let to = detector.endpoints_at(saved.address);
     send_request(detector, to.collect(), MembersRequest { recall, ..request.clone() });
 }
 

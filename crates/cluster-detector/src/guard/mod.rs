@@ -297,7 +297,7 @@ impl Guard {
 }
 
 fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
-    let endpoints = detector.peers.endpoints(ids, detector.transports());
+    let endpoints = detector.endpoints(ids);
     detector.send(endpoints.repeat(COPIES), Body::Guard(message));
 }
 

@@ -304,7 +304,7 @@ fn daemons_need_a_common_protocol_version_and_both_name_that_of_the_other() {
     for (protocol_min, fits) in [(3, true), (4, false)] {
         let later = Version { protocol_min, protocol_max: 5, program: Some("9.0.0".to_owned()) };
         let mut pair = Pair::new();
-        pair.daemons[1] = sessions("shop", &["s"], 5).with_version(later.clone());
+        pair.daemons[1] = Sessions { version: later.clone(), ..sessions("shop", &["s"], 5) };
         assert_eq!(pair.is_connected(), fits);
         for (daemon, other) in [(0, &later), (1, &Version::current())] {
             let (sessions, at) = (&pair.daemons[daemon], address(1 - daemon).address);
