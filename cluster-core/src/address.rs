@@ -1,13 +1,20 @@
-//! Addresses of members, as their sources and `[node]` write them.
+//! Parses and formats member addresses, as they appear in sources and in `[node]`.
 
 use std::net::IpAddr;
 
 /// Splits `HOST`, `HOST:PORT`, `IPV6`, `[IPV6]` or `[IPV6]:PORT`. The host has no brackets.
 #[must_use]
 pub fn host_and_port(address: &str) -> (&str, Option<u16>) {
-    let split = address.rsplit_once(':').filter(|(host, _)| host.ends_with(']') || !host.contains(':'));
-    let split = split.and_then(|(host, port)| Some((host, Some(port.parse().ok()?))));
-    let (host, port) = split.unwrap_or((address, None));
+    let mut split = (address, None);
+    // In a bare IPv6 address, the last colon doesn't introduce a port.
+    if let Some((host, port)) = address.rsplit_once(':')
+        && (host.ends_with(']') || !host.contains(':'))
+        && let Ok(port) = port.parse()
+    {
+        split = (host, Some(port));
+    }
+
+    let (host, port) = split;
     (host.trim_matches(['[', ']']), port)
 }
 

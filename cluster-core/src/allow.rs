@@ -1,4 +1,4 @@
-//! The option `allow`: the networks whose nodes are accepted.
+//! The `allow` option, which limits the networks that nodes may come from.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -22,7 +22,7 @@ use crate::node::Node;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Allow(Option<Vec<IpNet>>);
 
-/// Error: a string is not a valid network.
+/// A string is not a valid network.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a network: write 10.0.0.0/8, fd00::/8 or a single address")]
 pub struct NetworkError(String);
@@ -47,6 +47,7 @@ impl Allow {
         if self.0.is_none() {
             return true;
         }
+
         // Some names have brackets, as in a URL: `app@[fd00::1]`.
         let ip = address
             .parse()
@@ -62,7 +63,7 @@ impl Allow {
         self.0.as_ref().is_none_or(|networks| networks.iter().any(|it| it.contains(&ip.to_canonical())))
     }
 
-    /// Returns a node without its addresses in other networks.
+    /// Returns a copy of a node with only its allowed addresses.
     #[must_use]
     pub fn restrict(&self, node: &Node) -> Node {
         node.retain_addresses(|address| self.contains(address))

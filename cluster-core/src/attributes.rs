@@ -1,22 +1,22 @@
-//! Attributes of a member.
+//! A member's key-value attributes, and the keys that the daemon itself interprets.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use crate::node::{push_text, text_entries};
 
-/// Attribute with the name of the service that a member is an instance of.
+/// The service that a member is an instance of.
 pub const SERVICE_ATTRIBUTE: &str = "service";
-/// Attribute with an instance's tags, separated by commas.
+/// An instance's tags, separated by commas.
 pub const TAGS_ATTRIBUTE: &str = "tags";
-/// Attribute with the roles whose checks an instance passes, separated by commas. Its daemon sets it.
+/// The roles whose checks an instance passes, separated by commas. Its daemon sets this.
 pub const ROLES_ATTRIBUTE: &str = "roles";
-/// Attribute with the reason for a drain that only an operator can end. The node's daemon sets it.
+/// Why an operator is holding the node out of service. Its daemon sets this.
 pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
 
 /// Attributes of a member, sorted by key.
 ///
-/// All attributes are in one allocation, which members and events with the same attributes share. This saves
-/// memory, because every event contains the complete member.
+/// They live in a single allocation that successive versions of the member share. That matters because every event
+/// contains the whole member.
 ///
 /// ```
 /// use cluster_core::Attributes;
@@ -44,7 +44,7 @@ impl Attributes {
         self.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim)
     }
 
-    /// Whether such a list has an item. As in DNS, case doesn't matter.
+    /// Whether a comma-separated attribute includes an item. As in DNS, case doesn't matter.
     #[must_use]
     pub fn lists(&self, key: &str, item: &str) -> bool {
         self.list(key).any(|other| other.eq_ignore_ascii_case(item))

@@ -1,8 +1,8 @@
-//! Exponential back-off between attempts.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
-/// Exponential back-off between attempts.
+/// Exponential backoff between attempts.
 ///
 /// The wait doubles with each failure, from `first` to `cap`. Half of it is random, so that nodes that failed
 /// together do not retry together. This is *equal jitter* in Marc Brooker's [Exponential Backoff And
@@ -20,15 +20,15 @@ use std::time::Duration;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Backoff {
-    /// Longest wait after the first failure. A shorter one recovers sooner from a single fault.
+    /// Longest wait after the first failure. Lower it to recover from a one-off fault sooner.
     pub first: Duration,
-    /// Longest wait. It limits the time to recover from a long outage; a smaller one costs more attempts.
+    /// Longest wait of all. Lower it to recover from a long outage sooner, at the cost of more attempts.
     pub cap: Duration,
 }
 
 impl Backoff {
-    /// Default for attempts to connect a node. A source such as DNS does not report that a node can be
-    /// reached again, so the cap decides how fast a cluster heals. libcluster repeats its attempts every 5 s.
+    /// The default for connection attempts. A source such as DNS doesn't tell us when a node is reachable again, so the
+    /// cap decides how fast a cluster heals. libcluster retries every 5 s.
     pub const CONNECT: Self = Self { first: Duration::from_millis(500), cap: Duration::from_secs(2) };
 
     /// Returns the wait after `failures` consecutive failures. `random` is a number from 0 to 1.

@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-/// Identity of one lifetime of an event log, written as 16 hexadecimal digits.
+/// Identifies one lifetime of an event log. It is written as 16 hexadecimal digits.
 ///
 /// A daemon that has lost its state starts a new epoch, so that an old cursor causes a resync instead of
 /// wrong events. Revisions of different epochs cannot be compared.
@@ -19,7 +19,7 @@ use std::{fmt, str::FromStr};
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Epoch(pub u64);
 
-/// Position in an event log, after the event with this revision. It is written `EPOCH:REVISION`.
+/// A position in an event log, just after the event with this revision. It is written `EPOCH:REVISION`.
 ///
 /// ```
 /// use cluster_core::{Cursor, Epoch};
@@ -88,10 +88,12 @@ impl fmt::Display for Cursor {
 impl FromStr for Cursor {
     type Err = CursorError;
     fn from_str(text: &str) -> Result<Self, CursorError> {
-        let parse = || {
-            let (epoch, revision) = text.split_once(':')?;
-            Some(Self { epoch: epoch.parse().ok()?, revision: revision.parse().ok()? })
-        };
-        parse().ok_or_else(|| CursorError(text.to_owned()))
+        if let Some((epoch, revision)) = text.split_once(':')
+            && let Ok(epoch) = epoch.parse()
+            && let Ok(revision) = revision.parse()
+        {
+            return Ok(Self { epoch, revision });
+        }
+        Err(CursorError(text.to_owned()))
     }
 }

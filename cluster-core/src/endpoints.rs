@@ -17,9 +17,9 @@ use crate::{
     unknown::{Scope, Unknown},
 };
 
-/// Time for which the last lost instances stay endpoints. Envoy calls the idea panic mode.
+/// How long the last instances to be lost remain endpoints. Envoy calls this panic mode.
 const PANIC_MAX: Duration = Duration::from_secs(30);
-/// Time for which an isolated daemon returns its last endpoints, as a resolver does in RFC 8767.
+/// How long an isolated daemon keeps serving its last endpoints, as a resolver does under RFC 8767.
 const STALE_MAX: Duration = Duration::from_mins(5);
 
 /// Members that a client is looking for. Case is ignored.

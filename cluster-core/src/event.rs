@@ -1,4 +1,4 @@
-//! Events: one for each change of the cluster.
+//! Events, one for each change to the cluster.
 
 use std::{fmt, sync::Arc, time::SystemTime};
 

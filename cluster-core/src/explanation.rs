@@ -1,4 +1,4 @@
-//! Explanation of why a node is, or is not, in the cluster.
+//! What `explain` shows about why a node is or isn't in the cluster.
 
 use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 

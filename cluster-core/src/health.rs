@@ -1,4 +1,4 @@
-//! Health of a topology.
+//! Whether a topology's strategy and connector are working.
 
 use std::fmt;
 

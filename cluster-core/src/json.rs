@@ -1,4 +1,4 @@
-//! JSON format of names, cursors, times and nodes, as in the HTTP API.
+//! The JSON representation of names, cursors, times and nodes, as used by the HTTP API.
 
 use std::{
     collections::BTreeMap,
@@ -69,14 +69,14 @@ pub(crate) struct ReasonFields {
     help: Option<String>,
 }
 
-/// Parser of a JSON string.
+/// A visitor that parses a string.
 struct Parse<T> {
     expected: &'static str,
     parse: fn(&str) -> Result<T, String>,
 }
 
 impl Rfc3339 {
-    /// Returns the string of a time. A time that RFC 3339 cannot express becomes the nearest one.
+    /// Formats a time. One that RFC 3339 can't express is clamped to its range.
     pub fn format(time: SystemTime) -> impl fmt::Display {
         let latest = SystemTime::UNIX_EPOCH + Duration::from_secs(LATEST_SECONDS);
         humantime::format_rfc3339_micros(time.clamp(SystemTime::UNIX_EPOCH, latest))
@@ -93,7 +93,7 @@ impl Rfc3339 {
     /// Deserializes a time.
     ///
     /// # Errors
-    /// The string is not a time of RFC 3339 in UTC.
+    /// The string isn't an RFC 3339 time in UTC.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SystemTime, D::Error> {
         let parse = |text: &str| humantime::parse_rfc3339(text).map_err(|error| error.to_string());
         deserializer.deserialize_str(Parse { expected: "a time of RFC 3339", parse })
@@ -154,7 +154,7 @@ impl ReasonFields {
     }
 }
 
-/// Whether a key can be left out.
+/// Whether a field has its default value, and so can be left out.
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }

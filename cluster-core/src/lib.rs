@@ -1,7 +1,6 @@
-//! Membership of a cluster: which nodes are members, and which of them are up.
+//! Cluster membership: which nodes are members, and which of them are up.
 //!
-//! `cluster-host` uses this crate. It has no I/O, no clock and no threads, so tests can simulate a complete
-//! cluster.
+//! This is the core of `cluster-host`. It has no I/O, clock or threads, so tests can simulate a whole cluster.
 //!
 //! - [`Node`], [`View`] and [`Report`] are what strategies report.
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.

@@ -1,4 +1,4 @@
-//! Event log: all subscribers share one log, and each has its own position in it.
+//! The event log. All subscribers share it, and each keeps its own position.
 //!
 //! ```text
 //! publish ──> [ segment ][ segment ][ segment ····]   + the snapshot after the last event
@@ -10,11 +10,11 @@
 //! subscriber and for ten thousand, except that waiting subscribers must be woken. No lock is held while a
 //! subscriber reads or while wakers run, so no subscriber delays the publisher.
 //!
-//! **Consistency:** if a subscriber starts from a snapshot and applies all later events, it has the current
-//! snapshot. A snapshot is stored together with the events that lead to it. So no retained event is lost,
-//! repeated or out of order. If the next event is not available, the subscriber receives one
-//! [`Delivery::Resync`] with the current snapshot instead. This happens if the event is no longer retained,
-//! if the log does not know the cursor, and after [`Log::begin_epoch`].
+//! **Consistency:** a subscriber that starts from a snapshot and applies every later event ends up with the current
+//! snapshot. Snapshots are stored atomically with the events that lead to them, so no retained event is lost, repeated
+//! or reordered. If the next event isn't available, the subscriber gets one [`Delivery::Resync`] with the current
+//! snapshot instead. That happens when the event has expired, when the log doesn't know the cursor, and after
+//! [`Log::begin_epoch`].
 //!
 //! **Memory:** the log has at most [`LogOptions::retention_events_max`] events, in segments. A [`Batch`]
 //! keeps its segment in memory until it is dropped. A [`Subscription`] keeps no events.
@@ -64,7 +64,7 @@ use crate::{
 /// Log of the events of a membership.
 pub type EventLog = Log<Event, Snapshot>;
 
-/// Start of a log, and the number of events that it retains.
+/// Where a log starts, and how many events it retains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogOptions {
     /// Epoch of the revisions.
@@ -76,7 +76,7 @@ pub struct LogOptions {
     pub retention_events_max: usize,
 }
 
-/// Start position of a subscription.
+/// Where a subscription starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
     /// Start with a resync, followed by the later events.
@@ -99,8 +99,7 @@ struct Owner<E, S>(Arc<Shared<E, S>>);
 
 /// State of a log, shared by its clones and its subscriptions.
 struct Shared<E, S> {
-    /// Epoch and revision of the last event: copies of the values in `state`, to detect new events without a
-    /// lock.
+    /// Copies of the latest epoch and revision, which let a subscriber check for new events without the lock.
     epoch: AtomicU64,
     revision: AtomicU64,
     state: Mutex<LogState<E, S>>,
@@ -142,15 +141,14 @@ impl<E, S> Log<E, S> {
         Self { owner: Arc::new(Owner(Arc::new(shared))) }
     }
 
-    /// Appends events, and replaces the snapshot by the one after the last event. Each event has the next
-    /// revision. Readers see all of these changes or none.
+    /// Appends events with consecutive revisions, and replaces the snapshot with the one after the last of them.
+    /// Readers see all of this or none of it.
     ///
     /// If there are no events, only the snapshot is replaced, for example to update counters that have no
     /// events. If the log is closed, this does nothing.
     pub fn publish(&self, events: impl IntoIterator<Item = E>, snapshot: S) {
-        // The caller's iterator runs before the lock is taken, and destructors and wakers run after it is
-        // released. So they cannot delay a reader or cause a deadlock. Collecting a `Vec` again does not copy
-        // it.
+        // The caller's iterator runs before we take the lock, and destructors and wakers run after we release it, so
+        // none of them can delay a reader or deadlock. Collecting a `Vec` into a `Vec` doesn't copy it.
         let events: Vec<E> = events.into_iter().collect();
         let mut state = self.shared().lock();
         if state.closed {
@@ -169,8 +167,7 @@ impl<E, S> Log<E, S> {
         drop((expired, previous));
     }
 
-    /// Starts a new epoch with a snapshot, because no events lead from the previous state to it. `revision`
-    /// is the revision of the snapshot.
+    /// Starts a new epoch from a snapshot at `revision`, for when no events lead there from the previous state.
     ///
     /// Every subscriber receives one resync instead of the events that it has not read, and cursors of
     /// earlier epochs are no longer valid. If the log is closed, this does nothing.
@@ -248,8 +245,8 @@ impl<E, S: Clone> Log<E, S> {
     /// cloning must be cheap.
     #[must_use]
     pub fn snapshot(&self) -> (u64, S) {
-        let state = self.shared().lock();
-        (state.segments.revision(), state.snapshot.clone())
+        let (cursor, snapshot) = self.latest();
+        (cursor.revision, snapshot)
     }
 
     /// Returns the current snapshot and its cursor, which includes the epoch.
@@ -292,8 +289,8 @@ impl<E, S> Shared<E, S> {
         Epoch(self.epoch.load(Ordering::Acquire))
     }
 
-    /// Under this lock, the only code of a caller is `S::clone`, which cannot leave the state inconsistent.
-    /// So a poisoned lock can be used.
+    /// Ignores poisoning. The only foreign code that runs under this lock is `S::clone`, which can't leave the state
+    /// inconsistent.
     fn lock(&self) -> MutexGuard<'_, LogState<E, S>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,4 @@
-//! Members of the cluster.
+//! A cluster member, as the API shows it and the daemon saves it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -213,7 +213,7 @@ impl Member {
         service(self) == service(other)
     }
 
-    /// Whether a topology of the member has a connector.
+    /// Whether any of the member's topologies has a connector.
     pub(crate) fn has_connector(&self) -> bool {
         self.topologies.iter().any(|report| report.connection != ConnectionState::None)
     }
@@ -259,7 +259,7 @@ impl Member {
         changed
     }
 
-    /// Returns the member in the state `down`.
+    /// Returns a copy in the `down` state, with its connections down too.
     pub(crate) fn down(&self, reason: Option<Reason>, wall: SystemTime) -> Self {
         let topologies = self.topologies.iter().map(|report| match report.connection {
             ConnectionState::None | ConnectionState::Down => report.clone(),
@@ -276,8 +276,8 @@ impl Member {
         }
     }
 
-    /// Shares the memory of the parts that are equal in an older version of the member. The event log has
-    /// many versions of a member, and most differ only in their state.
+    /// Reuses an older version's allocations for the parts that haven't changed. The event log holds many versions of a
+    /// member, and most differ only in their state.
     pub fn share(&mut self, old: &Self) {
         if self.addresses == old.addresses {
             self.addresses = Arc::clone(&old.addresses);

@@ -1,11 +1,11 @@
-//! Names of nodes and topologies, validated when they are created.
+//! Node and topology names, which are validated on creation.
 
 use std::{borrow::Borrow, fmt, str::FromStr, sync::Arc};
 
-/// Maximum length of a [`NodeName`] in characters: that of an Erlang atom
+/// Maximum length of a [`NodeName`] in characters, which is the limit for an Erlang atom
 /// ([system limits](https://www.erlang.org/doc/system/system_limits.html)).
 pub const NODE_NAME_CHARS_MAX: usize = 255;
-/// Maximum length of a [`TopologyName`] in bytes. The name is a label of metrics and a column of tables.
+/// Maximum length of a [`TopologyName`] in bytes. The name is used as a metric label and in table columns.
 const TOPOLOGY_NAME_BYTES_MAX: usize = 64;
 
 /// Name of a node, `name@host`, as in [Erlang](https://www.erlang.org/doc/system/distributed.html#nodes). It
@@ -35,7 +35,7 @@ pub struct NodeName(Arc<str>);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopologyName(Arc<str>);
 
-/// Error: a string is not a valid name.
+/// Why a string isn't a valid name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameError {
@@ -169,7 +169,7 @@ impl FromStr for TopologyName {
     }
 }
 
-/// Implements `as_str`, `Display` and the traits of serde for an enum. A name of a later version is read as the
+/// Implements `as_str`, `Display` and serde's traits for an enum. A name from a later version deserializes to the
 /// variant after `else`.
 macro_rules! names {
     ($type:ident { $($variant:ident => $name:literal),+ $(,)? } else $unknown:ident) => {

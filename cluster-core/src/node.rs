@@ -1,4 +1,4 @@
-//! [`Node`]: the description of a node, and its binary encoding.
+//! [`Node`] and its binary encoding.
 
 use std::{
     borrow::Cow,
@@ -13,7 +13,7 @@ use crate::name::{NameError, NodeName, names};
 #[cfg(feature = "serde")]
 use crate::node_fields::NodeFields;
 
-/// Maximum size of one encoded node, in bytes. Each event contains the node, so this limits the event log.
+/// Maximum size of an encoded node, in bytes. Every event contains its node, so this bounds the event log's memory.
 pub const NODE_BYTES_MAX: usize = 16 * 1024;
 /// Maximum number of attributes and addresses of one node. Entries are searched linearly.
 pub const NODE_ENTRIES_MAX: usize = 128;
@@ -21,9 +21,10 @@ pub const NODE_ENTRIES_MAX: usize = 128;
 pub const FAILURE_BYTES_MAX: usize = 160;
 /// Maximum size of a list in bytes, so that an offset fits in 32 bits.
 pub const LIST_BYTES_MAX: usize = 1 << 30;
-/// Space for the entries that are added to a node in one step, so that the buffer rarely grows.
+/// Spare capacity for adding entries, so that the buffer rarely has to grow.
 const ADDED_BYTES_TYPICAL: usize = 256;
 
+// The reserved keys. They are part of the plugin ABI and of the wire formats.
 const ADDRESS: &str = ".address";
 const CANDIDATE: &str = ".candidate";
 const DAEMON: &str = ".daemon";
@@ -87,7 +88,7 @@ pub enum Readiness {
 
 names!(Readiness { Ready => "ready", NotReady => "not_ready", Leaving => "leaving", Left => "left" } else NotReady);
 
-/// Error: bytes are not a valid list of nodes.
+/// Why bytes aren't a valid node or list of nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -119,7 +120,7 @@ pub enum NodeError {
     Name(#[from] NameError),
 }
 
-/// Encoded node in a [`NodeList`](crate::NodeList). Its name and its entries have not been validated.
+/// An encoded node inside a [`NodeList`](crate::NodeList). Its name and entries haven't been validated yet.
 ///
 /// # Examples
 ///
@@ -173,23 +174,22 @@ impl Node {
         self.with_entry(LEAVING, "")
     }
 
-    /// Sets the time for which a registry still reports the node after its last renewal.
-    /// After a lost connection, only a report that follows this time allows an attempt to connect. The SDK sets it for
-    /// registries.
+    /// Sets how long a registry goes on reporting the node after its last renewal. After a lost connection, only a
+    /// report later than that lets us dial the node again. The SDK sets this for registries.
     #[must_use]
     pub fn with_lease(self, lease: Duration) -> Self {
         self.with_entry(LEASE, &lease.as_millis().to_string())
     }
 
-    /// Sets a time to live for this report of the node, as for a node that sends rarer heartbeats than the others. It
-    /// applies if it is longer than [`Changes::ttl`](crate::Changes::ttl), or [`View::ttl`](crate::View::ttl).
+    /// Sets a time to live for this report alone, for example for a node that sends heartbeats less often than the
+    /// others. It applies if it's longer than [`Changes::ttl`](crate::Changes::ttl) or [`View::ttl`](crate::View::ttl).
     #[must_use]
     pub fn with_ttl(self, ttl: Duration) -> Self {
         self.with_entry(TTL, &ttl.as_millis().to_string())
     }
 
-    /// Sets the address from which the heartbeats of the node arrive. The failure detector tries it too, so the
-    /// name of the node need not resolve. Connectors do not use it.
+    /// Sets the address that the node's heartbeats come from. The failure detector tries it too, so the node's name
+    /// doesn't have to resolve. Connectors don't use it.
     #[must_use]
     pub fn with_source(self, address: IpAddr) -> Self {
         self.with_entry(SOURCE, &address.to_string())
@@ -216,7 +216,7 @@ impl Node {
         self.with_entry(CANDIDATE, "")
     }
 
-    /// Whether the node has the mark of [`Node::with_candidate`].
+    /// Whether the node was marked with [`Node::with_candidate`].
     #[must_use]
     pub fn is_candidate(&self) -> bool {
         self.has_entry(CANDIDATE)
@@ -259,7 +259,7 @@ impl Node {
         self.with_entry(NOT_SERVING, "")
     }
 
-    /// Whether the node lacks the mark of [`Node::with_not_serving`].
+    /// Returns `false` if the node was marked with [`Node::with_not_serving`].
     #[must_use]
     pub fn is_serving(&self) -> bool {
         !self.has_entry(NOT_SERVING)
@@ -369,12 +369,12 @@ impl Node {
         self.entry(LEASE)?.parse().ok().map(Duration::from_millis)
     }
 
-    /// Removes the result of [`Node::with_ttl`], which describes a report, and so is no change of the node.
+    /// Takes out what [`Node::with_ttl`] added. It describes the report, and must not count as a change to the node.
     pub(crate) fn take_ttl(&mut self) -> Option<Duration> {
         self.take_entry(TTL)?.parse().ok().map(Duration::from_millis)
     }
 
-    /// Removes the mark of [`Node::with_unauthenticated`], and returns whether it was set.
+    /// Takes out the mark that [`Node::with_unauthenticated`] added, and returns whether it was there.
     pub(crate) fn take_unauthenticated(&mut self) -> bool {
         self.take_entry(UNAUTHENTICATED).is_some()
     }
@@ -469,9 +469,13 @@ impl Node {
     #[must_use]
     pub fn to_pairs(&self) -> BTreeMap<String, String> {
         let addresses = self.addresses().collect::<Vec<_>>().join(" ");
-        let own = [(NAME, self.name.as_str())].into_iter();
-        let own = own.chain((!addresses.is_empty()).then_some((ADDRESS, addresses.as_str())));
-        self.entries().chain(own).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+        let mut pairs =
+            BTreeMap::from_iter(self.entries().map(|(key, value)| (key.to_owned(), value.to_owned())));
+        pairs.insert(NAME.to_owned(), self.name.to_string());
+        if !addresses.is_empty() {
+            pairs.insert(ADDRESS.to_owned(), addresses);
+        }
+        pairs
     }
 
     /// Creates a node from the result of [`Node::to_pairs`], in any order.
@@ -487,6 +491,7 @@ impl Node {
         let node = Self::try_new(&pairs.remove(NAME).ok_or(NodeError::NoName)?)?;
         let node = pairs.remove(ADDRESS).unwrap_or_default().split_whitespace().fold(node, Self::address);
         let node = node.with_entries(pairs.iter().map(|(key, value)| (Cow::from(key), value.as_str())));
+        // The pairs may come from anywhere, so check them like any other input.
         Self::from_entry_bytes(node.name, &node.entries)
     }
 

@@ -1,4 +1,4 @@
-//! Keys of a node in JSON. The module `json` has the conversions.
+//! A node's JSON fields. The conversions are in `json`.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Results of the failure detector.
+//! What the failure detector tells the membership.
 
 use std::fmt;
 
@@ -28,7 +28,7 @@ pub enum Liveness {
     Frozen,
 }
 
-/// Result of the failure detector for one member.
+/// The failure detector's result for one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Observation {
     /// The daemon answers, with this description of its node. A daemon that does not know the incarnation of
@@ -58,7 +58,7 @@ impl Observation {
 }
 
 impl Liveness {
-    /// Whether the daemon has answered before, and has stopped answering.
+    /// Whether the daemon used to answer, and has stopped.
     #[must_use]
     pub const fn is_dead(self) -> bool {
         matches!(self, Self::Unreachable | Self::Stopped | Self::Frozen)

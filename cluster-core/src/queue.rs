@@ -1,4 +1,4 @@
-//! Queue of node names, sorted by the time at which they are due.
+//! A timer queue of node names.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +11,7 @@ use crate::name::NodeName;
 pub(crate) struct Queue(BTreeMap<Instant, BTreeSet<NodeName>>);
 
 impl Queue {
-    /// Moves a name from one time to another.
+    /// Moves a name from one due time to another. `None` means that it isn't queued.
     pub(crate) fn reschedule(&mut self, name: &NodeName, old: Option<Instant>, new: Option<Instant>) {
         if old == new {
             return;
@@ -33,7 +33,7 @@ impl Queue {
         self.0.first_key_value().map(|(due, _)| *due)
     }
 
-    /// Returns all names, the one that is due first at the beginning.
+    /// Returns all names, earliest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &NodeName> {
         self.0.values().flatten()
     }

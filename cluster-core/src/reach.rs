@@ -6,10 +6,11 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::{member::Member, name::NodeName};
 
-/// Time that the other members get to follow the first one that answers, after a start or an isolation. It covers the
+/// How long the other members get to follow the first one that answers, after a start or an isolation. It covers the
 /// failure detector's first probes, and its witnesses' verdicts.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
-/// Time in which one fault takes down all the members that it affects. Without the failure detector, that is up to two
+/// How long a single fault may take to bring down every member it affects. Without the failure detector, that is up to
+/// two
 /// gossip intervals.
 pub(crate) const LOSS_SPREAD_MAX: Duration = Duration::from_secs(10);
 

@@ -1,10 +1,10 @@
-//! Reasons for states and failures, with a suggested fix.
+//! Why something happened, and how to fix it.
 
 use std::{error::Error, fmt, iter, sync::Arc};
 
 use crate::name::names;
 
-/// Reason for a state or a failure: a message, and how to fix the problem.
+/// The reason for a state or a failure: a message, and optionally how to fix the problem.
 ///
 /// Both texts are for people, and may change. Programs use [`Reason::code`]. A clone is cheap.
 ///
@@ -72,7 +72,7 @@ struct Content {
 }
 
 impl ReasonCode {
-    /// Returns the reason with this code and a message.
+    /// Creates a reason with this code.
     #[must_use]
     pub fn because(self, message: impl Into<Box<str>>) -> Reason {
         Reason::new(message).with_code(self)
@@ -88,7 +88,7 @@ names!(ReasonCode {
 } else Other);
 
 impl Reason {
-    /// Creates a reason without a code and a suggested fix.
+    /// Creates a reason with no code and no suggested fix.
     #[must_use]
     pub fn new(message: impl Into<Box<str>>) -> Self {
         Self(Arc::new(Content { code: None, message: message.into(), help: None }))
@@ -142,7 +142,8 @@ impl Reason {
     /// ```
     #[must_use]
     pub fn join(reasons: impl IntoIterator<Item = Self>) -> Option<Self> {
-        let (mut messages, mut helps) = (Vec::new(), Vec::new());
+        let mut messages = Vec::new();
+        let mut helps = Vec::new();
         for Self(content) in reasons {
             if !messages.contains(&content.message) {
                 messages.push(content.message.clone());
@@ -151,11 +152,12 @@ impl Reason {
                 helps.push(help);
             }
         }
+
         let reason = (!messages.is_empty()).then(|| Self::new(messages.join("; ")))?;
         Some(if helps.is_empty() { reason } else { reason.with_help(helps.join("\n")) })
     }
 
-    /// Replaces the message by another one. The suggested fix stays.
+    /// Rewrites the message, keeping the code and the suggested fix.
     #[must_use]
     pub fn map_message(mut self, change: impl FnOnce(&str) -> String) -> Self {
         let message = change(self.message());

@@ -1,4 +1,4 @@
-//! Snapshot: the members and the topologies at one revision.
+//! An immutable view of the members and topologies at one revision.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -27,12 +27,12 @@ pub struct Snapshot {
     /// Members that are `up` only because they were up before a restart or a reload of the daemon. Their first
     /// answer, heartbeat or connection confirms them. A change of this set causes no event.
     pub unconfirmed: OrdSet<NodeName>,
-    /// Members that are `up` by their heartbeats or their connection, and do not answer the failure detector. So
-    /// their death is noticed late. A change of this set causes no event.
+    /// Members that are `up` thanks to their heartbeats or connection, but don't answer the failure detector. Their
+    /// death would be noticed late. A change to this set causes no event.
     pub unwatched: OrdSet<NodeName>,
-    /// Whether other members answered before, none does now, and the last one did not leave. The daemon may be
-    /// cut off, so the state `down` of the others may be false. A last survivor looks the same. Members on the daemon's
-    /// own machine count only if none on another machine is lost.
+    /// Whether other members used to answer, none does now, and the last one didn't leave on purpose. The daemon may be
+    /// cut off, so the others may not really be `down`; a last survivor looks the same. Members on the daemon's own
+    /// machine only count while none on another machine is lost.
     pub is_isolated: bool,
     /// What [`Selected`](crate::Selected) needs beyond the members. A change of it causes no event.
     pub reach: Arc<Reach>,
@@ -128,19 +128,23 @@ impl Snapshot {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn apply(&mut self, event: &Event) {
+        // An event from a later version may lack a member or a status for reasons other than a removal.
         let can_remove = event.kind != EventKind::Other;
-        match (&event.node, &event.member) {
-            (Some(node), Some(member)) => drop(self.members.insert(node.clone(), Arc::clone(member))),
-            (Some(node), None) if can_remove => drop(self.members.remove(node)),
-            (Some(_), None) => {}
-            (None, _) => match (&event.topology, &event.status) {
-                (Some(topology), Some(status)) => {
-                    drop(self.topologies.insert(topology.clone(), Arc::clone(status)));
-                }
-                (Some(topology), None) if can_remove => drop(self.topologies.remove(topology)),
-                _ => {}
-            },
+        if let Some(node) = &event.node {
+            if let Some(member) = &event.member {
+                self.members.insert(node.clone(), Arc::clone(member));
+            } else if can_remove {
+                self.members.remove(node);
+            }
+        } else if let Some(topology) = &event.topology {
+            if let Some(status) = &event.status {
+                self.topologies.insert(topology.clone(), Arc::clone(status));
+            } else if can_remove {
+                self.topologies.remove(topology);
+            }
         }
-        (self.revision, self.is_isolated) = (event.revision, event.is_isolated);
+
+        self.revision = event.revision;
+        self.is_isolated = event.is_isolated;
     }
 }

@@ -1,4 +1,4 @@
-//! Status of a topology: its health, and the nodes that its strategy no longer reports.
+//! A topology's status: its health, and the nodes that its strategy has stopped reporting.
 
 use std::{fmt, time::SystemTime};
 

@@ -1,4 +1,4 @@
-//! Evidence of the failure detector for the death of a member.
+//! The evidence behind the failure detector's verdict on a member, for `explain` and the log.
 
 use std::fmt;
 
@@ -9,7 +9,8 @@ use crate::{
     observation::Liveness,
 };
 
-/// Course of a suspicion, in the sense of SWIM: a member has not answered, and is probed through other daemons.
+/// How a suspicion unfolded. As in SWIM, a suspect is a member that hasn't answered, and is probed through other
+/// daemons.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
@@ -28,7 +29,7 @@ pub struct Suspicion {
     pub port: Option<PortState>,
 }
 
-/// Member that has received the request to ping a suspect.
+/// Member that was asked to ping a suspect.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Witness {
@@ -53,7 +54,7 @@ pub enum PortState {
 names!(PortState { Open => "open", Closed => "closed", Rejected => "rejected" } else Rejected);
 
 impl Suspicion {
-    /// Returns three sentences for an operator: about the origin, the witnesses and the port.
+    /// Returns three sentences for an operator, about who raised the suspicion, the witnesses and the port.
     #[must_use]
     pub fn sentences(&self) -> [String; 3] {
         let origin = match (&self.raised_by, self.alert) {
@@ -71,6 +72,7 @@ impl Suspicion {
             None if self.port_tests == 0 => "this daemon did not test its TCP port",
             None => "its TCP port did not answer",
         };
+
         [format!("{origin}; pings of this daemon: {}", self.pings), witnesses, port.to_owned()]
     }
 }

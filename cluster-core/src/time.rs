@@ -1,8 +1,8 @@
-//! Time as an argument: this crate reads no clock.
+//! The current time, passed in as an argument because this crate never reads a clock.
 
 use std::time::{Duration, Instant, SystemTime};
 
-/// Reading of both clocks. Deadlines use the monotonic clock, and users see the wall clock.
+/// A reading of both clocks. Deadlines use the monotonic clock, and users see the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// Monotonic clock.
@@ -11,7 +11,7 @@ pub struct Now {
     pub wall: SystemTime,
 }
 
-/// Longer waits are shortened to this, because a clock cannot express every time.
+/// Waits are capped at this, so that adding one to a clock can't overflow.
 const LONGEST_WAIT: Duration = Duration::from_secs(100 * 365 * 24 * 3_600);
 
 impl Now {
@@ -21,12 +21,12 @@ impl Now {
         Self { instant: self.instant + wait, wall: self.wall + wait }
     }
 
-    /// Converts a saved time of the wall clock to an instant. A time in the future counts as now.
+    /// Converts a saved wall-clock time to an instant. A time in the future counts as now.
     pub(crate) fn instant_at(self, at: SystemTime) -> Instant {
         self.instant.checked_sub(self.wall.duration_since(at).unwrap_or_default()).unwrap_or(self.instant)
     }
 
-    /// Converts an instant to a time of the wall clock.
+    /// Converts an instant to wall-clock time.
     pub(crate) fn wall_at(self, at: Instant) -> SystemTime {
         match at.checked_duration_since(self.instant) {
             Some(ahead) => self.wall + ahead,

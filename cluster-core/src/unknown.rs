@@ -1,4 +1,4 @@
-//! Tells a list without members from one that the daemon doesn't know.
+//! Tells a list that is really empty from one that the daemon doesn't know yet.
 //!
 //! A proxy that receives an empty list removes all its servers. After an error, it keeps them.
 
@@ -18,7 +18,7 @@ pub enum Unknown {
     /// The strategy of a topology has not reported its nodes.
     #[error("topology {0} has not answered yet")]
     Unanswered(TopologyName),
-    /// Further members may answer in a moment.
+    /// More members may answer in a moment.
     #[error("the first probes or connections have not ended")]
     Pending,
     /// The daemon reaches no other machine.
@@ -60,6 +60,7 @@ impl Scope<'_> {
             return Some(Unknown::Isolated);
         }
 
+        // A node that has never answered hasn't told us its attributes, so it could still turn out to match.
         let undescribed = reach.outages.keys().filter_map(|name| snapshot.members.get(name));
         let undescribed = Vec::from_iter(undescribed.map(AsRef::as_ref).filter(|member| {
             member.state == MemberState::Discovered
@@ -69,6 +70,7 @@ impl Scope<'_> {
         }));
         for outage in self.members.iter().chain(&undescribed).filter_map(|member| reach.outage(member)) {
             match outage.kind {
+                // It answers, so we know all about it.
                 OutageKind::Recovering => {}
                 OutageKind::Awaited => return Some(Unknown::Pending),
                 _ if reach.is_returning(outage, now) => return Some(Unknown::Pending),

@@ -1,4 +1,4 @@
-//! Reports of a strategy: a complete or partial list of nodes (`Reset`), or single changes (`Apply`).
+//! What strategies report: a complete or partial list of nodes (`Reset`), or incremental changes (`Apply`).
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ pub enum Completeness {
     Partial,
 }
 
-/// Discovery result of a strategy: the nodes that it found.
+/// The nodes that a strategy has found.
 ///
 /// ```
 /// use cluster_core::{Node, View};
@@ -47,7 +47,7 @@ pub struct View {
     pub nodes: NodeList,
 }
 
-/// Changes since the previous report, for sources that report single changes.
+/// Changes since the previous report, for sources that report incrementally.
 ///
 /// ```
 /// # use std::time::{Instant, SystemTime};
@@ -98,8 +98,8 @@ pub enum Report {
 
 /// List of encoded nodes, sorted by name, with each name once. [`Node`](crate::Node) describes the encoding.
 ///
-/// Of several nodes with one name, the list has the last one that is ready and not leaving, if there is such
-/// a node. See [`NodeList::conflicts`]. Two lists are equal if they contain the same nodes.
+/// If several nodes share a name, the list keeps the last one that is ready and not leaving, if there is one. See
+/// [`NodeList::conflicts`]. Two lists are equal if they contain the same nodes.
 ///
 /// ```
 /// use cluster_core::{Node, NodeList};
@@ -112,7 +112,7 @@ pub enum Report {
 /// ```
 #[derive(Clone, Default)]
 pub struct NodeList {
-    /// All records, also those of repeated names, so that the receiver of the bytes finds the same conflicts.
+    /// Every record, including duplicates, so that whoever receives the bytes finds the same conflicts.
     bytes: Vec<u8>,
     /// Offset of each record, sorted by name.
     index: Vec<u32>,
@@ -189,8 +189,8 @@ impl Changes {
 impl NodeList {
     /// Creates a list from encoded nodes.
     ///
-    /// This checks only the structure. [`NodeRef::to_node`] validates the name and the entries of a node. So
-    /// nodes that have not changed are validated only once.
+    /// This only checks the framing. [`NodeRef::to_node`] validates a node's name and entries, so unchanged nodes
+    /// needn't be validated again.
     ///
     /// # Errors
     /// [`NodeError`] if the bytes are malformed or exceed a limit.
@@ -198,6 +198,7 @@ impl NodeList {
         if bytes.len() > LIST_BYTES_MAX {
             return Err(NodeError::ListTooLarge(bytes.len()));
         }
+
         let mut index = Vec::new();
         let mut rest = bytes.as_slice();
         while !rest.is_empty() {
@@ -211,12 +212,14 @@ impl NodeList {
     /// Creates a list from records and their offsets. It sorts the offsets, and keeps one of each name.
     fn indexed(bytes: Vec<u8>, mut offsets: Vec<u32>) -> Self {
         let mut list = Self { bytes, ..Self::default() };
-        // A rank reads all entries, so it is computed only for equal names.
+        // Ranking reads all of a node's entries, so we only do it to break ties.
         let preference = |offset: &u32| (list.at(*offset).rank(), Reverse(*offset));
         offsets.sort_by(|a, b| {
             list.at(*a).name.cmp(list.at(*b).name).then_with(|| preference(a).cmp(&preference(b)))
         });
-        let (mut index, mut conflicts) = (Vec::with_capacity(offsets.len()), BTreeMap::new());
+
+        let mut index = Vec::with_capacity(offsets.len());
+        let mut conflicts = BTreeMap::new();
         for same in offsets.chunk_by(|a, b| list.at(*a).name == list.at(*b).name) {
             let [first, others @ ..] = same else { continue };
             index.push(*first);
@@ -227,7 +230,9 @@ impl NodeList {
                 conflicts.insert(name, rivals + 1);
             }
         }
-        (list.index, list.conflicts) = (index, conflicts);
+
+        list.index = index;
+        list.conflicts = conflicts;
         list
     }
 
@@ -299,7 +304,8 @@ impl FromIterator<Node> for NodeList {
     fn from_iter<I: IntoIterator<Item = Node>>(nodes: I) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
-        let (mut bytes, mut index) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut index = Vec::new();
         for node in nodes {
             index.push(u32::try_from(bytes.len()).unwrap_or(u32::MAX));
             node.encode(&mut bytes);

@@ -1,10 +1,10 @@
-//! State machine of the connection to one node. Only this file changes a connection.
+//! The state machine for the connection to one node. Nothing outside this file changes a connection.
 //!
 //! | from | input | to |
 //! |---|---|---|
 //! | `Down` | an attempt is due | `Connecting`; `AwaitingHeartbeat` if the attempt needs a heartbeat first |
 //! | `AwaitingHeartbeat` | a heartbeat, or a new demand | `Down` |
-//! | `Connecting` | failure | `Down`, with back-off |
+//! | `Connecting` | failure | `Down`, with backoff |
 //! | `Connecting` | the node recovers, moves or is removed, or the connector stops | `Down`, due immediately |
 //! | any but `Disconnecting` | the connector reports the connection | `Up` |
 //! | `Up` | no topology wants the connection, or the node moves or is replaced | `Disconnecting` |
@@ -28,20 +28,19 @@ use crate::{
     time::{Now, later},
 };
 
-/// Time after which a connection is stable. A connection that ends earlier has *flapped*, and the back-off
-/// grows.
+/// How long a connection must last to count as stable. One that ends sooner has *flapped*, which grows the backoff.
 ///
 /// A proxy accepts connections for a dead node, and closes them when its own attempt times out, in Envoy by
 /// default after 5 s. So after a flap, the next connection counts as up only after this time (flap damping).
 /// Connections that [persist](ConnectorSpec::connections_persist) are not damped: they follow a handshake.
 pub const STABLE_AFTER: Duration = Duration::from_secs(10);
-/// Time after which a connection to a dead machine has ended by itself. With the default `net_ticktime`, Erlang takes up
-/// to 75 s. A connection that lasts longer has a living node at its other end.
+/// How long a connection to a dead machine can survive. With the default `net_ticktime`, Erlang gives up within 75 s,
+/// so one that lasts longer has a live node at the other end.
 const DOUBT_MAX: Duration = Duration::from_secs(75);
-/// Number of attempts that `explain` shows: enough to recognise a pattern, with little memory for each node.
+/// How many attempts `explain` shows: enough to spot a pattern, without using much memory per node.
 const ATTEMPTS_KEPT_MAX: usize = 8;
 
-/// Requirements of the topologies for the connection to a node.
+/// What the topologies want from the connection to a node.
 #[derive(Debug, Clone)]
 pub(crate) struct Demand {
     pub(crate) wanted: Wanted,
@@ -87,20 +86,20 @@ impl Doubt {
 pub(crate) enum Wanted {
     /// No topology reports the node.
     No,
-    /// The node leaves, is not ready or is silent: a connection stays, but no new one is made.
+    /// The node is leaving, not ready or silent. An existing connection stays, but no new one is made.
     Keep,
-    /// Each attempt needs its own heartbeat, as in libcluster. Otherwise, it could reach a node of another
-    /// cluster that has received the name of a crashed node.
+    /// Each attempt needs a fresh heartbeat, as in libcluster. Otherwise it could reach a node from another cluster
+    /// that has taken over a crashed node's name.
     AfterHeartbeat,
     Yes,
 }
 
-/// Way in which a node has become available again. Each variant implies the earlier ones.
+/// How a node has become available again. Each variant implies the earlier ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Recovery {
     #[default]
     None,
-    /// A node that was silent sends heartbeats. An attempt starts immediately.
+    /// A silent node is sending heartbeats again, so an attempt starts right away.
     Resumed,
     /// The node is ready again. This also ends flap damping.
     Ready,
@@ -111,7 +110,7 @@ pub(crate) enum Recovery {
 /// Whether a node can be reached, according to its connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Reachability {
-    /// There is no connector, or no attempt has ended since its start.
+    /// There is no connector, or it hasn't finished an attempt since it started.
     Unknown,
     Up,
     Down {
@@ -119,7 +118,7 @@ pub(crate) enum Reachability {
     },
 }
 
-/// Cause of a change that the member may show.
+/// What happened to a connection, for the member's event.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionChange {
     pub(crate) reason: Option<Reason>,
@@ -129,7 +128,7 @@ pub(crate) struct ConnectionChange {
     pub(crate) has_handshake: bool,
 }
 
-/// Surroundings of one transition: the connector's settings and state, time, randomness, and the output.
+/// What a transition needs from its connector, and where it leaves its result.
 #[derive(Debug)]
 pub(super) struct Context<'a> {
     pub(super) spec: &'a ConnectorSpec,
@@ -140,8 +139,8 @@ pub(super) struct Context<'a> {
     pub(super) change: Option<ConnectionChange>,
 }
 
-/// Keys of a connection in the queues and sets of its connector. They follow from the state, so the indexes
-/// cannot disagree with it.
+/// Where a connection belongs in its connector's queues and sets. The keys are derived from the state, so the indexes
+/// can't drift from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct IndexKeys {
     /// When the first operation is due. First attempts have priority over retries.
@@ -171,20 +170,20 @@ pub(crate) struct Connection {
     /// Whether the last connection flapped. See [`STABLE_AFTER`].
     is_damped: bool,
     doubt: Option<Doubt>,
-    /// Failures and flaps since the last stable connection: the exponent of the back-off.
+    /// Failures and flaps since the last stable connection: the backoff's exponent.
     failures: u32,
     addresses: Arc<[String]>,
-    /// Addresses of the last attempt, to detect a node that has moved. An inbound connection has none.
+    /// The addresses last dialed, which reveal that a node has moved. An inbound connection has none.
     dialled: Option<Arc<[String]>>,
     /// Time of the last transition between up and down, to detect flaps and outdated lists.
     last_transition: Option<Instant>,
-    /// Start of the outage that the running connector observes. A silent node is removed relative to it.
+    /// When the running connector saw the current outage begin. A silent node's removal is timed from here.
     down_since: Option<Now>,
     /// See [`Demand::lease`].
     lease: Duration,
-    /// Time when the connection was lost, unless the node has recovered since.
+    /// When the connection was lost, unless the node has recovered since.
     lost_at: Option<Instant>,
-    /// Time of the last change of [`Connection::shown`].
+    /// When [`Connection::shown`] last changed.
     since: SystemTime,
     /// Why the connection is not shown as up.
     reason: Option<Reason>,
@@ -196,19 +195,19 @@ pub(crate) struct Connection {
 enum State {
     /// There is no connection. If a topology wants one, an attempt starts at `due`.
     Down { due: Instant },
-    /// An attempt has been due since `due`, and waits for a heartbeat of the node.
+    /// An attempt has been due since `due`, but is waiting for the node's next heartbeat.
     AwaitingHeartbeat { due: Instant },
     /// An attempt is in flight.
     Connecting,
     /// The connection exists.
     Up,
-    /// The connection exists, and is ended at `due`.
+    /// The connection exists, and we'll ask the connector to close it at `due`.
     Disconnecting { due: Instant },
     /// The connection existed when its connector stopped, or if it `is_restored`, when the daemon stopped.
     Unknown { until: Instant, is_restored: bool },
 }
 
-/// Whether the connector may end a connection. Connections of others, such as a remote shell, must stay.
+/// Whether the connector may close a connection. One that someone else opened, such as a remote shell, must stay.
 #[derive(Debug, PartialEq, Eq)]
 enum Ownership {
     /// A topology has reported the node.
@@ -242,18 +241,24 @@ impl Connection {
         }
     }
 
-    /// Takes over the state that the daemon saved before its restart.
+    /// Picks up the state that the daemon saved before it restarted.
     pub(super) fn restore(&mut self, saved: &MemberTopology, context: &Context<'_>) {
-        (self.wanted, self.ownership) = (Wanted::Yes, Ownership::Managed);
+        self.wanted = Wanted::Yes;
+        self.ownership = Ownership::Managed;
         if !matches!(saved.connection, ConnectionState::Up | ConnectionState::Unknown) {
+            // A saved reason may be about the source instead, and the source will give that one again.
             let is_own = |reason: &Reason| {
                 matches!(reason.code(), Some(ReasonCode::ConnectFailed | ReasonCode::ConnectionLost))
             };
-            (self.since, self.reason) = (saved.since, saved.reason.clone().filter(is_own));
+            self.since = saved.since;
+            self.reason = saved.reason.clone().filter(is_own);
         } else if context.spec.connections_persist {
+            // The connection has probably outlived the daemon, so it counts as up until the connector says otherwise.
             let until = later(context.now.instant, UNKNOWN_MAX);
             self.state = State::Unknown { until, is_restored: saved.connection == ConnectionState::Up };
             self.since = saved.since;
+
+            // A doubt is only saved as its reason, so we no longer know which incarnation had the connection.
             let doubt = Doubt::new(None, context.now);
             if saved.reason.as_ref() == Some(&doubt.reason) {
                 self.doubt = Some(doubt);
@@ -266,18 +271,23 @@ impl Connection {
 
     pub(super) fn handle_demand(&mut self, demand: Demand, now: Now) {
         let Demand { wanted, addresses, lease, recovery, sighting } = demand;
-        (self.wanted, self.lease) = (wanted, lease.unwrap_or_default());
+        self.wanted = wanted;
+        self.lease = lease.unwrap_or_default();
+
         if wanted != Wanted::No {
             self.ownership = Ownership::Managed;
         }
+        // If nothing has changed, keep sharing the allocation with `dialled`.
         if self.addresses != addresses {
             self.addresses = addresses;
         }
+
         match sighting {
             Some(Sighting::Unreachable(incarnation)) if self.is_up() => {
                 self.doubt = Some(Doubt::new(Some(incarnation), now));
             }
             Some(Sighting::Answers(incarnation)) => {
+                // The same incarnation settles the doubt. Once another one answers, only the connection itself can.
                 self.doubt.take_if(|doubt| doubt.incarnation == Some(incarnation));
                 if let Some(doubt) = &mut self.doubt {
                     doubt.incarnation = None;
@@ -285,11 +295,18 @@ impl Connection {
             }
             _ => {}
         }
+
+        // The demand may no longer require a heartbeat. `start` checks again when the attempt is due.
         self.resume(|_| true);
+
         match self.state {
             _ if recovery == Recovery::None => {}
-            State::Down { .. } => (self.state, self.failures) = (State::Down { due: now.instant }, 0),
-            // The attempt may wait for the retransmission of a packet that was lost while the node was down.
+            // The backoff was earned while the node was down, so it no longer applies.
+            State::Down { .. } => {
+                self.state = State::Down { due: now.instant };
+                self.failures = 0;
+            }
+            // The attempt may be stuck on retransmitting a packet that was lost while the node was down.
             State::Connecting => self.abort(now),
             _ => {}
         }
@@ -301,8 +318,8 @@ impl Connection {
         }
     }
 
-    /// Starts the operation that is due, and returns its kind. `has_heartbeat` returns whether a heartbeat has
-    /// arrived since a time. If the attempt needs one, it waits for [`Connection::resume`].
+    /// Starts the operation that is due, and returns its kind. `has_heartbeat` tells whether a heartbeat has arrived
+    /// since a given time. An attempt that lacks one waits for [`Connection::resume`].
     pub(super) fn start(
         &mut self,
         id: OperationId,
@@ -314,16 +331,19 @@ impl Connection {
                 return None;
             }
             State::Down { .. } => {
-                (self.state, self.dialled) = (State::Connecting, Some(Arc::clone(&self.addresses)));
+                self.state = State::Connecting;
+                self.dialled = Some(Arc::clone(&self.addresses));
                 OperationKind::Connect
             }
+            // Only `Down` and `Disconnecting` are ever due.
             _ => OperationKind::Disconnect,
         };
+
         self.in_flight = Some((id, kind));
         Some(kind)
     }
 
-    /// Schedules an attempt that waits for a heartbeat, if that has arrived.
+    /// Reschedules an attempt that was waiting for a heartbeat, if one has arrived.
     pub(super) fn resume(&mut self, has_heartbeat: impl Fn(Instant) -> bool) {
         if let State::AwaitingHeartbeat { due } = self.state
             && self.is_allowed(due, has_heartbeat)
@@ -337,11 +357,12 @@ impl Connection {
         let kind = self.in_flight.take().map(|(_, kind)| kind);
         match (kind, self.state, outcome) {
             (_, State::Connecting, Outcome::Done) => self.handle_up(context),
-            // The failure is the connector's, and reveals nothing about the node.
+            // The connector itself is out of order, so the failure says nothing about the node.
             (_, State::Connecting, _) if !context.is_available => self.abort(context.now),
             (_, State::Connecting, Outcome::Failed(reason) | Outcome::Retained(reason)) => {
                 let reason = reason.with_code(ReasonCode::ConnectFailed);
                 let due = self.fail(&reason, context);
+                // Retries go on forever, so only the first failure and a new reason deserve an event.
                 let has_failed = self.failures == 1 || self.reason.as_ref() != Some(&reason);
                 self.set_down(&reason, due, context.now);
                 context.change =
@@ -353,7 +374,10 @@ impl Connection {
                     self.state = State::Disconnecting { due: self.fail(&reason, context) };
                 }
                 Outcome::Retained(reason) => {
-                    (self.state, self.dialled, self.failures) = (State::Up, None, 0);
+                    // Forget the dialed addresses, or a node that has moved would be disconnected over and over.
+                    self.state = State::Up;
+                    self.dialled = None;
+                    self.failures = 0;
                     if !context.spec.connections_persist {
                         // Otherwise, `reconcile` would try to end the connection again and again.
                         self.doubt = None;
@@ -371,37 +395,47 @@ impl Connection {
     /// Handles a report that the connection exists.
     pub(super) fn handle_up(&mut self, context: &mut Context<'_>) {
         match self.state {
+            // We've decided to close this connection, and hearing that it exists changes nothing.
             State::Disconnecting { .. } => return,
             State::Connecting => self.record(None, context.now),
             _ => {}
         }
+
+        // After a flap, the member goes on showing `down` until `set_stable`.
         if !self.is_up() {
             self.last_transition = Some(context.now.instant);
             if !self.is_damped {
                 self.since = context.now.wall;
             }
         }
+
         if !self.is_damped {
             self.reason = None;
         }
+
         let has_handshake = context.spec.connections_persist && !self.is_up();
-        (self.state, self.down_since, self.lost_at) = (State::Up, None, None);
+        self.state = State::Up;
+        self.down_since = None;
+        self.lost_at = None;
         context.change = Some(ConnectionChange { has_handshake, ..ConnectionChange::default() });
     }
 
-    /// Handles a report that the connection has ended. An attempt in flight ignores it, and has its own
-    /// outcome.
+    /// Handles a report that the connection has ended. An attempt in flight ignores it and waits for its own outcome.
     pub(super) fn handle_down(&mut self, reason: &Reason, context: &mut Context<'_>) {
         if !self.is_up() {
             return;
         }
-        let (reason, now) = (&reason.clone().with_code(ReasonCode::ConnectionLost), context.now);
-        // An end that the daemon caused is no fault of the node, so it needs no back-off.
+
+        let reason = &reason.clone().with_code(ReasonCode::ConnectionLost);
+        let now = context.now;
+        // If we caused this ourselves, the node isn't to blame and needs no backoff.
         let is_local =
             !context.is_running || self.is_restored() || matches!(self.state, State::Disconnecting { .. });
         let has_flapped = !is_local && self.stable_at().is_some_and(|stable| now.instant < stable);
+
         self.failures = if has_flapped { self.failures.saturating_add(1) } else { 0 };
         let due = if is_local { now.instant } else { self.retry_at(context) };
+
         self.set_down(reason, due, now);
         self.lost_at = (!is_local).then_some(now.instant);
         self.is_damped = has_flapped && !context.spec.connections_persist;
@@ -409,7 +443,7 @@ impl Connection {
             Some(ConnectionChange { reason: Some(reason.clone()), ..ConnectionChange::default() });
     }
 
-    /// Handles the end of the connector.
+    /// Handles the connector stopping.
     pub(super) fn handle_stop(&mut self, reason: &Reason, context: &mut Context<'_>) {
         self.abort(context.now);
         self.invalidate(reason, context);
@@ -417,11 +451,12 @@ impl Connection {
         self.down_since = None;
     }
 
-    /// Discards the earlier reports of the connector.
+    /// Stops trusting what the connector has reported so far.
     pub(super) fn invalidate(&mut self, reason: &Reason, context: &mut Context<'_>) {
         if !context.spec.connections_persist {
             self.handle_down(reason, context);
         } else if matches!(self.state, State::Up | State::Disconnecting { .. }) {
+            // The connection doesn't depend on the connector, which gets some time to confirm it.
             self.state =
                 State::Unknown { until: later(context.now.instant, UNKNOWN_MAX), is_restored: false };
             let reason = Some(reason.clone().with_code(ReasonCode::ConnectionLost));
@@ -429,7 +464,7 @@ impl Connection {
         }
     }
 
-    /// Makes the transitions that follow from the demand and from the time. It runs after each input.
+    /// Makes the transitions that follow from the demand and the clock. It runs after every input.
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
         let has_moved = context.spec.uses_addresses && self.is_dialled() && self.has_moved();
@@ -439,19 +474,25 @@ impl Connection {
         let must_end =
             has_moved || is_outdated || (self.wanted == Wanted::No && self.ownership == Ownership::Managed);
         let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
+
         match self.state {
             State::Connecting if must_end => self.abort(now),
+            // The new address may well work, so don't sit out the old one's backoff.
             State::Down { due } if has_moved => self.state = State::Down { due: due.min(now.instant) },
             State::Up if must_end => {
-                (self.state, self.failures) = (State::Disconnecting { due: now.instant }, 0);
+                self.state = State::Disconnecting { due: now.instant };
+                self.failures = 0;
             }
+            // We've changed our mind before the connector was asked to close it.
             State::Disconnecting { .. } if !must_end && !is_ending => {
-                (self.state, self.failures) = (State::Up, 0);
+                self.state = State::Up;
+                self.failures = 0;
             }
-            // A connection in an unknown state is ended only after the connector has confirmed that it
-            // exists.
+            // An `Unknown` connection is only closed once the connector has confirmed that it exists.
             _ => {}
         }
+
+        // Flap damping or a doubt has run out.
         if self.state == State::Up && self.timeout().is_some_and(|stable| stable <= now.instant) {
             self.set_stable(now);
             self.doubt.take_if(|doubt| doubt.until <= now.instant);
@@ -471,7 +512,9 @@ impl Connection {
             (State::Down { due }, true, None) | (State::Disconnecting { due }, _, None) => Some(due),
             _ => None,
         };
+
         IndexKeys {
+            // First attempts and retries go in separate queues, so that dead nodes can't hold up new ones.
             first: if self.failures == 0 { due } else { None },
             retry: if self.failures > 0 { due } else { None },
             timeout: self.timeout(),
@@ -486,11 +529,11 @@ impl Connection {
         !self.is_up() && self.wanted == Wanted::No && self.in_flight.is_none()
     }
 
-    /// Whether a list of all connections changes this one. A list that was requested before the last
-    /// transition is outdated.
+    /// Whether a full list of connections changes this one. A list requested before the last transition is out of date.
     pub(super) fn is_changed_by_list(&self, is_listed: bool, requested_at: Option<Instant>) -> bool {
         let is_outdated = requested_at.is_some() && self.last_transition >= requested_at;
         match self.state {
+            // This is the confirmation that it has been waiting for, either way.
             State::Unknown { .. } => true,
             _ => !is_outdated && is_listed != self.is_up(),
         }
@@ -518,8 +561,8 @@ impl Connection {
         }
     }
 
-    /// Returns the state that the member shows, and since when. Only the first attempt is shown as
-    /// `connecting`, and a restored connection as `up`. So retries and restarts cause no events.
+    /// Returns the state that the member shows, and since when. Only the first attempt shows as `connecting`, and a
+    /// restored connection shows as `up`, so that retries and restarts cause no events.
     pub(crate) fn shown(&self) -> (ConnectionState, SystemTime) {
         (self.shown_state(), self.since)
     }
@@ -571,7 +614,8 @@ impl Connection {
         self.wanted >= Wanted::AfterHeartbeat
     }
 
-    /// Whether an attempt that is due may start. A registry still reports a crashed node during its lease.
+    /// Whether a due attempt may start. A registry goes on reporting a crashed node until its lease runs out, so only a
+    /// later report counts as a heartbeat.
     fn is_allowed(&self, due: Instant, has_heartbeat: impl Fn(Instant) -> bool) -> bool {
         let lease_end = self.lost_at.map_or(due, |lost_at| later(lost_at, self.lease));
         self.wanted == Wanted::Yes || has_heartbeat(due.max(lease_end))
@@ -601,7 +645,7 @@ impl Connection {
         later(context.now.instant, context.spec.retry.wait(self.failures, context.random.f64()))
     }
 
-    /// Gives up the operation in flight, without counting a failure. The connector cancels it.
+    /// Abandons the operation in flight without counting a failure. The connector then cancels it.
     fn abort(&mut self, now: Now) {
         self.in_flight = None;
         if self.state == State::Connecting {
@@ -609,7 +653,7 @@ impl Connection {
         }
     }
 
-    /// Counts a failed operation, and returns when to repeat it.
+    /// Counts a failed operation, and returns when to retry it.
     fn fail(&mut self, reason: &Reason, context: &mut Context<'_>) -> Instant {
         self.record(Some(reason.clone()), context.now);
         self.failures = self.failures.saturating_add(1);
@@ -627,19 +671,23 @@ impl Connection {
         if self.shown_state() != ConnectionState::Down {
             self.since = now.wall;
         }
+        // A failed attempt is no transition: the connection was down already.
         if self.is_up() {
             self.last_transition = Some(now.instant);
         }
         self.down_since.get_or_insert(now);
         self.doubt = None;
-        (self.state, self.reason) = (State::Down { due }, Some(reason.clone()));
+        self.state = State::Down { due };
+        self.reason = Some(reason.clone());
     }
 
-    /// Resets the back-off, and ends flap damping.
+    /// Resets the backoff and ends flap damping.
     fn set_stable(&mut self, now: Now) {
         self.failures = 0;
-        if mem::take(&mut self.is_damped) && self.state == State::Up {
-            (self.since, self.reason) = (now.wall, None);
+        let was_damped = mem::take(&mut self.is_damped);
+        if was_damped && self.state == State::Up {
+            self.since = now.wall;
+            self.reason = None;
         }
     }
 }

@@ -1,10 +1,12 @@
-//! One connector: its connections, and the schedule of the operations that make and end them.
+//! Tracks one connector's connections, and schedules the operations that open and close them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
     time::{Duration, Instant},
 };
+
+use tracing::debug;
 
 use super::{
     connection::{Connection, ConnectionChange, Context, Demand, IndexKeys, OperationKind, Wanted},
@@ -22,19 +24,19 @@ use crate::{
     time::{Now, later},
 };
 
-/// Time after which an operation no longer counts for [`ConnectorSpec::dials_max`], so that attempts to dead
-/// nodes do not delay living ones. This is the connection attempt delay of Happy Eyeballs
+/// How long an operation counts toward [`ConnectorSpec::dials_max`], so that attempts to reach dead nodes don't hold up
+/// live ones. This is the connection attempt delay from Happy Eyeballs
 /// ([RFC 8305, section 5](https://www.rfc-editor.org/rfc/rfc8305#section-5)).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// Shortest time between two requests for the list of connections, whatever a plugin declares.
+/// Shortest interval between requests for the list of connections, whatever a plugin declares.
 const LIST_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct Connector {
     pub(crate) spec: ConnectorSpec,
-    /// Why the connector cannot work now.
+    /// Why the connector can't work at the moment.
     pub(crate) unavailable: Option<Reason>,
-    /// A problem of the connector, although it works.
+    /// A problem that doesn't stop the connector from working.
     pub(crate) problem: Option<(Health, Reason)>,
     /// Whether the local node is leaving, so that no connections are made.
     pub(crate) is_draining: bool,
@@ -44,12 +46,12 @@ pub(crate) struct Connector {
     random: fastrand::Rng,
     connections: BTreeMap<NodeName, Connection>,
     index: Index,
-    /// Operations in flight with their node and their start. The oldest is first, and has the next deadline.
+    /// Operations in flight, with their node and start time. The oldest comes first, and has the next deadline.
     in_flight: BTreeMap<OperationId, (NodeName, Instant)>,
     last_operation: u64,
     lists: ListRequests,
     effects: Vec<Effect>,
-    /// Last change of each connection. Earlier ones are not shown.
+    /// The latest change to each connection since the membership last asked.
     changes: BTreeMap<NodeName, ConnectionChange>,
 }
 
@@ -63,7 +65,7 @@ struct Index {
     awaiting_heartbeat: BTreeSet<NodeName>,
 }
 
-/// Periodic requests for the list of connections, which repair lost events.
+/// Periodic requests for the list of connections, which make up for lost events.
 #[derive(Debug, Default)]
 struct ListRequests {
     in_flight: Option<(OperationId, Instant)>,
@@ -109,7 +111,7 @@ impl Connector {
         mem::take(&mut self.changes)
     }
 
-    /// Restores a connection after a restart of the daemon. Of several topologies, the first one counts.
+    /// Restores a connection after the daemon has restarted. If several topologies share it, the first one wins.
     pub(crate) fn restore(&mut self, node: &NodeName, saved: &MemberTopology, now: Now) {
         if !self.connections.contains_key(node) {
             self.connections.insert(node.clone(), Connection::new(now));
@@ -132,15 +134,17 @@ impl Connector {
         }
     }
 
-    /// Handles an event of the connector. Connections to the `local` node are ignored.
+    /// Handles an event from the connector. Connections to the `local` node are ignored.
     pub(crate) fn handle_input(&mut self, input: ConnectorInput, local: Option<&NodeName>, now: Now) {
         match input {
             ConnectorInput::Started => self.handle_start(now),
             ConnectorInput::Stopped { reason } => self.handle_stop(reason, now),
+            // Anything else is a straggler from an instance that has stopped.
             _ if !self.is_running => {}
             ConnectorInput::Completed { operation, outcome } => self.handle_outcome(operation, outcome, now),
             ConnectorInput::Changed { generation, node, state } => {
-                if self.handle_generation(generation, now) && Some(&node) != local {
+                let is_current = self.handle_generation(generation, now);
+                if is_current && Some(&node) != local {
                     match state {
                         Ok(()) => self.handle_up(&node, now),
                         Err(reason) => self.handle_down(&node, &reason, now),
@@ -148,11 +152,13 @@ impl Connector {
                 }
             }
             ConnectorInput::Listed { generation, operation, mut nodes } => {
-                if self.handle_generation(generation, now) {
+                let is_current = self.handle_generation(generation, now);
+                if is_current {
                     nodes.retain(|node| Some(node) != local);
                     self.handle_list(operation, nodes, now);
                 } else if let Some(operation) = operation {
-                    let reason = "the list is of an earlier generation of connections".into();
+                    // The list is useless, but its request still has to end so that it gets retried.
+                    let reason = "the list belongs to an earlier generation of connections".into();
                     self.handle_outcome(operation, Outcome::Failed(reason), now);
                 }
             }
@@ -161,11 +167,10 @@ impl Connector {
         }
     }
 
-    /// Starts the operations that are due, up to the limit. `has_heartbeat` returns whether a heartbeat of a
-    /// node has arrived since a time. An attempt that needs one waits for [`Connector::resume`].
+    /// Starts the operations that are due, up to the limit. `has_heartbeat` tells whether a node has sent a heartbeat
+    /// since a given time. An attempt that lacks one waits for [`Connector::resume`].
     pub(crate) fn start_due(&mut self, now: Now, has_heartbeat: impl Fn(&NodeName, Instant) -> bool) {
-        // The newest first attempt goes first, so that a new node does not wait behind a backlog of dead
-        // ones.
+        // The newest first attempt goes first, so that a new node doesn't wait behind a backlog of dead ones.
         while self.next_start().is_some_and(|due| due <= now.instant)
             && let Some(node) = self
                 .index
@@ -174,7 +179,8 @@ impl Connector {
                 .or_else(|| self.index.retries.oldest(now.instant))
                 .cloned()
         {
-            let (connector, deadline) = (self.spec.id, self.spec.deadline);
+            let connector = self.spec.id;
+            let deadline = self.spec.deadline;
             let operation = OperationId(self.last_operation.saturating_add(1));
             let effect = self.update(&node, now, |connection, _| {
                 Some(match connection.start(operation, |due| has_heartbeat(&node, due))? {
@@ -188,6 +194,8 @@ impl Connector {
                     }
                 })
             });
+
+            // Without an effect, the attempt is waiting for a heartbeat and hasn't used up the id.
             if let Some(effect) = effect.flatten() {
                 self.last_operation = operation.0;
                 self.in_flight.insert(operation, (node, now.instant));
@@ -196,7 +204,7 @@ impl Connector {
         }
     }
 
-    /// Schedules the attempts that waited for a heartbeat, and are allowed now.
+    /// Reschedules the attempts whose heartbeats have arrived.
     pub(crate) fn resume(&mut self, now: Now, has_heartbeat: impl Fn(&NodeName, Instant) -> bool) {
         for node in self.index.awaiting_heartbeat.clone() {
             self.update(&node, now, |connection, _| connection.resume(|due| has_heartbeat(&node, due)));
@@ -218,9 +226,11 @@ impl Connector {
             let reason = format!("the connector did not answer within {:?}", self.spec.deadline);
             self.handle_outcome(operation, Outcome::Failed(reason.into()), now);
         }
+
         while let Some(node) = self.index.timeouts.oldest(now.instant).cloned() {
             self.update(&node, now, Connection::handle_timeout);
         }
+
         if self.lists.due.is_some_and(|due| due <= now.instant) {
             self.request_list(now);
         }
@@ -232,6 +242,8 @@ impl Connector {
             return None;
         }
         let due = self.index.first.next_due().into_iter().chain(self.index.retries.next_due()).min()?;
+
+        // If all slots are taken, one frees up when the oldest of the last `dials_max` operations has aged enough.
         let last_slot = self.in_flight.values().rev().nth(self.spec.dials_max.saturating_sub(1));
         Some(last_slot.map_or(due, |(_, started)| due.max(*started + ATTEMPT_DELAY)))
     }
@@ -245,23 +257,29 @@ impl Connector {
 
     fn handle_start(&mut self, now: Now) {
         if self.is_running {
-            self.handle_stop("the connector was started again".into(), now);
+            self.handle_stop("the connector restarted".into(), now);
         }
-        (self.is_running, self.unavailable, self.generation) = (true, None, 0);
+        self.is_running = true;
+        self.unavailable = None;
+        self.generation = 0;
         self.request_list(now);
     }
 
     fn handle_stop(&mut self, reason: Reason, now: Now) {
-        (self.is_running, self.problem, self.lists) = (false, None, ListRequests::default());
-        // The operations have ended with the connector, so they are not cancelled.
+        self.is_running = false;
+        self.problem = None;
+        self.lists = ListRequests::default();
+        // The operations died with the connector, so there is nothing to cancel.
         self.in_flight.clear();
         self.update_all(now, |connection, context| connection.handle_stop(&reason, context));
         self.unavailable = Some(reason);
     }
 
-    /// Returns whether a report of this generation is current. A new generation invalidates earlier reports.
+    /// Returns whether a report from this generation is current. A new generation invalidates the earlier reports.
     fn handle_generation(&mut self, generation: u64, now: Now) -> bool {
+        // Generation 0 means that this instance hasn't reported anything yet.
         if generation > self.generation && self.generation != 0 {
+            debug!(connector = %self.spec.name, generation, "connector began a new generation");
             let reason = "its connector began a new generation of connections".into();
             self.update_all(now, |connection, context| connection.invalidate(&reason, context));
         }
@@ -270,9 +288,12 @@ impl Connector {
     }
 
     fn handle_outcome(&mut self, operation: OperationId, outcome: Outcome, now: Now) {
+        // A list request only ends up here if it has brought no list.
         if self.lists.in_flight.take_if(|(id, _)| *id == operation).is_some() {
             return self.handle_missing_list(&outcome, now);
         }
+
+        // An operation that we've cancelled may still report its outcome.
         let Some((node, _)) = self.in_flight.remove(&operation) else { return };
         if self.connections.get(&node).is_some_and(Connection::is_connect_in_flight) {
             self.dials.count(&outcome);
@@ -281,6 +302,7 @@ impl Connector {
     }
 
     fn handle_up(&mut self, node: &NodeName, now: Now) {
+        // The node may be one that no topology reports, so a faulty plugin could add entries without end.
         if self.connections.len() < CONNECTIONS_MAX {
             self.connections.entry(node.clone()).or_insert_with(|| Connection::new(now));
         }
@@ -294,22 +316,27 @@ impl Connector {
     /// Requests the list of connections, unless a request is in flight.
     fn request_list(&mut self, now: Now) {
         self.lists.due = self.spec.list_interval.map(|wait| later(now.instant, wait.max(LIST_INTERVAL_MIN)));
+
         if self.lists.due.is_some() && self.lists.in_flight.is_none() {
             self.last_operation = self.last_operation.saturating_add(1);
-            let (operation, deadline) = (OperationId(self.last_operation), self.spec.deadline);
+            let operation = OperationId(self.last_operation);
+            let deadline = self.spec.deadline;
             self.lists.in_flight = Some((operation, now.instant));
             self.effects.push(Effect::List { connector: self.spec.id, operation, deadline });
         }
     }
 
-    /// Handles a complete list of the connections. The answer to a request that has timed out is ignored.
+    /// Handles a full list of connections, which either answers a request or comes unasked.
     fn handle_list(&mut self, request: Option<OperationId>, mut nodes: BTreeSet<NodeName>, now: Now) {
         let requested_at = self.lists.in_flight.take_if(|(id, _)| Some(*id) == request).map(|(_, at)| at);
         match (request, requested_at) {
+            // The request has timed out, so we can't tell how old the list is.
             (Some(_), None) => return,
             (Some(_), Some(_)) => self.lists.failures = 0,
             (None, _) => {}
         }
+
+        // Reduce the list to what differs from our own view.
         let mut lost = Vec::new();
         for (node, connection) in &self.connections {
             let is_listed = nodes.contains(node);
@@ -319,6 +346,7 @@ impl Connector {
                 lost.push(node.clone());
             }
         }
+
         for node in &nodes {
             self.handle_up(node, now);
         }
@@ -327,11 +355,11 @@ impl Connector {
         }
     }
 
-    /// Handles a request that returned no list. If the request succeeded, the connector cannot list
-    /// connections.
+    /// Handles a request that ended without a list. If it ended successfully, the connector doesn't support listing.
     fn handle_missing_list(&mut self, outcome: &Outcome, now: Now) {
         if *outcome == Outcome::Done {
-            (self.spec.list_interval, self.lists.due) = (None, None);
+            self.spec.list_interval = None;
+            self.lists.due = None;
             let reason =
                 "its connector cannot detect whether the connection survived the restart of the daemon";
             self.update_all(now, |connection, context| {
@@ -353,8 +381,7 @@ impl Connector {
         }
     }
 
-    /// Passes an input to a connection, if it exists. All inputs take this way, which keeps the index
-    /// current.
+    /// Passes an input to a connection, if it exists. Every input goes through here, which keeps the index up to date.
     fn update<R>(
         &mut self,
         node: &NodeName,
@@ -370,9 +397,17 @@ impl Connector {
             now,
             change: None,
         };
+
         let old = connection.index_keys();
+        let (old_state, _) = connection.shown();
         let result = input(connection, &mut context);
         connection.reconcile(&mut context);
+
+        let (state, _) = connection.shown();
+        if state != old_state {
+            debug!(%node, %state, reason = connection.reason().map(Reason::message), "connection changed");
+        }
+
         self.changes.extend(context.change.map(|change| (node.clone(), change)));
         let new = connection.index_keys();
         if connection.is_obsolete() {
@@ -382,11 +417,12 @@ impl Connector {
         Some(result)
     }
 
-    /// Moves a connection in the index, and cancels an operation that the connection has given up.
+    /// Updates a connection's place in the index, and cancels any operation that it has abandoned.
     fn reindex(&mut self, node: &NodeName, old: IndexKeys, new: IndexKeys) {
         self.index.first.reschedule(node, old.first, new.first);
         self.index.retries.reschedule(node, old.retry, new.retry);
         self.index.timeouts.reschedule(node, old.timeout, new.timeout);
+
         for (set, was_in, is_in) in [
             (&mut self.index.unmanaged, old.is_unmanaged, new.is_unmanaged),
             (&mut self.index.awaiting_heartbeat, old.awaits_heartbeat, new.awaits_heartbeat),
@@ -397,6 +433,8 @@ impl Connector {
                 set.remove(node);
             }
         }
+
+        // An operation that has finished is already gone from `in_flight`, so only an abandoned one is cancelled.
         if let (Some(operation), None) = (old.in_flight, new.in_flight)
             && self.in_flight.remove(&operation).is_some()
         {

@@ -1,63 +1,61 @@
-//! Inputs from the connectors, and operations for them.
+//! The messages between the membership and the connectors.
 
 use std::{collections::BTreeSet, ops, sync::Arc, time::Duration};
 
 use crate::{backoff::Backoff, health::Health, name::NodeName, node::Node, reason::Reason};
 
-/// Number of connections of a connector from which on further unmanaged ones are ignored. It limits the
-/// memory that a faulty plugin can take.
+/// How many connections a connector may have before further unmanaged ones are ignored. This bounds the memory that a
+/// faulty plugin can use.
 pub const CONNECTIONS_MAX: usize = 200_000;
-/// Time after the end of a connector in which its persistent connections have an unknown state. Afterwards,
-/// they count as lost. It covers several restarts of a plugin, so that a crash causes no `node_down`.
+/// How long persistent connections stay `unknown` after their connector stops, before they count as lost. It spans
+/// several plugin restarts, so that a crash causes no `node_down`.
 pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
-/// Grace period after the deadline of an operation. The connector's own error for the time-out is more
-/// precise than ours, and needs this time to arrive.
+/// Grace period after an operation's deadline. The connector's own timeout error is more precise than ours, and needs a
+/// moment to arrive.
 pub const OUTCOME_GRACE: Duration = Duration::from_secs(1);
 
-/// Identity of a connector, which the caller chooses. Topologies with the same `connect` share one.
+/// Identifies a connector. The caller chooses it, and topologies with the same `connect` share one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectorId(pub u32);
 
-/// Identity of an operation. Each connector counts its operations from 1.
+/// Identifies an operation. Each connector numbers its operations from 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OperationId(pub u64);
 
-/// Settings of a connector that concern the membership.
+/// The connector settings that matter to the membership.
 #[derive(Debug, Clone)]
 pub struct ConnectorSpec {
     /// Identity of the connector.
     pub id: ConnectorId,
     /// Name in messages and explanations, such as `tcp`.
     pub name: Arc<str>,
-    /// Whether it connects to addresses, so a node with another address is connected again.
+    /// Whether it dials addresses, so that a node must be reconnected when its address changes.
     pub uses_addresses: bool,
-    /// Whether connections outlive the connector, as those of an Erlang node do. When it restarts, their
-    /// state is unknown until it reports them. Such a connection counts as up immediately, even after a short
-    /// one.
+    /// Whether connections outlive the connector, as an Erlang node's do. After a restart, their state is unknown until
+    /// the connector reports them. They are exempt from flap damping.
     pub connections_persist: bool,
     /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
     /// cluster faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,
     /// Time after which an operation is cancelled and counts as failed. [`OUTCOME_GRACE`] is added.
     pub deadline: Duration,
-    /// Back-off between failed attempts for one node.
+    /// Backoff between failed attempts to reach one node.
     pub retry: Backoff,
-    /// Time between two requests for the list of connections, which repairs lost events; at least 1 s. `None`
-    /// means that the list is not requested.
+    /// How often to ask for the list of connections, which makes up for lost events. At least 1 s, or `None` for never.
     pub list_interval: Option<Duration>,
 }
 
-/// An event of a connector.
+/// An event from a connector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConnectorInput {
-    /// A new instance runs.
+    /// A new instance has started.
     Started,
-    /// The instance has ended.
+    /// The instance has stopped.
     Stopped {
-        /// Why it has ended.
+        /// Why it stopped.
         reason: Reason,
     },
-    /// An operation has ended.
+    /// An operation has finished.
     Completed {
         /// The operation.
         operation: OperationId,
@@ -66,7 +64,7 @@ pub enum ConnectorInput {
     },
     /// A connection came up or ended without an operation.
     Changed {
-        /// Number that grows when the connector starts again. Events of an earlier generation are ignored.
+        /// Grows each time the connector starts over. Events from an earlier generation are ignored.
         generation: u64,
         /// The node.
         node: NodeName,
@@ -83,9 +81,9 @@ pub enum ConnectorInput {
         /// The nodes.
         nodes: BTreeSet<NodeName>,
     },
-    /// Whether the connector can work now, or the reason why not.
+    /// Whether the connector can work at the moment, or why it can't.
     Availability(Result<(), Reason>),
-    /// A problem of a connector that works. `None` means that the problem is solved.
+    /// A problem that doesn't stop the connector from working, or `None` once it's solved.
     Health(Option<(Health, Reason)>),
 }
 
@@ -100,7 +98,7 @@ pub enum Outcome {
     Retained(Reason),
 }
 
-/// Numbers of attempts to connect, by their outcome.
+/// Connection attempts, counted by outcome.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Dials {
     /// Attempts that made a connection.
@@ -111,8 +109,11 @@ pub struct Dials {
 
 impl Dials {
     pub(super) fn count(&mut self, outcome: &Outcome) {
-        let count = if *outcome == Outcome::Done { &mut self.connected } else { &mut self.failed };
-        *count = count.saturating_add(1);
+        if *outcome == Outcome::Done {
+            self.connected += 1;
+        } else {
+            self.failed += 1;
+        }
     }
 }
 
@@ -134,31 +135,31 @@ pub enum Effect {
     Connect {
         /// The connector.
         connector: ConnectorId,
-        /// Identity of the operation, for its outcome.
+        /// Identifies the operation in its outcome.
         operation: OperationId,
         /// The node, with its addresses.
         node: Node,
-        /// Time that the operation may take.
+        /// How long the operation may take.
         deadline: Duration,
     },
     /// End the connection to a node.
     Disconnect {
         /// The connector.
         connector: ConnectorId,
-        /// Identity of the operation, for its outcome.
+        /// Identifies the operation in its outcome.
         operation: OperationId,
         /// The node.
         node: NodeName,
-        /// Time that the operation may take.
+        /// How long the operation may take.
         deadline: Duration,
     },
     /// List all connections.
     List {
         /// The connector.
         connector: ConnectorId,
-        /// Identity of the operation, for the answer.
+        /// Identifies the operation in the answer.
         operation: OperationId,
-        /// Time that the operation may take.
+        /// How long the operation may take.
         deadline: Duration,
     },
     /// Cancel an operation. Its outcome is ignored.

@@ -1,8 +1,8 @@
-//! Connections to the nodes. `connection` is the state machine of one node. `connector` schedules the
-//! operations of all its connections, and `interface` has the messages that it exchanges with the daemon.
+//! Connections to the nodes. `connection` is the state machine for one node, `connector` schedules the operations for
+//! all of them, and `interface` defines the messages exchanged with the daemon.
 //!
-//! The first attempt for a node starts immediately. Later attempts follow with exponential back-off,
-//! indefinitely, because most sources do not report that a node is reachable again.
+//! The first attempt to reach a node starts immediately. Retries back off exponentially and never give up, because most
+//! sources don't tell us when a node is reachable again.
 
 mod connection;
 mod connector;

@@ -19,6 +19,7 @@ impl Departures {
         let Status::Unconfirmed { absence: Absence::Missing { others_since }, since } = node.status else {
             return false;
         };
+        // The two times are equal only if the very first list that lacked the node had other nodes in it.
         self.is_enabled && !node.is_heartbeat && others_since == Some(since)
     }
 
@@ -26,9 +27,10 @@ impl Departures {
         self.is_enabled && self.is_local_missing
     }
 
-    /// Starts again, with the parts that count as having listed the local node.
+    /// Starts over, as if exactly these parts had listed the local node.
     pub(crate) fn reset(&mut self, local_parts: Parts) {
-        (self.local_parts, self.is_local_missing) = (local_parts, false);
+        self.local_parts = local_parts;
+        self.is_local_missing = false;
     }
 
     pub(super) fn handle_local_listed(&mut self, part: usize) {

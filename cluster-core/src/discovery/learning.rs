@@ -1,4 +1,4 @@
-//! Members that are learned from other daemons, and not reported by the strategy.
+//! Members that we learn from other daemons rather than from the strategy.
 //!
 //! The answers of such a member to the failure detector take the place of heartbeats. It is confirmed while it
 //! answers, and silent afterwards. So it is dialed and removed by the same rules as a gossip member, and neither a
@@ -50,6 +50,8 @@ impl Topology {
                 return;
             }
         }
+
+        // The node has stopped answering or has said goodbye, which for a learned member is the same as silence.
         if self.get(name).is_some_and(|known| known.is_learned) {
             self.silence(&Node::new(name.clone()), now);
         }

@@ -1,5 +1,5 @@
-//! Reports of the strategies. Each topology has the nodes that its source confirms, and those that the source
-//! no longer confirms.
+//! Tracks what the strategies report. Each topology holds the nodes that its source confirms, along with those that it
+//! has stopped confirming.
 //!
 //! | a known node … | becomes |
 //! |---|---|
@@ -10,7 +10,7 @@
 //! | was known before the daemon restarted | `Restored` |
 //! | was reported by a source that was replaced | `Replaced` |
 //!
-//! The membership decides what follows for the member, and when a topology removes it.
+//! The membership decides what that means for the member, and when the topology removes it.
 
 mod departure;
 mod learning;

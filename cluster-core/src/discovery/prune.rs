@@ -1,8 +1,8 @@
-//! When a node is removed that its strategy does not report any more.
+//! When to remove a node that its strategy has stopped reporting.
 
 use std::time::Duration;
 
-/// Settings for the removal of nodes that disappear from the answers of their strategy.
+/// Controls the removal of nodes that disappear from their strategy's answers.
 ///
 /// A node that leaves is removed immediately, whatever these settings are.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -10,13 +10,12 @@ pub struct PrunePolicy {
     /// Whether missing nodes stay until an operator removes them with
     /// [`Membership::forget`](crate::Membership::forget).
     pub never: bool,
-    /// Time from the first complete answer that contains other nodes, but not this one, to the removal of the
-    /// node. The default of 10 s is two polling intervals of libcluster, so a single stale answer removes no
-    /// node. A longer time tolerates caches that lag more, and keeps a dead node `up` longer if there is no
-    /// connector.
+    /// How long a node stays after the first complete answer that has other nodes but not this one. The default of 10 s
+    /// is two of libcluster's polling intervals, so a single stale answer removes nothing. A longer time tolerates
+    /// slower caches, but without a connector it also keeps a dead node `up` for longer.
     pub after: Duration,
-    /// The same time while all answers are empty. An empty answer is more often a fault, such as a deleted
-    /// Service, than the end of all nodes. The default of five minutes leaves time to correct it.
+    /// How long a node stays while all answers are empty. An empty answer is more likely a mistake, such as a deleted
+    /// Service, than the end of every node. The default of five minutes leaves time to fix it.
     pub hold: Duration,
 }
 

@@ -1,7 +1,7 @@
-//! Reports of a strategy, compared with the known nodes. A report is checked completely before it changes
+//! Compares a strategy's reports with the nodes we already know. A report is validated in full before it changes
 //! anything.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
@@ -43,7 +43,7 @@ pub(crate) struct Accepted {
     pub(crate) refused: usize,
 }
 
-/// Evidence that a node lives, other than its heartbeats.
+/// Evidence that a node is alive, apart from its heartbeats.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Living {
     /// Incarnation that answers the failure detector, or was up before the daemon restarted.
@@ -63,7 +63,7 @@ struct Difference {
     local: Option<Node>,
 }
 
-/// Time and part of a report. They are the same for all of its nodes.
+/// When a report arrived, and which part of the source sent it.
 #[derive(Debug, Clone, Copy)]
 struct Confirmation {
     now: Now,
@@ -72,7 +72,7 @@ struct Confirmation {
 }
 
 impl Topology {
-    /// Handles a report.
+    /// Applies a report. A refusal, or hitting `members_max`, degrades the topology until the next report.
     pub(crate) fn handle_report(
         &mut self,
         report: Report,
@@ -84,10 +84,12 @@ impl Topology {
             Report::Reset(view) => self.handle_list(view, local, now),
             Report::Apply(changes) => self.handle_changes(&changes, local, living, now),
         };
+
         self.refusal = match &accepted {
             Ok(accepted) => self.limit_reason(accepted.refused),
             Err(refused) => Some(refused.to_string().into()),
         };
+        // A valid report shows that the strategy works, even if it never says so.
         if accepted.is_ok() && self.health.0 == Health::Starting {
             self.health = (Health::Running, None);
         }
@@ -106,7 +108,7 @@ impl Topology {
         }
     }
 
-    /// Explains that this many new nodes were ignored.
+    /// Explains why new nodes were ignored, if any were.
     fn limit_reason(&self, refused: usize) -> Option<Reason> {
         (refused > 0).then(|| {
             let max = self.spec.members_max;
@@ -125,34 +127,43 @@ impl Topology {
         let is_complete = completeness == Completeness::Complete;
         let index = self.part_index(part.as_ref())?;
         let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
+
+        // Nothing below can fail.
         self.add_part(index, part, now);
         if let Some(local) = local {
             self.confirm_local(local, index);
         } else if is_complete {
             self.departures.handle_local_missing(index, nodes.is_empty());
-            // After an empty list, the other members stay too.
+            // An empty list doesn't remove the other members, so it doesn't remove the local one either.
             if !nodes.is_empty() {
                 self.local_parts &= !(1 << index);
             }
         }
+
         let mut accepted = Accepted::default();
         let confirmation = Confirmation { now, part: 1 << index };
         let without = CompleteAnswer { part: 1 << index, is_empty: nodes.is_empty(), at: now };
         if is_complete {
+            // Mark the missing nodes before adding new ones, because they free up places under `members_max`.
             accepted.changes.extend(missing.iter().filter_map(|name| self.miss(name, without)));
         }
         let new = self.confirm_known(listed, confirmation, &mut accepted);
         if is_complete {
+            // Nodes that were already unconfirmed may be settled by this answer too.
             let unconfirmed: Vec<_> = self.unconfirmed.iter().cloned().collect();
             accepted.changes.extend(unconfirmed.iter().filter_map(|name| self.miss(name, without)));
         }
         self.add(new, confirmation, &mut accepted);
+
         self.awaits_list = false;
         self.set_ttl(ttl, now.instant);
+
+        // An empty partial list only announces its part, whose real answer is still to come.
         let is_answer = is_complete || !nodes.is_empty();
         if !is_complete {
             self.renew(&nodes, now);
         }
+
         if let Some(answer) = self.answers.get_mut(index) {
             if is_complete {
                 answer.at = now.instant;
@@ -163,15 +174,14 @@ impl Topology {
         Ok(accepted)
     }
 
-    /// Handles the report of the local node by a part.
+    /// Records that a part lists the local node.
     fn confirm_local(&mut self, local: Node, part: usize) {
         self.local = Some(local);
         self.local_parts |= 1 << part;
         self.departures.handle_local_listed(part);
     }
 
-    /// Renews the nodes of a partial list. A complete list renews all nodes of its part through
-    /// [`Answer::at`].
+    /// Renews the nodes in a partial list. A complete list renews its whole part at once, through [`Answer::at`].
     fn renew(&mut self, nodes: &NodeList, now: Now) {
         for name in nodes.iter().filter_map(|record| str::from_utf8(record.name).ok()) {
             if let Some(known) = self.nodes.get_mut(name) {
@@ -180,7 +190,7 @@ impl Topology {
         }
     }
 
-    /// Returns the number of a part, or the next number for a new part.
+    /// Returns a part's index, or the next free one if the part is new.
     fn part_index(&self, part: Option<&Arc<str>>) -> Result<usize, ReportRefused> {
         let known = self.answers.iter().position(|answer| answer.part.as_ref() == part);
         let index = known.unwrap_or(self.answers.len());
@@ -194,7 +204,7 @@ impl Topology {
         }
     }
 
-    /// Handles changes. If a node is in several lists, the upsert takes precedence, and then the removal.
+    /// Applies incremental changes. If a node appears in several lists, an upsert beats a removal, which beats silence.
     fn handle_changes(
         &mut self,
         changes: &Changes,
@@ -206,14 +216,17 @@ impl Topology {
             return Err(ReportRefused::ChangesBeforeList);
         }
         let mut upserts = decode(&changes.upserts)?;
-        // Candidates are for the failure detector.
+        // A candidate's heartbeat may be a replay, so only the failure detector can make it a member.
         upserts.retain(|node| !node.is_candidate());
         let removals = decode(&changes.removals)?;
         let silent = decode(&changes.silent)?;
+
         let index = self.part_index(changes.part.as_ref())?;
         if changes.part.is_some() || !upserts.is_empty() {
             self.add_part(index, changes.part.clone(), now);
         }
+
+        // A removal without a part applies to the whole source.
         let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
         if removals.iter().any(|node| Some(node.name()) == local) {
             self.local_parts &= !left_parts;
@@ -222,6 +235,7 @@ impl Topology {
                 self.local = self.local.take().map(|local| local.with_not_ready().with_not_serving());
             }
         }
+
         if let Ok(position) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
             self.confirm_local(upserts.remove(position), index);
         }
@@ -230,15 +244,17 @@ impl Topology {
         let mut accepted = Accepted::default();
         for mut removal in removals {
             let is_unauthenticated = removal.take_unauthenticated();
-            let (name, living) = (removal.name(), living(removal.name()));
-            // The end of an earlier incarnation changes nothing while a later one lives.
+            let name = removal.name();
+            let living = living(removal.name());
+            // An old incarnation's goodbye must not remove its successor.
             let is_earlier = self.spec.has_heartbeats
                 && removal.incarnation().is_some_and(|it| Some(it) < living.incarnation);
             if is_upserted(name) || is_earlier {
                 continue;
             }
             if is_unauthenticated && living.is_protected {
-                // A silent member is removed as soon as its daemon confirms that it has left.
+                // Anyone could have sent this, so only mark the member silent. It's removed as soon as its own daemon
+                // confirms that it has left.
                 accepted.changes.extend(self.silence(&removal, now));
             } else if self.leave(name, left_parts) {
                 accepted.changes.push(NodeChange::left(name));
@@ -247,6 +263,8 @@ impl Topology {
         for node in silent.iter().filter(|node| !is_upserted(node.name())) {
             accepted.changes.extend(self.silence(node, now));
         }
+
+        // Only upserts come with a time to live.
         if !upserts.is_empty() {
             self.set_ttl(changes.ttl, now.instant);
         }
@@ -264,7 +282,7 @@ impl Topology {
         local: Option<&NodeName>,
     ) -> Result<Difference, NodeError> {
         let mut difference = Difference::default();
-        // Both are in the order of names.
+        // Both sides are sorted by name, so one pass is enough.
         let mut known = self.nodes.iter().peekable();
         for record in nodes.iter() {
             while let Some((name, _)) = known.next_if(|(name, _)| name.as_str().as_bytes() < record.name) {
@@ -291,34 +309,42 @@ impl Topology {
                 new.push(node);
                 continue;
             };
+
+            // A registry goes on reporting a dead node until its lease runs out. That isn't a sign of life.
             let is_same_incarnation = node.incarnation() == known.node.incarnation();
-            let is_stale = |at: &Instant| node.lease().is_some_and(|lease| now.instant < later(*at, lease));
-            known.dead_at = known.dead_at.filter(|at| is_same_incarnation && is_stale(at));
-            if known.dead_at.is_some() {
+            let is_leased =
+                known.dead_at.zip(node.lease()).is_some_and(|(at, lease)| now.instant < later(at, lease));
+            if is_same_incarnation && is_leased {
                 continue;
             }
-            (known.ttl, known.is_unauthenticated) = (node.take_ttl(), node.take_unauthenticated());
+            known.dead_at = None;
+
+            // These describe the report rather than the node, so they must not count as a change.
+            known.ttl = node.take_ttl();
+            known.is_unauthenticated = node.take_unauthenticated();
             let absence = known.absence();
             let is_changed = absence.is_some() || known.node != node;
             known.is_heartbeat = self.spec.has_heartbeats;
             known.is_learned = false;
+
             if is_changed {
                 let recovery = recovery(known, &node);
                 accepted.changes.push(NodeChange { recovery, ..NodeChange::new(node.name()) });
                 known.node = node;
             }
+
             known.reported_at = now.instant;
+            // An unconfirmed node's parts were only those that might still report it.
             known.parts = if absence.is_some() { part } else { known.parts | part };
             known.status = Status::Confirmed;
             if absence.is_some() {
-                let name = known.node.name().clone();
-                self.unconfirmed.remove(&name);
+                self.unconfirmed.remove(known.node.name());
             }
         }
         new
     }
 
-    /// Adds new nodes, as far as there is room.
+    /// Adds as many new nodes as there is room for.
     fn add(&mut self, mut nodes: Vec<Node>, confirmation: Confirmation, accepted: &mut Accepted) {
         if nodes.is_empty() {
             return;
@@ -328,13 +354,14 @@ impl Topology {
         accepted.refused = nodes.len().saturating_sub(room);
         nodes.truncate(room);
         accepted.changes.extend(nodes.iter().map(|node| NodeChange::new(node.name())));
+
         let many = nodes.len() >= self.nodes.len();
         let is_heartbeat = self.spec.has_heartbeats;
         let nodes = nodes
             .into_iter()
             .map(|node| (node.name().clone(), ReportedNode::new(node, is_heartbeat, part, now)));
         if many {
-            // A tree that is built in one step takes half the memory.
+            // Building the tree in one go takes half the memory.
             self.nodes.append(&mut nodes.collect());
         } else {
             self.nodes.extend(nodes);
@@ -343,11 +370,11 @@ impl Topology {
 
     /// Returns how many new nodes the topology can take.
     ///
-    /// Only confirmed nodes count for `members_max`, so that a rollout can replace all nodes at the same
-    /// time. Together with the missing ones, the limit is twice that number. Silent nodes that are down are
-    /// evicted when room is needed.
+    /// Only confirmed nodes count toward `members_max`, so that a rollout can replace every node at once. Including the
+    /// missing ones, the limit is twice that. Silent nodes that are down get evicted when room is needed.
     fn room(&self) -> usize {
-        let (max, all) = (self.spec.members_max, self.nodes.len());
+        let max = self.spec.members_max;
+        let all = self.nodes.len();
         let confirmed = all.saturating_sub(self.unconfirmed.len());
         let silent = self.unconfirmed().filter(|(_, node)| node.is_evictable()).count();
         max.saturating_sub(confirmed).min(max.saturating_mul(2).saturating_sub(all.saturating_sub(silent)))
@@ -364,6 +391,7 @@ impl Difference {
     ) -> Result<(), NodeError> {
         match known.filter(|known| record.is(&known.node)) {
             Some(known) => {
+                // The bytes are the same, but the node may have been missing, or be new to this part.
                 if known.status != Status::Confirmed || known.parts & (1 << part) == 0 {
                     self.listed.push(known.node.clone());
                 }

@@ -1,4 +1,4 @@
-//! A node as one source reported it, and whether the source still confirms it.
+//! A node as one source reported it, and whether that source still confirms it.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -10,21 +10,20 @@ use crate::{
     time::Now,
 };
 
-/// Time that a node stays a member while it is down and its source receives no heartbeats from it.
+/// How long a node stays a member while it is down and sends no heartbeats.
 ///
-/// A crashed node stays visible for an operator, and outlasts a reboot. Serf keeps a failed node for 24 hours
-/// (`reconnect_timeout`). This time is shorter, because containers return under new names.
+/// This keeps a crashed node visible to the operator, and outlasts a reboot. Serf keeps a failed node for 24 hours
+/// (`reconnect_timeout`); we use less because containers come back under new names.
 pub const FORGET_AFTER: Duration = Duration::from_hours(1);
 
-/// Parts of a source, one bit for each. A source without parts has one.
+/// A bit set of a source's parts. A source without parts counts as having one.
 pub(super) type Parts = u64;
 
 #[derive(Debug)]
 pub(crate) struct ReportedNode {
     /// The node as it was last reported.
     pub(crate) node: Node,
-    /// Whether the node has sent that report itself. After a change of the strategy, the reports of a topology
-    /// can differ in this.
+    /// Whether the node sent that report itself. After a change of strategy, a topology can hold both kinds.
     pub(crate) is_heartbeat: bool,
     /// Whether the last report was an answer to the failure detector, which never expires. See the module `learning`.
     pub(super) is_learned: bool,
@@ -33,7 +32,7 @@ pub(crate) struct ReportedNode {
     pub(crate) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
     pub(super) reported_at: Instant,
-    /// Own time to live of that report: see [`Node::with_ttl`].
+    /// That report's own time to live. See [`Node::with_ttl`].
     pub(super) ttl: Option<Duration>,
     /// When the node was last known to be dead. A registry reports it for one more
     /// lease: see [`Node::with_lease`].
@@ -41,7 +40,7 @@ pub(crate) struct ReportedNode {
     /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
     pub(super) parts: Parts,
     pub(crate) status: Status,
-    /// Time of the removal, which the membership decides.
+    /// When the node will be removed. The membership decides this.
     pub(super) removed_at: Option<Now>,
 }
 
@@ -59,13 +58,13 @@ pub(crate) enum Status {
 /// Why a source does not confirm a node that it reported before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Absence {
-    /// Its complete answers do not contain the node. From `others_since` on they contained other nodes.
+    /// Complete answers lack the node. Since `others_since`, they have had other nodes in them.
     Missing { others_since: Option<Now> },
     /// No heartbeat arrived in time.
     Silent,
     /// The daemon has restarted, and the source has not answered yet.
     Restored,
-    /// The configuration of the source has changed, or its strategy has restarted, and the node was not reported since.
+    /// The source was reconfigured or its strategy restarted, and it hasn't reported the node since.
     Replaced,
 }
 
@@ -79,7 +78,7 @@ impl Status {
 }
 
 impl Absence {
-    /// Returns the reason. Unless a removal `is_planned`, it also explains why the node stays.
+    /// Describes the absence. Unless a removal `is_planned`, it also explains why the node stays.
     pub(crate) fn reason(self, prune: &PrunePolicy, is_planned: bool) -> Reason {
         let reason = match self {
             Self::Missing { others_since: Some(_) } => "its strategy does not report it any more",
@@ -101,7 +100,9 @@ impl Absence {
 
 impl ReportedNode {
     pub(super) fn new(mut node: Node, is_heartbeat: bool, parts: Parts, now: Now) -> Self {
-        let (since, reported_at, ttl) = (now.wall, now.instant, node.take_ttl());
+        let since = now.wall;
+        let reported_at = now.instant;
+        let ttl = node.take_ttl();
         Self {
             is_unauthenticated: node.take_unauthenticated(),
             node,
@@ -143,7 +144,7 @@ impl ReportedNode {
         })
     }
 
-    /// Postpones the removal by a time in which the source could not report.
+    /// Postpones the removal by a period in which the source couldn't report.
     pub(super) fn skip(&mut self, time: Duration) {
         if let Status::Unconfirmed { absence, since } = &mut self.status {
             *since = since.later(time);

@@ -1,10 +1,12 @@
-//! One topology: the nodes that its source reports, and those that it does not confirm any more.
+//! One topology's nodes, and the timers that silence and remove them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
+
+use tracing::debug;
 
 use super::{
     departure::Departures,
@@ -23,38 +25,37 @@ use crate::{
     time::{Now, later},
 };
 
-/// Usual time between two searches for silent nodes. This regular timer also reveals a frozen daemon.
+/// Usual interval between scans for silent nodes. Being regular, this timer also reveals that the daemon was frozen.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of searches in a long time to live.
+/// How many scans a long time to live is divided into.
 const SEARCHES_PER_TTL: u32 = 30;
-/// Time in which a strategy without a time to live must report the nodes that it inherits at its start. It cannot
-/// report them as silent, because it does not know them.
+/// How long a strategy without a time to live gets to report the nodes that it inherits when it starts. It can't report
+/// them as silent, because it has never heard of them.
 const FIRST_HEARTBEAT_MAX: Duration = Duration::from_secs(30);
-/// Time after an announcement in which an attempt to connect its node can start. An attempt may have to wait
-/// for `dials_max` or for its connector. After a longer wait, the address may belong to another node.
+/// How long a heartbeat entitles us to dial its node. An attempt may have to wait for `dials_max` or for its connector,
+/// and after a longer wait the address could belong to another node.
 const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
-/// Settings of a topology that concern the membership.
+/// The topology settings that matter to the membership.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopologySpec {
     /// Name of the topology.
     pub name: TopologyName,
     /// Connector that connects the nodes. With one, a node is up only while it is connected.
     pub connector: Option<ConnectorId>,
-    /// Whether the nodes announce themselves, as with gossip and registries. Then each report is a heartbeat,
-    /// and describes its node. Otherwise, a report only shows that the node exists. The membership treats the
-    /// renewal of an entry in a registry as a heartbeat.
+    /// Whether the nodes announce themselves, as with gossip and registries. If so, each report is a heartbeat that
+    /// describes its node, and so is renewing a registry entry. Otherwise a report only shows that the node exists.
     pub has_heartbeats: bool,
-    /// Whether the failure detector watches the nodes. Then being listed is not enough for the state `up`.
+    /// Whether the failure detector watches the nodes. If so, being listed isn't enough to be `up`.
     pub uses_failure_detector: bool,
     /// Whether members are learned from seeds. That needs `has_heartbeats` and `uses_failure_detector`.
     pub has_seeds: bool,
     /// Networks to which the addresses of learned members are limited.
     pub allow: Allow,
-    /// When a member is removed that the strategy does not report any more.
+    /// When to remove a member that the strategy has stopped reporting.
     pub prune: PrunePolicy,
-    /// Number of nodes that the strategy may report, which limits the memory. Further new nodes are ignored.
-    /// Beyond this number, the nodes that have been silent longest are removed.
+    /// How many nodes the strategy may report, which bounds memory. Beyond that, new nodes are ignored and those that
+    /// have been silent longest are removed.
     pub members_max: usize,
 }
 
@@ -66,9 +67,9 @@ pub(crate) struct Topology {
     pub(super) unconfirmed: BTreeSet<NodeName>,
     /// Last answer of each part of the source, or of the source if it has no parts.
     pub(super) answers: Vec<Answer>,
-    /// Whether the strategy has not reported a list since its start. Changes need a list as their base.
+    /// Whether the strategy has yet to report its first list. Incremental changes need one as their base.
     pub(super) awaits_list: bool,
-    /// Whether the nodes of the source are known: each part of it has answered, or they were restored.
+    /// Whether we know the source's nodes, because every part has answered or they were restored.
     pub(super) has_answered: bool,
     /// Parts that list the local node.
     pub(super) local_parts: Parts,
@@ -85,10 +86,9 @@ pub(crate) struct Topology {
     ttl: Option<Duration>,
     /// Since when reports can arrive: the strategy runs, and the daemon was not frozen.
     listening_since: Option<Instant>,
-    /// Next search for silent nodes. It is a lower bound, so that a heartbeat does not have to reschedule a
-    /// timer.
+    /// When to scan for silent nodes next. It may be early, which saves rescheduling a timer on every heartbeat.
     expiry_due: Option<Instant>,
-    /// Nodes by the time of their removal.
+    /// Nodes in the order in which they are due for removal.
     removals: Queue,
     /// When the strategy stopped. Until it runs again, no time passes for its nodes.
     stopped_at: Option<Instant>,
@@ -176,8 +176,7 @@ impl Topology {
         }
     }
 
-    /// Returns the health that the strategy or its supervisor reported. The reason for a refused report is
-    /// more precise.
+    /// Returns the health that the strategy or its supervisor reported, unless we know of a more specific problem.
     pub(crate) fn health(&self) -> (Health, Option<Reason>) {
         match (&self.refusal, self.health.0, &self.seeds) {
             (_, Health::Denied | Health::Stopped, _) => self.health.clone(),
@@ -192,12 +191,14 @@ impl Topology {
 
     pub(crate) fn set_health(&mut self, health: Health, reason: Option<Reason>, now: Instant) {
         self.health = (health, reason);
+        // Inherited nodes only start to expire once the strategy is running.
         self.expiry_due = self.expiry_due.or_else(|| self.next_search(now));
+
         // With seeds, a running strategy doesn't mean that the members are known.
         self.has_answered |= health == Health::Running && !self.spec.has_seeds;
     }
 
-    /// Whether time passes for the nodes. A failure of the strategy must not remove any.
+    /// Whether the clock runs for this topology's nodes. It stops with the strategy, whose failure must not remove any.
     pub(crate) fn is_running(&self) -> bool {
         self.stopped_at.is_none()
     }
@@ -264,7 +265,7 @@ impl Topology {
         self.unconfirmed.iter().filter_map(|name| self.nodes.get_key_value(name))
     }
 
-    /// Whether nodes are missing because all answers since then are empty.
+    /// Whether we're holding on to nodes although every answer since their last one has been empty.
     pub(crate) fn is_held(&self) -> bool {
         let held = Some(Absence::Missing { others_since: None });
         self.unconfirmed().any(|(_, node)| node.absence() == held)
@@ -277,9 +278,10 @@ impl Topology {
         answers.fold(node.reported_at, |at, (_, answer)| at.max(answer.at))
     }
 
-    /// Returns when a node is silent unless it is reported again.
+    /// Returns when a node falls silent unless it is reported again.
     pub(crate) fn expires_at(&self, node: &ReportedNode) -> Option<Instant> {
         let ttl = match node.status {
+            // The failure detector tells us when a learned node stops answering.
             Status::Confirmed if node.is_learned => None,
             Status::Confirmed => self.ttl,
             Status::Unconfirmed { absence: Absence::Restored | Absence::Replaced, .. } => {
@@ -287,6 +289,8 @@ impl Topology {
             }
             Status::Unconfirmed { .. } => None,
         };
+
+        // Time in which we weren't listening doesn't count against the node.
         let since = self.reported_at(node).max(self.listening_since.unwrap_or(node.reported_at));
         ttl.map(|ttl| later(since, ttl.max(node.ttl.unwrap_or_default())))
     }
@@ -298,15 +302,16 @@ impl Topology {
             .or_else(|| (awaits_heartbeats && !self.unconfirmed.is_empty()).then_some(FIRST_HEARTBEAT_MAX))
     }
 
-    /// Whether a heartbeat of a node has just arrived, and not before `since`.
+    /// Whether a node's heartbeat has just arrived, and no earlier than `since`.
     ///
-    /// While reports do not expire, as in an outage of a registry, no node can send one. Then no attempt to
-    /// connect has to wait.
+    /// While reports don't expire, as during a registry outage, no node can send one, so attempts don't wait for it.
     pub(crate) fn has_heartbeat(&self, name: &NodeName, since: Instant, now: Instant) -> bool {
         let Some(node) = self.nodes.get(name) else { return false };
         if self.ttl.is_none() {
+            // A strategy that is still starting may be about to give us a time to live.
             return !(self.awaits_list && matches!(self.health.0, Health::Starting | Health::Running));
         }
+
         let at = self.reported_at(node);
         node.status == Status::Confirmed && at >= since && now <= later(at, ANNOUNCEMENT_AGE_MAX)
     }
@@ -318,11 +323,12 @@ impl Topology {
         self.nodes.remove(node).is_some()
     }
 
-    /// Adds a node from before the restart of the daemon.
+    /// Adds a node that was saved before the daemon restarted.
     pub(crate) fn restore(&mut self, node: Node, is_heartbeat: bool, saved: &MemberTopology, now: Now) {
         let name = node.name().clone();
         let absence = if saved.silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
+        // We don't know which parts reported the node, so any of them may.
         let reported = ReportedNode::new(node.with_readiness(saved.readiness), is_heartbeat, Parts::MAX, now);
         let dead_at = saved.silent.then_some(now.instant);
         self.nodes.insert(name.clone(), ReportedNode { since: saved.since, dead_at, status, ..reported });
@@ -330,9 +336,10 @@ impl Topology {
         self.has_answered = true;
     }
 
-    /// Handles another configuration of the source. Its nodes stay until the new source has answered.
+    /// Handles a change to the source's configuration. The nodes stay until the new source has answered.
     pub(crate) fn replace_source(&mut self, now: Now) {
         for (name, node) in &mut self.nodes {
+            // The status below erases the sign that the node is leaving, so put it in the node itself.
             if self.departures.is_leaving(node) {
                 node.node = node.node.clone().with_leaving();
             }
@@ -343,6 +350,7 @@ impl Topology {
             node.is_learned = false;
             self.unconfirmed.insert(name.clone());
         }
+
         self.answers.clear();
         self.local_parts = 0;
         self.local = None;
@@ -352,7 +360,7 @@ impl Topology {
         self.ttl = None;
     }
 
-    /// Handles a new name of the local node, which the source may have reported as another node.
+    /// Handles the local node getting its name, which the source may already have reported as a remote node.
     pub(crate) fn set_local(&mut self, name: &NodeName) {
         let reported = self.nodes.get(name);
         self.local_parts = reported.map_or(0, |it| it.parts);
@@ -363,7 +371,7 @@ impl Topology {
         self.remove(name);
     }
 
-    /// Sets the time when a node is removed.
+    /// Schedules or cancels a node's removal.
     pub(crate) fn set_removal(&mut self, name: &NodeName, at: Option<Now>) {
         if let Some(node) = self.nodes.get_mut(name) {
             let old = std::mem::replace(&mut node.removed_at, at);
@@ -371,8 +379,8 @@ impl Topology {
         }
     }
 
-    /// Handles a node that has left some parts of the source. Returns whether the node was removed, which
-    /// requires that no other part reports it, or can still report it.
+    /// Handles a node leaving some parts of the source. It is only removed if no other part reports it or still might.
+    /// Returns whether it was.
     pub(super) fn leave(&mut self, name: &NodeName, parts: Parts) -> bool {
         let other_parts = self.known_parts() & !parts;
         let Some(node) = self.nodes.get_mut(name) else { return false };
@@ -394,6 +402,7 @@ impl Topology {
         let CompleteAnswer { part, is_empty, at } = answer;
         let known_parts = self.known_parts();
         let node = self.nodes.get_mut(name)?;
+
         let others = node.parts & !part & known_parts;
         if others != 0 {
             // The node belongs to another part, whose own answers decide.
@@ -402,16 +411,21 @@ impl Topology {
             }
             return None;
         }
+
+        // The source announced this by reporting the node as not ready or terminating, so there is no need to wait.
         if !node.is_heartbeat && node.node.readiness() != Readiness::Ready {
             self.remove(name);
             return Some(NodeChange::left(name));
         }
+
+        // The first of each kind of answer starts its timer, and later ones must not restart it.
         let (known, since) = match node.status {
             Status::Unconfirmed { absence: Absence::Missing { others_since }, since } => {
                 (others_since, since)
             }
             _ => (None, at),
         };
+
         let others_since = known.or(if is_empty { None } else { Some(at) });
         let absence = Absence::Missing { others_since };
         if node.status == (Status::Unconfirmed { absence, since }) {
@@ -424,6 +438,7 @@ impl Topology {
     /// Records that the source no longer confirms a node.
     fn set_absent(&mut self, name: &NodeName, absence: Absence, since: Now) {
         if let Some(node) = self.nodes.get_mut(name) {
+            debug!(node = %name, topology = %self.spec.name, ?absence, "node unconfirmed");
             node.status = Status::Unconfirmed { absence, since };
             self.unconfirmed.insert(name.clone());
         }
@@ -435,17 +450,20 @@ impl Topology {
         if self.is_running() { due } else { None }
     }
 
-    /// Finds the nodes that were not reported again in time.
+    /// Marks the nodes whose time to live has run out as silent.
     pub(crate) fn expire(&mut self, now: Now) -> Vec<NodeChange> {
         if !self.is_running() || self.expiry_due.is_none_or(|due| due > now.instant) {
             return Vec::new();
         }
+
         let expiries = self.nodes.iter().filter_map(|(name, node)| Some((name, self.expires_at(node)?)));
         let (silent, others): (Vec<_>, Vec<_>) = expiries.partition(|(_, at)| *at <= now.instant);
         let next = others.into_iter().map(|(_, at)| at).min();
+
         let reason = ReasonCode::Silent.because("no heartbeat arrived in time");
         let changes: Vec<_> =
             silent.into_iter().map(|(name, _)| NodeChange::because(name, reason.clone())).collect();
+        // Scan regularly even if nothing is about to expire. See `EXPIRY_INTERVAL`.
         self.expiry_due = next.map(|next| next.min(self.next_search(now.instant).unwrap_or(next)));
         for change in &changes {
             self.set_absent(&change.node, Absence::Silent, now);
@@ -466,10 +484,11 @@ impl Topology {
         Some(NodeChange::because(silent.name(), ReasonCode::Silent.because("its strategy has lost it")))
     }
 
-    /// Replaces the own time to live of a heartbeat by that of the topology, which begins now.
+    /// Restarts a heartbeat's time to live, using the topology's instead of its own longer one.
     pub(crate) fn renew_heartbeat(&mut self, name: &NodeName, now: Instant) {
         if let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat && node.ttl.is_some()) {
-            (node.reported_at, node.ttl) = (now, None);
+            node.reported_at = now;
+            node.ttl = None;
         }
     }
 
@@ -485,8 +504,7 @@ impl Topology {
         }
     }
 
-    /// Removes the nodes whose time has come. Beyond `members_max`, the nodes that have been down longest make
-    /// room for others.
+    /// Removes the nodes that are due. Beyond `members_max`, those that have been down longest go early to make room.
     pub(crate) fn remove_due(&mut self, now: Instant) -> Vec<NodeChange> {
         let mut changes = Vec::new();
         while self.is_running()
@@ -522,14 +540,16 @@ impl Topology {
         }
     }
 
-    /// Handles the end of the strategy.
+    /// Handles the strategy stopping.
     pub(crate) fn stop(&mut self, now: Instant) {
         self.stopped_at.get_or_insert(now);
     }
 
-    /// Handles the start of the strategy.
+    /// Handles the strategy starting.
     pub(crate) fn start(&mut self, now: Now) {
         self.awaits_list = true;
+        // Without a time to live, only the strategy can report a node as silent, and the new instance doesn't know the
+        // old one's nodes.
         if self.spec.has_heartbeats && self.ttl.is_none() {
             let reported = self.nodes.iter_mut().filter(|(_, node)| !node.is_learned);
             for (name, node) in reported.filter(|(_, node)| node.status == Status::Confirmed) {
@@ -537,12 +557,13 @@ impl Topology {
                 self.unconfirmed.insert(name.clone());
             }
         }
+
         let stopped_at = self.stopped_at.take().unwrap_or(now.instant);
         self.skip(now.instant.saturating_duration_since(stopped_at), now.instant);
     }
 
-    /// Skips time in which no report could arrive: silent nodes have their full time again, and removals are
-    /// later. Decide about the unconfirmed nodes again afterwards.
+    /// Discounts a period in which no report could arrive: every node gets its full time to live again, and removals
+    /// move back. The caller must re-decide the unconfirmed nodes afterwards.
     pub(crate) fn skip(&mut self, time: Duration, now: Instant) {
         self.listening_since = Some(now);
         self.expiry_due = self.next_search(now);
@@ -553,7 +574,7 @@ impl Topology {
         }
     }
 
-    /// Handles the time to live of a report.
+    /// Adopts a report's time to live.
     pub(super) fn set_ttl(&mut self, ttl: Option<Duration>, now: Instant) {
         self.ttl = ttl;
         self.expiry_due = self.expiry_due.into_iter().chain(self.next_search(now)).min();

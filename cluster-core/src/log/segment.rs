@@ -1,9 +1,8 @@
-//! Storage of the retained events: segments, which are only appended to while no reader uses them.
+//! Stores the retained events in segments, which only grow while no reader holds them.
 //!
-//! A reader takes a reference to a segment and reads it without a lock. Meanwhile, the publisher appends to a
-//! new segment. So no side waits for the other one, and a reader that is late receives many events at the
-//! same time. In a benchmark, a delivery took less than half the time of an alternative with one `OnceLock`
-//! per event.
+//! A reader takes a reference to a segment and reads it without a lock, while the publisher moves on to a new one.
+//! Neither waits for the other, and a reader that has fallen behind gets many events at once. In a benchmark, delivery
+//! took less than half as long as with one `OnceLock` per event.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 

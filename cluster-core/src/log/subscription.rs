@@ -1,4 +1,4 @@
-//! Subscriptions: the position of a subscriber in the log, and its waker while it waits.
+//! A subscriber's view of the log: where it is, and what it gets next.
 
 use std::{
     fmt,
@@ -12,8 +12,8 @@ use crate::cursor::{Cursor, Epoch};
 
 /// Position of a subscriber in a log.
 ///
-/// A subscription stores only a position, so it may wait for any time. If it missed events that are no longer
-/// retained, it receives one [`Delivery::Resync`] instead.
+/// A subscription stores nothing but its position, so it can fall behind indefinitely. If the events that it missed
+/// have expired, it gets one [`Delivery::Resync`] instead.
 ///
 /// ```
 /// use cluster_core::{Delivery, Epoch, Log, LogOptions, Start};

@@ -1,4 +1,4 @@
-//! Cause of a change of a member.
+//! Why a member changed.
 
 use crate::{
     connections::Recovery,
@@ -6,12 +6,12 @@ use crate::{
     reason::{Reason, ReasonCode},
 };
 
-/// Cause of a change, for the events.
+/// What triggered an update. The resulting events pass it on.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Cause {
     pub(super) topology: Option<TopologyName>,
     pub(super) reason: Option<Reason>,
-    /// Whether an attempt to connect has failed.
+    /// Whether a connection attempt has failed.
     pub(super) has_failed: bool,
     pub(super) recovery: Recovery,
 }
@@ -21,7 +21,7 @@ impl Cause {
         Self { topology: Some(topology.clone()), reason, ..Self::default() }
     }
 
-    /// Returns a change of the configuration as the cause.
+    /// Blames a configuration change.
     pub(super) fn reconfigured(topology: &TopologyName, reason: &str) -> Self {
         Self::new(topology, Some(ReasonCode::Reconfigured.because(reason)))
     }

@@ -1,6 +1,8 @@
-//! Carries out the decision about a node after each change of its evidence: dialling, removal and events.
+//! Acts on the decision about a node whenever its evidence changes: dials it, schedules its removal and emits events.
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
+
+use tracing::debug;
 
 use super::{
     Membership,
@@ -24,10 +26,10 @@ use crate::{
     time::Now,
 };
 
-/// Time in which the failure detector reports the members that one fault has cut off.
+/// How far apart the failure detector may report members that a single fault has cut off.
 const SIMULTANEOUS_MAX: Duration = Duration::from_secs(1);
 
-/// Context of an event: the node, and why and when it changed.
+/// What an event is about: which node changed, why and when.
 #[derive(Debug, Clone, Copy)]
 struct Change<'a> {
     node: &'a NodeName,
@@ -36,12 +38,12 @@ struct Change<'a> {
 }
 
 impl Membership {
-    /// Updates the connections and the member of a node after a change in a topology.
+    /// Updates a node's record, connections and member after its evidence has changed.
     pub(super) fn update(&mut self, node: &NodeName, cause: &Cause, now: Now) {
         self.update_with(node, cause, None, now);
     }
 
-    /// Handles a result of the failure detector. A result about a node that is not a member is ignored.
+    /// Handles a result from the failure detector. One about a node that isn't a member is ignored.
     pub fn handle_observation(&mut self, node: &NodeName, observation: Observation, now: Now) {
         self.handle_candidate(node, observation, &[], now);
     }
@@ -59,9 +61,12 @@ impl Membership {
         for (name, topology) in &mut self.topologies {
             topology.handle_observation(node, &observation, topologies.contains(name), now);
         }
+
+        // The answer carries the member's current roles, which settles any contest over them.
         if observation.liveness() == Liveness::Alive {
             set(&mut self.overview.reach.contested, node, false);
         }
+
         let is_loss = observation.liveness() == Liveness::Unreachable;
         let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
         self.update_with(node, &cause, Some(observation), now);
@@ -82,23 +87,32 @@ impl Membership {
         true
     }
 
-    /// Rule 9. If several machines are lost together, or the last members, the fault is not theirs.
+    /// Rule 9: if several machines are lost together, or the last members are, the fault probably isn't theirs.
     fn end_damping_of_common_loss(&mut self, now: Now) {
         let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
         let lost = Vec::from_iter(self.records.iter_mut().filter(|(_, record)| record.is_lost_since(since)));
         let Some(((first, _), others)) = lost.split_first() else { return };
         let is_isolated = self.overview.is_isolated;
+        // Several nodes on one host are a single loss, unless nobody else is left.
         if !others.iter().any(|(name, _)| is_isolated || name.host() != first.host()) {
             return;
         }
-        let damped = lost.into_iter().filter_map(|(name, record)| record.end_damping().then(|| name.clone()));
-        for name in Vec::from_iter(damped) {
+
+        let mut released = Vec::new();
+        for (name, record) in lost {
+            if record.end_damping() {
+                released.push(name.clone());
+            }
+        }
+        for name in released {
             self.update(&name, &Cause::default(), now);
         }
     }
 
     fn update_with(&mut self, node: &NodeName, cause: &Cause, observation: Option<Observation>, now: Now) {
         let recovery = self.update_record(node, observation, now).max(cause.recovery);
+
+        // Connections go first, because the member shows their state. Without connectors, skip the extra decision.
         if !self.connectors.is_empty() {
             let decision = self.evidence(node).as_ref().map(decide);
             for id in Vec::from_iter(self.connectors.keys().copied()) {
@@ -108,56 +122,69 @@ impl Membership {
                 }
             }
         }
+
         self.refresh(node, &Cause { recovery, ..cause.clone() }, now);
     }
 
     /// Updates the record of a node. Returns how the node has recovered, according to the record.
     fn update_record(&mut self, name: &NodeName, observation: Option<Observation>, now: Now) -> Recovery {
+        // Take the record out, so that we can change it alongside the topologies.
         let mut record = self.records.remove(name).unwrap_or_default();
         self.releases.reschedule(name, record.poll_timeout(), None);
+
         let is_watched = self.watches(name);
         if !is_watched {
             set(&mut self.overview.reach.contested, name, false);
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }
+
         if let Some(Observation::Dead { liveness: Liveness::Unreachable | Liveness::Frozen, .. }) =
             observation
         {
             self.expire_overruled(name, &record, now);
         }
+
         let heartbeats =
             self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat);
         let has_heartbeats = heartbeats.clone().next().is_some();
         if !is_watched && !has_heartbeats {
+            // A node that is merely listed needs no record, so it isn't put back.
             return Recovery::None;
         }
-        let (incarnation, was_impaired) = (record.incarnation(), is_impaired(&record));
+
+        let incarnation = record.incarnation();
+        let was_impaired = is_impaired(&record);
         match observation {
             _ if !is_watched => record.unwatch(),
             Some(observation) => record.handle_observation(observation, now),
             None => {}
         }
-        if record.handle_timeout(now.instant) {
+        let needs_confirmation = record.handle_timeout(now.instant);
+        if needs_confirmation {
             self.confirmations.push(name.clone());
         }
         if !has_heartbeats {
             record.drop_heartbeats();
         }
+
         let current = heartbeats.filter(|it| it.status == Status::Confirmed);
-        // Of equal incarnations, the first topology by name takes precedence.
+        // Prefer a heartbeat that isn't overruled, then the latest incarnation, then the first topology by name.
         let newest = current.min_by_key(|it| Reverse((!record.overrules(it), it.node.incarnation())));
         record.describe(newest);
+
         let recovery = match incarnation.zip(record.incarnation()) {
             Some((old, new)) if old != new => Recovery::Started,
             _ if was_impaired && !is_impaired(&record) => Recovery::Ready,
             _ => Recovery::None,
         };
+
         self.releases.reschedule(name, None, record.poll_timeout());
         self.records.insert(name.clone(), record);
         recovery
     }
 
-    /// Drops an ignored heartbeat of another incarnation, which would revive the member. A real one is repeated.
+    /// Drops an overruled heartbeat from a later incarnation, which would otherwise revive the dead member. If it was
+    /// genuine, another one will follow.
     fn expire_overruled(&mut self, name: &NodeName, record: &Record, now: Now) {
         for topology in self.topologies.values_mut() {
             let report = topology.get(name);
@@ -179,7 +206,7 @@ impl Membership {
         }
     }
 
-    /// Returns what the topologies of a connector want of the connection to a node.
+    /// Merges what a connector's topologies want from the connection to a node.
     fn demand(
         &self,
         connector: ConnectorId,
@@ -191,6 +218,7 @@ impl Membership {
         let mut demand =
             Demand { wanted: Wanted::No, addresses: Arc::default(), lease: None, recovery, sighting };
         let mut addresses = Vec::new();
+
         let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
         for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec.connector == Some(connector)) {
             demand.wanted = demand.wanted.max(decided.dial);
@@ -204,7 +232,7 @@ impl Membership {
         Demand { addresses: addresses.into(), ..demand }
     }
 
-    /// Updates the member of a node and the time of its removal, and adds the events for what has changed.
+    /// Decides about a node, updates the overview and its removal time, and emits events for whatever has changed.
     pub(super) fn refresh(&mut self, node: &NodeName, cause: &Cause, now: Now) {
         let evidence = self.evidence(node);
         let decision = evidence.as_ref().map(decide);
@@ -216,12 +244,14 @@ impl Membership {
             || (self.local_state.is_unconfirmed && self.local_name() == Some(node));
         let is_unwatched =
             known.is_some_and(|(it, decision)| it.probe.is_unanswered() && decision.state == MemberState::Up);
+
         set(&mut self.overview.needing_heartbeats, node, depends_on_heartbeats);
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
 
         let mut is_last_resort = decision.as_ref().is_some_and(|it| it.is_last_resort);
         if self.local_name() == Some(node) {
+            // No topology holds the local node, so there is no decision about it.
             self.overview.reach.is_local_serving = self.is_local_serving();
             is_last_resort = self.is_local_serving()
                 && self.listing.as_ref().is_some_and(|it| it.is_leaving() && it.is_serving());
@@ -229,6 +259,7 @@ impl Membership {
         set(&mut self.overview.reach.last_resort, node, is_last_resort);
         set(&mut self.overview.reach.idle, node, decision.as_ref().is_some_and(|it| it.is_idle));
 
+        // The decision has one entry for each reporting topology, in the same order.
         let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
         let mut is_removed = false;
         for (topology, decided) in reporting.zip(decision.iter().flat_map(|decision| &decision.sources)) {
@@ -236,6 +267,7 @@ impl Membership {
             is_removed |=
                 topology.is_running() && decided.removed_at.is_some_and(|at| at.instant <= now.instant);
         }
+
         let contact = decision.as_ref().and_then(|decision| decision.contact);
         let outage = decision.as_ref().and_then(|decision| decision.outage);
         let member = match &self.local {
@@ -248,6 +280,7 @@ impl Membership {
             is_nearby: member.as_ref().is_some_and(|member| self.is_nearby(member)),
             has_expired: cause.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::Expired),
         };
+
         self.overview.set(node, standing, now.instant);
         match &member {
             Some(member) if member.is_up() => self.contest_roles(member),
@@ -255,9 +288,10 @@ impl Membership {
             None => set(&mut self.overview.reach.contested, node, false),
         }
 
-        // The removal follows in the same step, so an update would be out of date immediately.
+        // Skip an update that the removal is about to supersede in this same step. Going up or down still counts.
         let old = self.members.get(node);
-        if !(is_removed && old.zip(member.as_ref()).is_some_and(|(old, new)| old.is_up() == new.is_up())) {
+        let is_only_update = old.zip(member.as_ref()).is_some_and(|(old, new)| old.is_up() == new.is_up());
+        if !(is_removed && is_only_update) {
             self.emit_changes(member, Change { node, cause, now });
         }
     }
@@ -287,14 +321,16 @@ impl Membership {
                     && holder.attributes.lists(ROLES_ATTRIBUTE, role)
                     && holder.has_same_service(claimant)
                     && self.records.get(name).is_some_and(|record| record.probe().answers());
-                if is_rival && self.overview.reach.contested.insert(name.clone()).is_none() {
+                if is_rival && !self.overview.reach.contested.contains(name) {
+                    debug!(node = %name, role, "role contested");
+                    self.overview.reach.contested.insert(name.clone());
                     self.confirmations.push(name.clone());
                 }
             }
         }
     }
 
-    /// Rule 7.
+    /// Rule 7: emits the events that lead from the current member to the new one.
     fn emit_changes(&mut self, new: Option<Member>, change: Change<'_>) {
         let Change { node, cause, now } = change;
         let old = self.members.get(node).cloned();
@@ -302,6 +338,7 @@ impl Membership {
         match (old, new) {
             (None, None) => {}
             (None, Some(new)) => {
+                // Every member starts out as `discovered`, even if it's up in the same step.
                 let discovered = Member { state: MemberState::Discovered, reason: None, ..new.clone() };
                 self.emit(EventKind::NodeDiscovered, Some(discovered), change);
                 if new.is_up() {
@@ -311,6 +348,7 @@ impl Membership {
                 }
             }
             (Some(old), None) => {
+                // Subscribers rely on a `node_down` for every `node_up`.
                 if was_up {
                     let down = Member::down(&old, cause.reason.clone(), now.wall);
                     self.emit(EventKind::NodeDown, Some(down), change);
@@ -318,8 +356,7 @@ impl Membership {
                 self.emit(EventKind::NodeLeft, None, change);
             }
             (Some(old), Some(new)) => {
-                // A connection ends when its node restarts. Without a connection, only the incarnation shows
-                // the restart.
+                // A restart normally shows as a lost connection. Without one, only the incarnation gives it away.
                 let is_next_start = cause.recovery == Recovery::Started
                     && old.incarnation != new.incarnation
                     && !new.has_connector();
@@ -344,10 +381,12 @@ impl Membership {
     fn emit(&mut self, kind: EventKind, member: Option<Member>, change: Change<'_>) {
         let Change { node, cause, now } = change;
         self.revision = self.revision.saturating_add(1);
+
         let changed = match (self.members.get(node), &member) {
             (Some(old), Some(new)) if kind == EventKind::NodeUpdated => new.changed_since(old),
             _ => Vec::new(),
         };
+
         let member = member.map(Arc::new);
         match &member {
             Some(member) => self.members.insert(node.clone(), Arc::clone(member)),
@@ -369,17 +408,17 @@ impl Membership {
     }
 }
 
-/// Whether the record gives a reason to expect that an attempt to connect fails.
+/// Whether the record suggests that a connection attempt would fail.
 fn is_impaired(record: &Record) -> bool {
     record.probe().is_unanswered()
         || matches!(record.probe(), ProbeStatus::Dead { .. })
         || !record.description().is_none_or(Node::serves)
 }
 
-/// Whether only its heartbeats can show that a member dies.
+/// Whether only missing heartbeats could reveal a member's death.
 ///
-/// A member that never answered counts even while it is down. Otherwise, the first node that reports it would
-/// make its heartbeats rare, and so prolong the time-out at the other nodes.
+/// A member that has never answered counts even while it is down. Otherwise the first node to report it would let its
+/// heartbeats slow down, and so stretch the timeout on all the other nodes.
 fn needs_heartbeats(evidence: &Evidence<'_>, decision: &Decision) -> bool {
     evidence.sources.iter().any(|source| source.claim == Claim::Heartbeat)
         && match evidence.probe {

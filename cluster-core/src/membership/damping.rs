@@ -1,4 +1,4 @@
-//! Flap damping for the failure detector (rule 9): a member that is unreachable repeatedly stays down.
+//! Flap damping for the failure detector (rule 9): a member that keeps becoming unreachable stays down for a while.
 
 use std::time::{Duration, Instant};
 
@@ -6,13 +6,13 @@ use crate::{connections::STABLE_AFTER, time::later};
 
 /// A second loss within this time is a flap.
 const FLAP_WINDOW: Duration = Duration::from_mins(1);
-/// Longest time from the first answer of a damped member to its release. Without this limit, a network that
-/// flaps for all members would keep the complete cluster down.
+/// Longest time from a damped member's first answer to its release. Without this limit, a flapping network would keep
+/// the whole cluster down.
 const DAMPED_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Damping {
-    /// Time when the member last became unreachable.
+    /// When the member last became unreachable.
     lost_at: Option<Instant>,
     state: DampingState,
 }
@@ -31,9 +31,10 @@ enum DampingState {
 }
 
 impl Damping {
-    /// Handles a member that answered, and is unreachable now.
+    /// Handles a member that was answering and has become unreachable.
     pub(super) fn handle_loss(&mut self, now: Instant) {
         self.state = match self.state {
+            // The limit carries over, so that further flaps can't extend it.
             DampingState::Answering { limit, .. } | DampingState::Due { limit } => {
                 DampingState::Unreachable { limit: Some(limit) }
             }
@@ -49,12 +50,13 @@ impl Damping {
         } else if let DampingState::Unreachable { limit } = self.state {
             let limit = limit.unwrap_or_else(|| later(now, DAMPED_MAX));
             let until = later(now, STABLE_AFTER).min(limit);
+            // A long outage wasn't a flap, and past the limit we release the member regardless.
             let is_damped = self.is_recent(now) && now < until;
             self.state = if is_damped { DampingState::Answering { until, limit } } else { DampingState::Off };
         }
     }
 
-    /// Returns whether the member needs a new answer from now on.
+    /// Returns whether the wait has just ended, so that the member must answer once more.
     pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
         match self.state {
             DampingState::Answering { until, limit } if until <= now => {

@@ -1,7 +1,7 @@
 //! The rules of `docs/reference/membership.md`, as one pure function.
 //!
-//! Sources decide which nodes exist. Answers, heartbeats and connections decide which of them live. The node
-//! decides whether it serves.
+//! Sources decide which nodes exist. Answers, heartbeats and connections decide which of them are alive. The node
+//! itself decides whether it is serving.
 
 use super::evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source};
 use crate::{
@@ -57,7 +57,7 @@ pub(super) enum Contact {
     Lost,
 }
 
-/// Support for the assumption that a member lives. The strongest variant is last.
+/// How much evidence there is that a member is alive, from weakest to strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Life {
     Unsupported,
@@ -74,12 +74,15 @@ pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
     let (state, reason) = state(evidence, death, of_sources);
     let is_unconfirmed = state == MemberState::Up && !is_confirmed(evidence);
     let contact = contact(evidence, death);
+
+    // An outage is something that a network fault could explain. The endpoints may bridge those.
     let outage = match state {
         MemberState::Up | MemberState::Leaving => None,
         _ if is_withdrawn(evidence) => None,
         MemberState::Discovered if reason.is_none() => Some(OutageKind::Awaited),
         _ => outage(evidence, death, &sources),
     };
+
     let is_last_resort = state == MemberState::Leaving && still_serves(evidence);
     let is_idle = !evidence.sources.iter().any(is_listed_as_serving);
     Decision { state, reason, death, is_unconfirmed, contact, outage, is_last_resort, is_idle, sources }
@@ -146,7 +149,7 @@ pub(super) fn draining(maintenance: Option<&str>) -> Reason {
     }
 }
 
-/// Rule 4. The first line that applies decides.
+/// Rule 4: decides the state. The first arm that matches wins, so their order matters.
 fn state(
     evidence: &Evidence<'_>,
     death: Option<Liveness>,
@@ -165,6 +168,7 @@ fn state(
         life == Life::Awaited
     };
     let left = || Some(ReasonCode::Left.because("the node left"));
+
     match (death, failure) {
         // Kubernetes evicts the pods of a dead machine, but they aren't handing over any work. A daemon that has merely
         // stopped is part of an ordinary termination.
@@ -172,15 +176,19 @@ fn state(
             (not_up, death_reason(*probe, death))
         }
         _ if is_terminating(evidence) => (MemberState::Leaving, Some(terminating())),
+        // A daemon that said goodbye and then went away has left, not failed.
         (Some(_), _) if has_left => (not_up, left()),
         (Some(death), _) if !probe.answers() => (not_up, death_reason(*probe, death)),
         _ if life == Life::Unsupported => (not_up, of_sources),
+        // It has said goodbye, but is still around.
         _ if has_left => (MemberState::Leaving, left()),
+        // A member that is up skips this, because the arms below must be able to take it down.
         _ if is_awaited && previous.0 != MemberState::Up => (previous.0, previous.1.cloned()),
         (_, Some(failure)) => (not_up, Some(ReasonCode::CheckFailed.because(failure))),
         _ if description.readiness == Readiness::Leaving => {
             (MemberState::Leaving, Some(draining(description.maintenance)))
         }
+        // It answers again, and only flap damping keeps it down.
         (Some(death), _) => (not_up, death_reason(*probe, death)),
         _ if has_connector && sources.iter().any(|source| is_connection_up(evidence, source)) => {
             (MemberState::Up, None)
@@ -196,10 +204,10 @@ pub(super) fn terminating() -> Reason {
     ReasonCode::Terminating.because("its source reports that it will end")
 }
 
-/// Rule 9: returns the result of the failure detector, if it applies.
+/// Rule 9: returns the failure detector's verdict, if it counts against the member.
 fn death(evidence: &Evidence<'_>) -> Option<Liveness> {
     match evidence.probe {
-        // A connection outlasts a restart of the daemon.
+        // Only the daemon is gone, and the connection shows that the node isn't.
         ProbeStatus::Dead { liveness: Liveness::Stopped, .. }
             if evidence.description.readiness != Readiness::Left
                 && evidence.sources.iter().any(|source| is_connection_up(evidence, source)) =>
@@ -212,7 +220,7 @@ fn death(evidence: &Evidence<'_>) -> Option<Liveness> {
     }
 }
 
-/// A damped member has one reason, whether it answers or not. So its flaps cause no events.
+/// A damped member keeps the same reason whether it answers or not, so that its flaps cause no events.
 fn death_reason(probe: ProbeStatus, death: Liveness) -> Option<Reason> {
     if matches!(probe, ProbeStatus::Alive { is_damped: true } | ProbeStatus::Dead { is_damped: true, .. }) {
         let reason = "the failure detector could not reach its machine more than once within a minute";
@@ -222,22 +230,24 @@ fn death_reason(probe: ProbeStatus, death: Liveness) -> Option<Reason> {
     death.reason()
 }
 
-/// Returns how far the failure detector, a source and its connection support that the member lives.
+/// Weighs the evidence that a member is alive: the failure detector, one source, and that source's connection.
 fn life(evidence: &Evidence<'_>, source: &Source<'_>) -> Life {
     if evidence.probe.answers() || connection(evidence, source).is_some_and(|it| !it.is_restored) {
         return Life::Supported;
     }
     match (source.claim, source.status.absence(), evidence.probe) {
         (Claim::Listed | Claim::Heartbeat, None, _) => Life::Supported,
+        // Only a restored connection gets here, and its connector has yet to confirm it.
         _ if connection(evidence, source).is_some() => Life::Awaited,
         (_, Some(Absence::Silent), _) => Life::Unsupported,
         (_, _, ProbeStatus::Pending) => Life::Awaited,
         (Claim::Exists, ..) | (Claim::Heartbeat, _, ProbeStatus::UnansweredSinceRestart) => Life::Unsupported,
+        // The source has dropped the node or hasn't answered yet. The node keeps its state until it's removed.
         (Claim::Listed | Claim::Heartbeat, ..) => Life::Awaited,
     }
 }
 
-/// Returns the connection of a source, if it exists. A restored one counts until its node misses a probe.
+/// Returns a source's connection, if it exists. A restored one counts until its node misses a probe.
 fn connection<'a>(evidence: &Evidence<'_>, source: &Source<'a>) -> Option<ConnectionEvidence<'a>> {
     let existing = source.connection.filter(|it| it.reachability == Reachability::Up);
     existing.filter(|it| !(it.is_restored && evidence.probe == ProbeStatus::UnansweredSinceRestart))
@@ -252,6 +262,7 @@ fn is_ready_and_alive(evidence: &Evidence<'_>, source: &Source<'_>) -> bool {
     is_ready
         && match life(evidence, source) {
             Life::Supported => true,
+            // Waiting for evidence keeps a member up, but never brings it up.
             Life::Awaited => evidence.previous.0 == MemberState::Up,
             Life::Unsupported => false,
         }
@@ -261,13 +272,13 @@ fn is_terminating(evidence: &Evidence<'_>) -> bool {
     evidence.sources.iter().any(|source| source.service.readiness >= Readiness::Leaving)
 }
 
-/// Whether the member sends answers or heartbeats now.
+/// Whether the member is currently sending answers or heartbeats.
 fn is_sending(evidence: &Evidence<'_>) -> bool {
     let has_heartbeats = |it: &Source<'_>| it.claim == Claim::Heartbeat && it.status == Status::Confirmed;
     evidence.probe.answers() || evidence.sources.iter().any(has_heartbeats)
 }
 
-/// Whether the evidence for the state `up` has arrived. The saved answer of a list is as good as a new one.
+/// Whether fresh evidence backs the `up` state. For a plain list, the saved answer is as good as a new one.
 fn is_confirmed(evidence: &Evidence<'_>) -> bool {
     evidence.sources.iter().any(|source| match source.connection {
         Some(_) => connection(evidence, source).is_some_and(|it| !it.is_restored),
@@ -278,9 +289,11 @@ fn is_confirmed(evidence: &Evidence<'_>) -> bool {
     })
 }
 
+/// Returns what a member tells us about the daemon's own connectivity, which is how isolation is detected.
 fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> {
     let of_source = |source: &Source<'_>| match (source.connection.map(|it| it.reachability), source.claim) {
         _ if connection(evidence, source).is_some() => Some(Contact::Reached),
+        // A list says nothing about the network between us and the node.
         (None, Claim::Listed) => None,
         _ if !evidence.has_been_up => None,
         (Some(Reachability::Down { .. }), _) => Some(Contact::Lost),
@@ -288,6 +301,7 @@ fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> 
         _ => (dial(evidence, source) != Wanted::Keep).then_some(Contact::Reached),
     };
     let mut of_sources = evidence.sources.iter().filter_map(of_source);
+
     match death {
         _ if is_terminating(evidence) || evidence.description.readiness == Readiness::Left => None,
         Some(_) => Some(Contact::Lost),
@@ -299,24 +313,29 @@ fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> 
 }
 
 fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision {
-    let (life, removed_at) = (life(evidence, source), removed_at(evidence, source));
+    let life = life(evidence, source);
+    let removed_at = removed_at(evidence, source);
     let absence = source.status.absence().filter(|absence| match absence {
         Absence::Missing { .. } => true,
+        // Missing heartbeats don't count against a member that shows other signs of life (rule 5).
         Absence::Silent => !evidence.probe.answers() && !is_connected(evidence),
         // A restart or a reload of the daemon must not cause events.
         Absence::Restored | Absence::Replaced => false,
     });
     let not_ready = match (source.service.readiness, evidence.description.readiness) {
+        // With a connector, the connection decides whether a node that isn't ready counts as up.
         _ if source.connection.is_some() => None,
         (Readiness::NotReady, _) => Some("its source reports it as not ready"),
         (_, Readiness::NotReady) if life != Life::Unsupported => Some("its daemon reports it as not ready"),
         _ => None,
     };
+
     let unanswered = evidence.probe.is_unanswered() && life == Life::Unsupported;
     let reason = (source.connection.and_then(|it| it.reason.cloned()))
         .or_else(|| absence.map(|absence| absence.reason(&source.prune, removed_at.is_some())))
         .or_else(|| not_ready.map(|reason| ReasonCode::NotReady.because(reason)))
         .or_else(|| if unanswered { Liveness::Unanswered.reason() } else { None });
+
     let is_silent = absence == Some(Absence::Silent);
     SourceDecision { dial: dial(evidence, source), removed_at, is_silent, reason }
 }
@@ -325,7 +344,8 @@ fn is_connected(evidence: &Evidence<'_>) -> bool {
     evidence.sources.iter().any(|source| connection(evidence, source).is_some())
 }
 
-/// Rule 5. A check and damping have no part in it, because an application may need its peers to pass a check.
+/// Rule 5: decides whether to dial. Checks and damping play no part, because an application may need its peers in order
+/// to pass its check.
 fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
     let is_refused = evidence.sources.iter().any(|source| source.service.readiness != Readiness::Ready)
         || (evidence.description.readiness != Readiness::Ready && is_sending(evidence));
@@ -347,15 +367,18 @@ fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
         Reachability::Up | Reachability::Unknown => None,
     };
     match (absence, evidence.probe) {
+        // The source hasn't had its say yet.
         (Absence::Restored | Absence::Replaced, _) => None,
         _ if evidence.description.readiness == Readiness::Left => Some(since),
         (Absence::Silent, probe) if probe.answers() || is_connected(evidence) => None,
         _ if source.prune.never => None,
         (Absence::Silent, probe) => {
+            // The hour runs from the last sign of life of any kind.
             let dead_since = if let ProbeStatus::Dead { since, .. } = probe { Some(since) } else { None };
             let ends = evidence.sources.iter().filter_map(down_since).chain(dead_since).chain([since]);
             ends.max_by_key(|end| end.instant).map(|end| end.later(FORGET_AFTER))
         }
+        // The source and the connection agree that the node is gone, so there is nothing to wait for.
         (Absence::Missing { .. }, _) if down_since(source).is_some() => Some(since),
         (Absence::Missing { others_since }, _) => {
             let after_others = others_since.map(|since| since.later(source.prune.after));

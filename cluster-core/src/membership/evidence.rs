@@ -16,19 +16,20 @@ pub(super) struct Evidence<'a> {
     /// Topologies that report the member, in the order of their names. There is at least one.
     pub(super) sources: Vec<Source<'a>>,
     pub(super) probe: ProbeStatus,
-    /// Newest description of the node by itself. Without one, it is ready.
+    /// The node's latest description of itself. Without one, it counts as ready.
     pub(super) description: Service<'a>,
-    /// State and reason so far. A new member is `discovered`.
+    /// The current state and reason. A new member is `discovered`.
     pub(super) previous: (MemberState, Option<&'a Reason>),
     pub(super) has_been_up: bool,
 }
 
-/// Report of a member by one topology, and the connection there.
+/// What one topology reports about a member, and the state of its connection.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Source<'a> {
     pub(super) claim: Claim,
     pub(super) status: Status,
-    /// Statement of the source. It is ready for a heartbeat, whose content is the description.
+    /// What the source says about the node. For a heartbeat it's always ready, since the content goes in the
+    /// description.
     pub(super) service: Service<'a>,
     /// See [`Node::with_not_serving`](crate::Node::with_not_serving).
     pub(super) is_serving: bool,
@@ -37,18 +38,18 @@ pub(super) struct Source<'a> {
     pub(super) connection: Option<ConnectionEvidence<'a>>,
 }
 
-/// Meaning of a report.
+/// What a report tells us about a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Claim {
-    /// The node exists. The failure detector shows whether it lives.
+    /// The node exists. Whether it's alive is up to the failure detector.
     Exists,
-    /// The node exists, and counts as living, because its topology has no failure detector.
+    /// The node exists, and is taken to be alive because its topology has no failure detector.
     Listed,
     /// The node has sent the report itself.
     Heartbeat,
 }
 
-/// Whether a node serves.
+/// Whether a node is serving.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Service<'a> {
     pub(super) readiness: Readiness,
@@ -67,18 +68,18 @@ pub(super) struct ConnectionEvidence<'a> {
     pub(super) reason: Option<&'a Reason>,
 }
 
-/// Result of the failure detector for the current incarnation of a member.
+/// The failure detector's verdict on a member's current incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProbeStatus {
     /// No topology of the member uses the failure detector.
     Disabled,
-    /// The first probe has not ended.
+    /// The first probe is still in flight.
     Pending,
     /// The member has never answered.
     Unanswered,
-    /// The member answered before the restart of the daemon, and has not answered the first probe since.
+    /// The member answered before the daemon restarted, but missed the first probe since.
     UnansweredSinceRestart,
-    /// The member answers. If it `is_damped`, it was unreachable repeatedly, and is not stable yet.
+    /// The member answers. If it `is_damped`, it has been flapping and isn't stable yet.
     Alive { is_damped: bool },
     /// The member has stopped answering. If it `is_damped`, its next answer does not make it up.
     Dead { liveness: Liveness, since: Now, is_damped: bool },

@@ -1,4 +1,4 @@
-//! Explanation of why a node is, or is not, in the cluster.
+//! Gathers everything the membership knows about a node, for `explain`.
 
 use super::{Membership, evidence::ProbeStatus, record::Record};
 use crate::{
@@ -13,21 +13,25 @@ impl Membership {
     /// Returns everything that is known about a node. Returns `None` if nothing is known.
     #[must_use]
     pub fn explain(&self, name: &NodeName, now: Now) -> Option<Explanation> {
-        let reported_by = self.reports(name).map(|(topology, reported)| ReportDetails {
+        let reported_by = Vec::from_iter(self.reports(name).map(|(topology, reported)| ReportDetails {
             topology: topology.spec.name.clone(),
             node: reported.node.clone(),
             since: reported.since,
             renewed_at: now.wall_at(topology.reported_at(reported)),
             expires_at: topology.expires_at(reported).map(|at| now.wall_at(at)),
             missing: reported.missing(&topology.spec.prune),
-        });
+        }));
+
         let is_silent = self.reports(name).any(|(_, reported)| reported.absence() == Some(Absence::Silent));
-        let connections = self.connectors.values().filter_map(|connector| {
+        let connections = Vec::from_iter(self.connectors.values().filter_map(|connector| {
             Some(connector.connections().get(name)?.details(&connector.spec.name, is_silent, now))
-        });
+        }));
+
         let member = self.members.get(name).cloned();
-        let (reported_by, connections): (Vec<_>, Vec<_>) = (reported_by.collect(), connections.collect());
-        let is_known = member.is_some() || !(reported_by.is_empty() && connections.is_empty());
+        if member.is_none() && reported_by.is_empty() && connections.is_empty() {
+            return None;
+        }
+
         let failure_detector = self.evidence(name).and_then(|evidence| match evidence.probe {
             ProbeStatus::Disabled | ProbeStatus::Pending => None,
             ProbeStatus::Unanswered | ProbeStatus::UnansweredSinceRestart => Some(Liveness::Unanswered),
@@ -35,12 +39,13 @@ impl Membership {
             ProbeStatus::Dead { liveness, .. } => Some(liveness),
         });
         let damped_until = self.records.get(name).and_then(Record::poll_timeout).map(|at| now.wall_at(at));
-        is_known.then(|| Explanation {
+        Some(Explanation {
             name: name.clone(),
             member,
             reported_by,
             connections,
             failure_detector,
+            // The daemon fills these in from the failure detector, which we have no access to.
             failure_detector_address: None,
             answers_only_by_tcp: false,
             daemon_version: None,

@@ -1,4 +1,4 @@
-//! The member of the local node.
+//! Derives the local node's own member.
 //!
 //! The daemon has no doubt that its own node lives, so no probe or connection is involved. But the other daemons also
 //! judge the node by what its sources say, such as that its pod isn't ready. This daemon does the same, so that all of
@@ -36,13 +36,13 @@ impl Membership {
 
     /// Updates the local member if its sources describe it differently now.
     pub(super) fn refresh_listing(&mut self, now: Now) {
+        // Every source has answered, so what we saved has been superseded.
         if !self.topologies.is_empty() && !self.topologies.values().any(Topology::awaits_list) {
             self.saved_listing = None;
         }
 
-        if self.update_listing()
-            && let Some(name) = self.local_name().cloned()
-        {
+        let has_changed = self.update_listing();
+        if has_changed && let Some(name) = self.local_name().cloned() {
             self.refresh(&name, &Cause::default(), now);
         }
     }
@@ -62,6 +62,7 @@ impl Membership {
                 && (!saved.is_leaving() || saved.incarnation() == local.incarnation())
         };
 
+        // Dropping out of one Service means nothing while another one selects the pod.
         let is_selected = self.is_selected(local.name());
         let sources =
             self.topologies.values().filter(|it| !(is_selected && it.departures.is_local_leaving()));
@@ -96,7 +97,7 @@ impl Membership {
         });
     }
 
-    /// Returns the member of the local node.
+    /// Builds the local node's member.
     pub(super) fn local_member(&self, local: &Node, wall: SystemTime) -> Member {
         let old = self.members.get(local.name()).map(Arc::as_ref);
         let not_up =

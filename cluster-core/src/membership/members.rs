@@ -1,4 +1,4 @@
-//! Collects the evidence about a node, and turns the decision into its member.
+//! Collects the evidence about a node, and turns the decision into a member.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -35,14 +35,20 @@ impl Membership {
     /// Returns the evidence about a node. Returns `None` if no topology reports it.
     pub(super) fn evidence<'a>(&'a self, name: &'a NodeName) -> Option<Evidence<'a>> {
         let sources: Vec<_> = self.reports(name).map(|(it, reported)| self.source(it, reported)).collect();
-        let (record, old) = (self.records.get(name), self.members.get(name));
-        (!sources.is_empty()).then(|| Evidence {
+        let record = self.records.get(name);
+        let old = self.members.get(name);
+        if sources.is_empty() {
+            return None;
+        }
+
+        let probe = if self.watches(name) {
+            record.map_or(ProbeStatus::Pending, Record::probe)
+        } else {
+            ProbeStatus::Disabled
+        };
+        Some(Evidence {
             sources,
-            probe: if self.watches(name) {
-                record.map_or(ProbeStatus::Pending, Record::probe)
-            } else {
-                ProbeStatus::Disabled
-            },
+            probe,
             description: record.and_then(Record::description).map(service).unwrap_or_default(),
             previous: old.map_or((MemberState::Discovered, None), |old| (old.state, old.reason.as_ref())),
             has_been_up: old.is_some_and(|old| old.has_been_up()),
@@ -54,16 +60,19 @@ impl Membership {
         let stated =
             Service { readiness: self.stated_readiness(topology, reported), ..service(&reported.node) };
         let (claim, service) = match (reported.is_heartbeat, spec.uses_failure_detector) {
+            // A heartbeat's content reaches the decision through the record's description.
             (true, _) => (Claim::Heartbeat, Service::default()),
             (false, true) => (Claim::Exists, stated),
             (false, false) => (Claim::Listed, stated),
         };
+
         let connection = self.connection(topology, reported.node.name());
         let connection = spec.connector.map(|_| ConnectionEvidence {
             reachability: connection.map_or(Reachability::Unknown, Connection::reachability),
             is_restored: connection.is_some_and(Connection::is_restored),
             reason: connection.and_then(Connection::reason),
         });
+
         let is_serving = reported.node.is_serving();
         Source { claim, status: reported.status, service, is_serving, prune: spec.prune, connection }
     }
@@ -90,7 +99,7 @@ impl Membership {
         })
     }
 
-    /// Returns the connection to a node by the connector of a topology.
+    /// Returns the connection that a topology's connector has to a node.
     fn connection(&self, topology: &Topology, node: &NodeName) -> Option<&Connection> {
         self.connector(topology)?.connections().get(node)
     }
@@ -99,7 +108,8 @@ impl Membership {
         self.connectors.get(&topology.spec.connector?)
     }
 
-    /// Returns the addresses in a report. Those in the heartbeat of another incarnation are not of the member.
+    /// Returns a report's addresses. If it's an overruled heartbeat, or one from another incarnation, the member's own
+    /// description stands in for it.
     pub(super) fn addresses<'a>(&'a self, reported: &'a ReportedNode) -> impl Iterator<Item = &'a str> {
         let record = self.records.get(reported.node.name());
         let is_overruled = record.is_some_and(|it| it.overrules(reported));
@@ -109,9 +119,10 @@ impl Membership {
         record.and_then(Record::description).filter(is_other).unwrap_or(&reported.node).addresses()
     }
 
-    /// Returns the member that shows a decision.
+    /// Builds the member that reflects a decision.
     pub(super) fn member(&self, name: &NodeName, decision: Decision, wall: SystemTime) -> Member {
-        let (record, old) = (self.records.get(name), self.members.get(name).map(Arc::as_ref));
+        let record = self.records.get(name);
+        let old = self.members.get(name).map(Arc::as_ref);
         let description = record.and_then(Record::description);
 
         // What the node says about itself takes precedence over any list.
@@ -131,6 +142,7 @@ impl Membership {
         let heartbeats = if description.is_some() { &[][..] } else { &heartbeats };
         let reported = heartbeats.iter().chain(&lists).map(|reported| &reported.node);
         let nodes: Vec<_> = description.into_iter().chain(reported).collect();
+
         let topologies = self.reports(name).zip(decision.sources);
         let topologies =
             topologies.map(|((it, reported), decided)| self.member_topology(it, reported, decided));
@@ -140,12 +152,15 @@ impl Membership {
             state: decision.state,
             incarnation: nodes.iter().find_map(|node| node.incarnation()),
             addresses: addresses.into_iter().map(str::to_owned).collect(),
+            // The last value of a key wins, so go from the lowest precedence to the highest.
             attributes: nodes.iter().rev().flat_map(|node| node.attributes()).collect(),
             topologies: topologies.collect(),
             since: since(old, decision.state, wall),
             reason: decision.reason,
             evidence: saved_evidence(description, old, decision.state),
         };
+
+        // Save what a restarted daemon needs in order to reach the same decision.
         member.evidence.answered = record.is_some_and(Record::has_answered);
         member.evidence.liveness = decision.death;
         member.evidence.unreachable_hosts =
@@ -157,6 +172,7 @@ impl Membership {
             (topology.spec.name.clone(), self.addresses(reported).map(str::to_owned).collect())
         });
         member.evidence.origins = origins::save(&member, lists, heartbeats, description);
+
         if member.has_connector() && member.evidence.readiness == Readiness::NotReady {
             // The connection decides, so the readiness must cause no event.
             member.evidence.readiness = Readiness::Ready;
@@ -178,6 +194,7 @@ impl Membership {
             None if topology.spec.connector.is_some() => (ConnectionState::Down, reported.since),
             None => (ConnectionState::None, reported.since),
         };
+
         let readiness = match self.stated_readiness(topology, reported) {
             _ if reported.is_heartbeat => Readiness::Ready,
             // The connection decides, so the readiness must cause no event.
@@ -202,6 +219,7 @@ pub(super) fn service(node: &Node) -> Service<'_> {
     Service { readiness, failure: node.failure(), maintenance }
 }
 
+/// Returns when a member entered a state.
 pub(super) fn since(old: Option<&Member>, state: MemberState, wall: SystemTime) -> SystemTime {
     old.filter(|old| old.state == state).map_or(wall, |old| old.since)
 }

@@ -1,5 +1,4 @@
-//! Membership: which nodes are in the cluster, and which of them are up. `docs/reference/membership.md` has
-//! the rules.
+//! Decides which nodes are in the cluster, and which of them are up. The rules are in `docs/reference/membership.md`.
 //!
 //! - **Configuration:** [`Membership::add_topology`], [`Membership::add_connector`], and similar methods.
 //! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`],
@@ -41,6 +40,7 @@ use std::{
 };
 
 use imbl::OrdMap;
+use tracing::debug;
 
 use self::{cause::Cause, overview::Overview, record::Record};
 pub use crate::{
@@ -66,9 +66,9 @@ use crate::{
     view::Report,
 };
 
-/// Delay of a timer after which the daemon counts as frozen. Heartbeats may then wait in a socket, so their
-/// absence must not count against the other nodes. [Lifeguard](https://arxiv.org/abs/1707.00788) calls this
-/// local health.
+/// How late a timer must fire for the daemon to count as having been frozen. Heartbeats may then be waiting in a
+/// socket, so their absence must not count against the other nodes. [Lifeguard](https://arxiv.org/abs/1707.00788) calls
+/// this local health.
 const FROZEN_MIN: Duration = Duration::from_secs(1);
 
 /// Initial state of a membership.
@@ -82,7 +82,7 @@ pub struct MembershipOptions {
     pub members: OrdMap<NodeName, Arc<Member>>,
     /// Whether the daemon was [isolated](Snapshot::is_isolated) at that revision.
     pub is_isolated: bool,
-    /// Seed for the jitter of the back-off. Give each process another one.
+    /// Seed for the backoff's jitter. Give each process a different one.
     pub seed: u64,
 }
 
@@ -97,7 +97,7 @@ pub struct LocalState {
     pub is_unconfirmed: bool,
 }
 
-/// State machine of the membership, without I/O. The module documentation describes how to drive it.
+/// The membership state machine, without I/O. The module documentation describes how to drive it.
 ///
 /// ```
 /// use std::time::{Duration, Instant, SystemTime};
@@ -147,12 +147,12 @@ pub struct Membership {
     statuses: OrdMap<TopologyName, Arc<TopologyStatus>>,
     topologies: BTreeMap<TopologyName, Topology>,
     connectors: BTreeMap<ConnectorId, Connector>,
-    /// Records of the members that send heartbeats, or that the failure detector watches.
+    /// A record for each member that sends heartbeats or is watched by the failure detector.
     records: BTreeMap<NodeName, Record>,
-    /// Members by the deadlines of their records.
+    /// When each record's timer is due.
     releases: Queue,
     overview: Overview,
-    /// Attempts of connectors that were removed, so that the counters never decrease.
+    /// Attempts made by connectors that have since been removed, so that the counters never go down.
     dials: Dials,
     effects: Vec<Effect>,
     confirmations: Vec<NodeName>,
@@ -199,6 +199,8 @@ impl Membership {
         self.detect_freeze(now);
         let name = node.name().clone();
         let previous = self.local.replace(node);
+
+        // Until now, the sources and connectors may have taken this name for a remote node.
         if previous.as_ref().is_none_or(|previous| *previous.name() != name) {
             self.topologies.values_mut().for_each(|topology| topology.set_local(&name));
         }
@@ -206,6 +208,8 @@ impl Membership {
         for connector in self.connectors.values_mut() {
             connector.remove(&name);
         }
+
+        // The member under the old name leaves.
         if let Some(previous) = previous.filter(|previous| *previous.name() != name) {
             let reason = Some(ReasonCode::Left.because("the local node has another name"));
             self.refresh(previous.name(), &Cause { reason, ..Cause::default() }, now);
@@ -230,8 +234,8 @@ impl Membership {
         }
     }
 
-    /// Sets whether the local node is up, or why it is not. Without a call, it is up. A reason without a code
-    /// receives [`ReasonCode::NotReady`].
+    /// Sets whether the local node is up, or why it isn't. It is up by default. A reason without a code gets
+    /// [`ReasonCode::NotReady`].
     pub fn set_presence(&mut self, presence: Result<(), Reason>, now: Now) {
         self.absence = presence.err().map(|reason| {
             let code = reason.code().unwrap_or(ReasonCode::NotReady);
@@ -242,8 +246,8 @@ impl Membership {
         }
     }
 
-    /// Adds a connector with a new identity. [`ConnectorInput::Started`] reports its start. Add the
-    /// topologies that use it afterwards.
+    /// Adds a connector, whose id must be new. Add its topologies afterwards, and report its start with
+    /// [`ConnectorInput::Started`].
     pub fn add_connector(&mut self, spec: ConnectorSpec) {
         self.connectors.insert(spec.id, Connector::new(spec, self.random.u64(..)));
     }
@@ -255,7 +259,7 @@ impl Membership {
         }
     }
 
-    /// Removes a connector. Its connections stay, and are not tracked any more.
+    /// Removes a connector. Its connections stay open, but are no longer tracked.
     pub fn remove_connector(&mut self, id: ConnectorId, now: Now) {
         let Some(connector) = self.connectors.remove(&id) else { return };
         self.dials = self.dials + connector.dials;
@@ -267,8 +271,8 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Handles an event of a connector. Events about earlier operations and generations are ignored, as are
-    /// all events while the connector does not run.
+    /// Handles an event from a connector. Events about earlier operations or generations are ignored, and so is
+    /// everything while the connector isn't running.
     pub fn handle_connector(&mut self, id: ConnectorId, input: ConnectorInput, now: Now) {
         self.detect_freeze(now);
         let Some(connector) = self.connectors.get_mut(&id) else { return };
@@ -276,7 +280,7 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Adds a topology whose strategy does not run yet. It replaces a topology with the same name.
+    /// Adds a topology whose strategy hasn't started yet, replacing any with the same name.
     pub fn add_topology(&mut self, spec: TopologySpec, now: Now) {
         self.remove_topology(&spec.name, now);
         self.topologies.insert(spec.name.clone(), Topology::new(spec));
@@ -306,8 +310,8 @@ impl Membership {
     /// Sets whether a node is `leaving` as soon as it disappears from the lists of a topology. An empty list never has
     /// this effect. Without a call, a missing node keeps its state until it is removed.
     pub fn set_missing_is_leaving(&mut self, name: &TopologyName, is_leaving: bool, now: Now) {
-        if let Some(topology) =
-            self.topologies.get_mut(name).filter(|it| it.departures.is_enabled != is_leaving)
+        if let Some(topology) = self.topologies.get_mut(name)
+            && topology.departures.is_enabled != is_leaving
         {
             topology.departures.is_enabled = is_leaving;
             self.refresh_unconfirmed(name, now);
@@ -315,7 +319,7 @@ impl Membership {
         }
     }
 
-    /// Handles a changed configuration of the strategy. The members stay until the new source has answered.
+    /// Handles a change to the strategy's configuration. The members stay until the new source has answered.
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
         let Some(topology) = self.topologies.get_mut(name) else { return };
         topology.replace_source(now);
@@ -348,7 +352,7 @@ impl Membership {
         self.finish(now);
     }
 
-    /// Handles the start of a topology's strategy. Its first report must be a list.
+    /// Handles a topology's strategy starting. Its first report must be a list.
     pub fn strategy_started(&mut self, name: &TopologyName, now: Now) {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.start(now);
@@ -357,7 +361,7 @@ impl Membership {
         }
     }
 
-    /// Handles the end of a topology's strategy. Its nodes stay as they are until it runs again.
+    /// Handles a topology's strategy stopping. Its nodes stay as they are until it runs again.
     pub fn strategy_stopped(&mut self, name: &TopologyName, now: Now) {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.stop(now.instant);
@@ -369,6 +373,7 @@ impl Membership {
         self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.set_health(health, reason, now.instant);
+            // Attempts that were waiting for the strategy's first list go ahead if it fails.
             self.resume_attempts(now);
             self.finish(now);
         }
@@ -400,10 +405,12 @@ impl Membership {
         now: Now,
     ) -> Result<usize, ReportRefused> {
         self.detect_freeze(now);
+
         let local = self.local.as_ref().map(Node::name);
         let Some(topology) = self.topologies.get_mut(name) else {
             return Err(ReportRefused::UnknownTopology(name.clone()));
         };
+
         let living =
             |node: &NodeName| self.records.get(node).map(|it| it.living(now.instant)).unwrap_or_default();
         let result = topology.handle_report(report, local, living, now).map(|accepted| {
@@ -425,13 +432,15 @@ impl Membership {
             reported.absence().is_some()
                 || (is_dead && reported.is_heartbeat && reported.node.lease().is_none())
         };
-        let topologies = self.topologies.iter_mut().filter(|(_, it)| it.get(node).is_some_and(is_gone));
-        let names: Vec<_> = topologies
-            .map(|(name, topology)| {
+
+        // Remove the node everywhere first, so that the events don't show it half gone.
+        let mut names = Vec::new();
+        for (name, topology) in &mut self.topologies {
+            if topology.get(node).is_some_and(is_gone) {
                 topology.remove(node);
-                name.clone()
-            })
-            .collect();
+                names.push(name.clone());
+            }
+        }
         for name in &names {
             let reason = ReasonCode::Forgotten.because("an operator removed the node");
             self.update(node, &Cause::new(name, Some(reason)), now);
@@ -440,10 +449,11 @@ impl Membership {
         names
     }
 
-    /// Handles the changes of nodes in a topology.
+    /// Updates the members of the nodes that have changed in a topology.
     fn apply(&mut self, topology: &TopologyName, changes: Vec<NodeChange>, now: Now) {
         for NodeChange { node, recovery, reason } in changes {
             let report = self.topologies.get(topology).and_then(|topology| topology.get(&node));
+            // A heartbeat that anyone could have sent must not fake a restart, or reset the backoff.
             let is_overruled =
                 self.records.get(&node).zip(report).is_some_and(|(it, report)| it.overrules(report));
             let recovery = if is_overruled { Recovery::None } else { recovery };
@@ -451,7 +461,7 @@ impl Membership {
         }
     }
 
-    /// Decides again about the nodes that a topology does not confirm, because their deadlines have changed.
+    /// Re-decides a topology's unconfirmed nodes after their deadlines have changed.
     fn refresh_unconfirmed(&mut self, name: &TopologyName, now: Now) {
         let unconfirmed = self.topologies.get(name).into_iter().flat_map(Topology::unconfirmed);
         for node in Vec::from_iter(unconfirmed.map(|(node, _)| node.clone())) {
@@ -459,8 +469,9 @@ impl Membership {
         }
     }
 
-    /// Ends each input: derives the members of changed connections, removes nodes that are due, starts
-    /// operations, and updates the statuses. Removals precede operations, so that no removed node is dialled.
+    /// Runs after every input. It updates the members whose connections have changed, removes the nodes that are due,
+    /// starts operations and updates the statuses. Removals come before operations, so that we never dial a removed
+    /// node.
     fn finish(&mut self, now: Now) {
         self.refresh_listing(now);
         let is_draining = self.local.as_ref().is_some_and(Node::is_leaving);
@@ -472,17 +483,24 @@ impl Membership {
             // and the daemon's own connections tell it that.
             connector.is_draining = is_draining || (is_terminating && connector.spec.connections_persist);
             let changes = connector.take_changes();
-            if !changes.is_empty() {
-                self.connections_changed(id, changes, now);
+            self.connections_changed(id, changes, now);
+        }
+
+        // A removal can end the connection that kept the node in another topology, so repeat until nothing changes.
+        let topologies: Vec<_> = self.topologies.keys().cloned().collect();
+        let mut has_removed = true;
+        while has_removed {
+            has_removed = false;
+            for name in &topologies {
+                has_removed |= self.expire(name, now);
             }
         }
-        let topologies: Vec<_> = self.topologies.keys().cloned().collect();
-        // A removal can end the connection for which another topology has kept the node.
-        while topologies.iter().filter(|name| self.expire(name, now)).count() > 0 {}
+
         for (id, connector) in &mut self.connectors {
             connector.start_due(now, heartbeat_filter(&self.topologies, *id, now));
             self.effects.extend(connector.take_effects());
         }
+
         self.publish_statuses(now);
     }
 
@@ -544,6 +562,7 @@ impl Membership {
         let due = self.topologies.values().filter_map(Topology::poll_timeout).min();
         let delay = due.map_or(Duration::ZERO, |due| now.instant.saturating_duration_since(due));
         if delay >= FROZEN_MIN {
+            debug!(?delay, "daemon was frozen, postponing deadlines");
             self.topologies.values_mut().for_each(|topology| topology.skip(delay, now.instant));
             for name in Vec::from_iter(self.topologies.keys().cloned()) {
                 self.refresh_unconfirmed(&name, now);
@@ -551,7 +570,7 @@ impl Membership {
         }
     }
 
-    /// Returns the new operations for the connectors, in order, and removes them.
+    /// Takes the pending operations for the connectors, in order.
     #[must_use]
     pub fn take_effects(&mut self) -> Vec<Effect> {
         std::mem::take(&mut self.effects)
@@ -564,11 +583,12 @@ impl Membership {
         std::mem::take(&mut self.confirmations)
     }
 
-    /// Returns the new events, in order and with consecutive revisions, and removes them.
+    /// Takes the pending events, which have consecutive revisions.
     #[must_use]
     pub fn take_events(&mut self) -> Vec<Event> {
         if self.overview.is_isolated {
-            // A subscriber that acts on each event must not remove all members except the last one.
+            // Isolation only begins with the last loss. Flag the ones just before it too, or a subscriber that acts on
+            // each event would drop every member but one.
             let last_losses =
                 self.events.iter_mut().rev().take_while(|event| event.kind != EventKind::NodeUp);
             last_losses.for_each(|event| event.is_isolated = true);
@@ -590,14 +610,14 @@ impl Membership {
         }
     }
 
-    /// Returns the numbers of attempts to connect, by their outcome.
+    /// Returns the connection attempts so far, by outcome.
     #[must_use]
     pub fn dials(&self) -> Dials {
         self.connectors.values().fold(self.dials, |dials, connector| dials + connector.dials)
     }
 
-    /// Whether the failure detector can find the death of each member that sends heartbeats. Then the
-    /// heartbeats can be rare.
+    /// Whether the failure detector would notice the death of every member that sends heartbeats. If so, heartbeats can
+    /// be infrequent.
     #[must_use]
     pub fn is_monitored(&self) -> bool {
         self.overview.needing_heartbeats.is_empty()
@@ -624,7 +644,7 @@ impl Membership {
     }
 }
 
-/// Returns a function that finds a heartbeat of a node since a time, in the topologies of a connector.
+/// Returns a function that tells whether any of a connector's topologies has heard from a node since a given time.
 fn heartbeat_filter(
     topologies: &BTreeMap<TopologyName, Topology>,
     connector: ConnectorId,

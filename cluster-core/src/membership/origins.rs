@@ -1,5 +1,7 @@
-//! A member merges the reports of its lists with its own description. A restart of the daemon must separate them
-//! again, because each is replaced at its own time.
+//! Remembers where a member's addresses and attributes came from.
+//!
+//! A member merges what the lists report with what the node says about itself. After a restart we have to pull them
+//! apart again, because each gets replaced at a different time.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -10,14 +12,15 @@ use crate::{
     node::Node,
 };
 
-/// Returns the origins for a member with these reports of lists, and these addresses in heartbeats. Returns `None` if
-/// it has only one origin.
+/// Works out what to save for a member, given its list entries and its heartbeats' addresses. Returns `None` if
+/// everything has the same origin.
 pub(super) fn save<'a>(
     member: &Member,
     lists: impl Iterator<Item = (&'a TopologyName, &'a Node)> + Clone,
     heartbeats: impl Iterator<Item = (TopologyName, Vec<String>)>,
     description: Option<&Node>,
 ) -> Option<Arc<Origins>> {
+    // Without a list, it all comes from the node itself.
     lists.clone().next()?;
     let partial = lists.filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
     let origins = Origins {

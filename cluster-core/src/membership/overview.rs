@@ -1,8 +1,9 @@
-//! Facts about the whole cluster, which follow from the decisions about its members.
+//! Cluster-wide facts that follow from the decisions about individual members, such as whether we're isolated.
 
 use std::{sync::Arc, time::Instant};
 
 use imbl::OrdSet;
+use tracing::debug;
 
 use super::decision::Contact;
 use crate::{
@@ -18,7 +19,7 @@ pub(super) struct Overview {
     pub(super) unconfirmed: OrdSet<NodeName>,
     /// See [`Snapshot::unwatched`](crate::Snapshot::unwatched).
     pub(super) unwatched: OrdSet<NodeName>,
-    /// Members that only their heartbeats can show as dead.
+    /// Members whose death only missing heartbeats would reveal.
     pub(super) needing_heartbeats: OrdSet<NodeName>,
     /// See [`Snapshot::is_isolated`](crate::Snapshot::is_isolated).
     pub(super) is_isolated: bool,
@@ -46,7 +47,8 @@ pub(super) struct Standing {
 }
 
 impl Overview {
-    /// Continues after a restart of the daemon. A member that is still lost then does not begin an isolation.
+    /// Picks up after a restart. Every member starts out as lost, so that one that still is doesn't begin a new
+    /// isolation.
     ///
     /// This is the only place where the wall clock affects endpoints, because nothing else spans a restart.
     pub(super) fn restore<'a>(
@@ -55,6 +57,7 @@ impl Overview {
         now: Now,
     ) -> Self {
         let mut overview = Self { is_isolated, ..Self::default() };
+
         for member in members {
             overview.remote.lost.insert(member.name.clone());
             if member.state == MemberState::Down {
@@ -66,6 +69,7 @@ impl Overview {
         }
 
         let last_loss = overview.reach.outages.values().map(|outage| outage.since).max();
+        // Unless we were already isolated, the restart itself counts as the moment we lost contact.
         overview.reach.cut_off_at = if is_isolated { last_loss } else { Some(now.instant) };
         overview
     }
@@ -95,13 +99,18 @@ impl Overview {
         }
 
         let is_none_lost = self.remote.lost.is_empty() && self.nearby.lost.is_empty();
-        self.is_isolated = match contact {
+        let is_isolated = match contact {
             _ if self.has_contact() => false,
+            // Only a fresh loss begins an isolation.
             Some(Contact::Lost) if !was_lost => true,
             // The last lost member has left after all, or an operator has removed it.
             None if was_lost && is_none_lost && !has_expired => false,
             _ => self.is_isolated,
         };
+        if is_isolated != self.is_isolated {
+            debug!(is_isolated, "isolation changed");
+            self.is_isolated = is_isolated;
+        }
     }
 
     /// Only another machine shows that the network works. Without one, the cluster doesn't need the network.

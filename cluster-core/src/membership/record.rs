@@ -1,5 +1,5 @@
-//! The part of the evidence that belongs to no topology: the results of the failure detector, and the newest
-//! description of the node by itself.
+//! The evidence about a member that doesn't belong to any topology: the failure detector's results, and the node's
+//! latest description of itself.
 
 use std::{
     net::IpAddr,
@@ -18,7 +18,7 @@ use crate::{
     time::{Now, later},
 };
 
-/// Time after a restart of the daemon in which the saved incarnation of a member takes precedence over an earlier one.
+/// How long after a restart a member's saved incarnation takes precedence over an earlier one.
 /// Gossip waits as long for an incarnation that has become silent.
 const SAVED_INCARNATION_MAX: Duration = Duration::from_secs(10);
 
@@ -30,10 +30,10 @@ pub(super) struct Record {
     heartbeat: Option<Node>,
     /// Description in the answers to the failure detector, while they arrive. They may be of another incarnation.
     answer: Option<Node>,
-    /// Last result of the failure detector for the incarnation in `description`, unless that incarnation answers.
+    /// The failure detector's last result for the incarnation in `description`. A current answer overrides it.
     last: LastResult,
     damping: Damping,
-    /// Until when the incarnation from before a restart of the daemon counts as living.
+    /// Until when the incarnation saved before the restart counts as alive.
     saved_until: Option<Instant>,
     /// Whether the heartbeats are ignored until then, because they come from an earlier incarnation.
     ignores_heartbeats: bool,
@@ -68,6 +68,7 @@ impl Record {
         let saved_until = saved.is_up().then(|| later(now.instant, SAVED_INCARNATION_MAX));
         let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
         record.unreachable_hosts.clone_from(&saved.evidence.unreachable_hosts);
+
         if codes.any(|code| code == ReasonCode::Unanswered) {
             record.handle_unanswered();
         }
@@ -80,9 +81,9 @@ impl Record {
 
     /// Chooses the newest description. `heartbeat` is the one in the current heartbeats.
     ///
-    /// The failure detector is the better carrier: it repairs lost changes, and finds the end of an incarnation
-    /// sooner. So while the node answers, a heartbeat counts only if it is the first to show a later incarnation.
-    /// Each carrier has already chosen between starts that overlap (rule 7).
+    /// The failure detector is the better channel: it repairs lost updates, and notices sooner when an incarnation
+    /// ends. So while the node answers, a heartbeat only counts if it's the first to show a later incarnation. Each
+    /// channel has already chosen between overlapping incarnations (rule 7).
     pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
         // A later incarnation may be real, as after a rollback. So it counts as new when the answers have ended.
         let is_held = |it: &&ReportedNode| {
@@ -90,9 +91,13 @@ impl Record {
                 && self.answer.as_ref().is_none_or(|answer| it.node.incarnation() > answer.incarnation())
         };
         let heartbeat = heartbeat.filter(|it| !is_held(it)).map(|it| &it.node);
+
+        // Just after a restart, the saved incarnation gets a chance to be heard before an earlier one replaces it.
         let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
         self.ignores_heartbeats = self.saved_until.is_some() && heartbeat.is_some_and(is_earlier);
         let heartbeat = if self.ignores_heartbeats { None } else { heartbeat };
+
+        // An unchanged heartbeat must not undo what an answer has told us since.
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();
         let current = if has_changed || self.heartbeat == self.description { heartbeat } else { None };
@@ -108,12 +113,13 @@ impl Record {
             (None, Some(heartbeat)) => self.adopt(heartbeat.clone()),
             (None, None) => {}
         }
+
         if self.answers() {
             self.last = LastResult::Answered;
         }
     }
 
-    /// Replaces the description. The results for one incarnation do not apply to another one.
+    /// Replaces the description. Results about one incarnation don't carry over to another.
     fn adopt(&mut self, description: Node) {
         if self.description.is_some() && self.incarnation() != description.incarnation() {
             self.damping = Damping::default();
@@ -128,12 +134,14 @@ impl Record {
     pub(super) fn handle_observation(&mut self, observation: Observation, now: Now) {
         let answered = self.answers();
         self.answer = None;
+        // A real answer or verdict replaces what we saved. A missed first probe doesn't.
         if observation != Observation::Unanswered {
             self.saved_until = None;
         }
         match observation {
             Observation::Alive(answer) => {
                 if answered && answer.incarnation().is_some() {
+                    // The detector has already chosen this incarnation over the last one, whatever the heartbeats say.
                     self.adopt(answer.clone());
                 }
                 self.answer = Some(answer);
@@ -149,10 +157,13 @@ impl Record {
             }
             Observation::Dead { liveness, .. } => {
                 match liveness {
+                    // Only the network flaps. A daemon that stops or freezes gets a clean slate.
                     Liveness::Unreachable if answered => self.damping.handle_loss(now.instant),
                     Liveness::Unreachable => {}
                     _ => self.damping = Damping::default(),
                 }
+
+                // A changed verdict doesn't restart the time until the member is removed.
                 let since = if let LastResult::Dead { since, .. } = self.last { since } else { now };
                 self.last = LastResult::Dead { liveness, since };
             }
@@ -160,7 +171,8 @@ impl Record {
         }
     }
 
-    /// Handles a new connection. An incarnation that has left and ended opens none, so a later one runs without a daemon.
+    /// Handles a new connection. An incarnation that has left and stopped can't have opened it, so a later one must be
+    /// running without a daemon.
     pub(super) fn handle_handshake(&mut self) {
         let has_ended = matches!(self.last, LastResult::Dead { .. }) && self.heartbeat.is_none();
         self.description.take_if(|description| has_ended && description.has_left());
@@ -174,7 +186,7 @@ impl Record {
         };
     }
 
-    /// Whether the member has become unreachable at this time or later.
+    /// Whether the member became unreachable at or after this time.
     pub(super) fn is_lost_since(&self, time: Instant) -> bool {
         matches!(self.last, LastResult::Dead { liveness: Liveness::Unreachable, since } if since.instant >= time)
     }
@@ -189,20 +201,21 @@ impl Record {
         (self.answer, self.last, self.damping, self.unreachable_hosts) = Default::default();
     }
 
-    /// Forgets a description that neither heartbeats nor answers have carried, or can still carry.
+    /// Handles a member without heartbeats. Its description can only be kept current if it has answered the failure
+    /// detector.
     pub(super) fn drop_heartbeats(&mut self) {
         if !self.has_answered() {
             self.description = None;
         }
     }
 
-    /// Returns whether the member needs a new answer from now on.
+    /// Returns whether flap damping has just run out, so that the member must answer once more.
     pub(super) fn handle_timeout(&mut self, now: Instant) -> bool {
         self.saved_until.take_if(|until| *until <= now);
         self.damping.handle_timeout(now)
     }
 
-    /// Returns when the damping of the member ends, or an earlier incarnation replaces the saved one.
+    /// Returns when flap damping ends, or when an earlier incarnation may replace the saved one.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let saved_until = if self.ignores_heartbeats { self.saved_until } else { None };
         self.damping.poll_timeout().into_iter().chain(saved_until).min()
@@ -254,7 +267,7 @@ impl Record {
         report.is_unauthenticated && self.is_protected()
     }
 
-    /// Whether the member answers, or its first probe after a restart of the daemon runs.
+    /// Whether the member answers, or did before the restart and is still on its first probe.
     fn is_protected(&self) -> bool {
         self.answer.as_ref().map_or(matches!(self.last, LastResult::Answered), |answer| !answer.has_left())
     }

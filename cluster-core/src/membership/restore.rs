@@ -1,5 +1,5 @@
-//! Restores the evidence about the members after a restart of the daemon. They keep their state until new
-//! evidence arrives, so a restart alone causes no event.
+//! Restores the evidence about the members when the daemon restarts. They keep their state until new evidence arrives,
+//! so a restart by itself causes no events.
 
 use std::sync::Arc;
 
@@ -22,6 +22,7 @@ impl Membership {
         awaits_local: bool,
         now: Now,
     ) {
+        // No source is left to confirm or replace the saved listing.
         if self.topologies.is_empty() {
             self.saved_listing = None;
         }
@@ -29,9 +30,11 @@ impl Membership {
             // If the first list does not contain the local node, it is still leaving.
             self.topologies.values_mut().for_each(|topology| topology.departures.reset(1));
         }
+
         let members: Vec<Arc<Member>> = self.members.values().cloned().collect();
         for member in &members {
             if member.is_self && awaits_local && self.local.is_none() {
+                // Stand in for the local node until its connector reports it.
                 self.local = Some(origins::described(member, false));
             }
             if member.is_self || self.local_name() == Some(&member.name) {
@@ -40,10 +43,13 @@ impl Membership {
             self.restore_evidence(member, now);
         }
         self.update_listing();
+
+        // Only decide once all the evidence is back. Members whose topologies are gone leave here.
         for member in &members {
             let cause = self.removal_cause(member);
             self.update(&member.name, &cause, now);
         }
+
         for name in topologies {
             if !self.topologies.contains_key(name) {
                 self.publish_topology(name, Some("the topology is not configured any more".into()), now);
@@ -63,6 +69,7 @@ impl Membership {
                 connector.restore(&member.name, report, now);
             }
         }
+
         let saved = &member.evidence;
         let mut description = origins::described(member, is_listed);
         if let Some(failure) = &saved.failure {

@@ -1,4 +1,4 @@
-//! Status of the topologies.
+//! Derives each topology's status from its strategy and its connector.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::{
 };
 
 impl Membership {
-    /// Updates the status of each topology. A change of the health or its reason causes an event.
+    /// Updates every topology's status. Only a change in its health or the reason causes an event.
     pub(super) fn publish_statuses(&mut self, now: Now) {
         let removed =
             Vec::from_iter(self.statuses.keys().filter(|name| !self.topologies.contains_key(*name)).cloned());
@@ -22,6 +22,7 @@ impl Membership {
             self.statuses.remove(name);
             self.publish_topology(name, Some("the topology was removed".into()), now);
         }
+
         let mut changed = Vec::new();
         for (name, topology) in &self.topologies {
             let old = self.statuses.get(name);
@@ -30,6 +31,7 @@ impl Membership {
                 changed.push((name.clone(), new));
             }
         }
+
         for (name, new) in changed {
             let reason = new.reason.clone();
             let old = self.statuses.get(&name);
@@ -80,6 +82,7 @@ impl Membership {
 
     fn health(&self, topology: &Topology) -> (Health, Option<Reason>) {
         let (health, reason) = topology.health();
+        // The strategy's own trouble comes first.
         if !matches!(health, Health::Starting | Health::Running) {
             return (health, reason);
         }

@@ -1,51 +1,51 @@
-//! Budget of unanswered pings, and the back-off of an overloaded daemon.
+//! Limits the unanswered pings, and slows an overloaded daemon down.
 //!
-//! A round may leave a limited number of probes unanswered, and each ack makes room for a further one. So the traffic
-//! follows the speed of the answers, as with the congestion window of TCP.
+//! Each round may leave only so many probes unanswered, and every ack makes room for another. Traffic therefore follows
+//! the pace of the answers, much like TCP's congestion window.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use crate::{message::NodeId, peers::around};
 
-/// Number of running probes above which new peers wait. Peers that are expected to answer wait above twice as
-/// many. So Linux searches about 300 or 600 absent neighbours at a time, and has room for 1,024.
+/// How many probes may run before new peers have to wait. Peers that we expect to answer get twice as many. That has
+/// Linux resolving about 300 or 600 absent neighbors at a time, in a table with room for 1,024.
 const PROBES_MAX: usize = 64;
-/// Largest factor for the time of a round. It is the default of Lifeguard's local health multiplier.
+/// How far a round can be stretched. This is the default for Lifeguard's local health multiplier.
 const MULTIPLIER_MAX: u32 = 8;
-/// Rounds that a round trip may take without a back-off. By default, these are 250 ms.
+/// How many rounds a round trip may take before we slow down. By default that is 250 ms.
 const ROUND_TRIP_ROUNDS: u32 = 5;
-/// Maximum number of datagrams for which the end of a round waits, so that a flood cannot stop the probes. It is
-/// more than the receive buffer of a daemon holds.
+/// How many queued datagrams may hold up the end of a round, so that a flood can't stall the probes. It's more than a
+/// daemon's receive buffer holds.
 const BACKLOG_DATAGRAMS_MAX: usize = 4_096;
 
-/// Urgency of a ping. The most urgent variant is first.
+/// How urgent a ping is, from most to least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
     /// The peer may just have died.
     Urgent,
     /// The peer is up, or has sent a message.
     Expected,
-    /// A list can have thousands of machines that do not exist.
+    /// The peer is merely listed, and a list can have thousands of machines that don't exist.
     Listed,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
-    /// Number of probes whose pings of this round are unanswered.
+    /// How many probes have unanswered pings in this round.
     unanswered: usize,
-    /// Peers that wait for a probe, by [`Priority`].
+    /// Peers waiting for a probe, by [`Priority`].
     expected: BTreeSet<NodeId>,
     listed: BTreeSet<NodeId>,
-    /// Last round trips. The shortest counts, so that one slow peer causes no back-off.
+    /// The latest round trips. Only the shortest counts, so that one slow peer doesn't slow everything down.
     round_trips: [Duration; 4],
     /// Smoothed round trip, as in [RFC 6298](https://www.rfc-editor.org/rfc/rfc6298#section-2).
     smoothed: Option<Duration>,
-    /// Datagrams that count for [`BACKLOG_DATAGRAMS_MAX`].
+    /// Datagrams counted toward [`BACKLOG_DATAGRAMS_MAX`] in this round.
     backlog: usize,
 }
 
 impl Priority {
-    /// Returns the share of the budget. The lowest one allows 80 absent machines per second.
+    /// Returns how much of the budget this priority may use. The lowest allows for 80 absent machines per second.
     fn unanswered_max(self) -> usize {
         match self {
             Self::Urgent => 64,
@@ -56,7 +56,7 @@ impl Priority {
 }
 
 impl Budget {
-    /// Counts the pings of one probe. Returns `false` if they have to wait.
+    /// Charges one probe's pings to the budget. Returns `false` if they have to wait.
     pub(crate) fn spend(&mut self, priority: Priority) -> bool {
         let has_room = self.unanswered < priority.unanswered_max();
         self.unanswered += usize::from(has_room);
@@ -68,10 +68,11 @@ impl Budget {
     }
 
     pub(crate) fn begin_round(&mut self) {
-        (self.unanswered, self.backlog) = (0, 0);
+        self.unanswered = 0;
+        self.backlog = 0;
     }
 
-    /// Counts a batch of datagrams after which further ones wait. Returns whether the round has waited long enough.
+    /// Counts a batch of datagrams that has more queued behind it. Returns whether the round has waited long enough.
     pub(crate) fn add_backlog(&mut self, datagrams: usize) -> bool {
         self.backlog = self.backlog.saturating_add(datagrams);
         self.backlog >= BACKLOG_DATAGRAMS_MAX
@@ -89,20 +90,20 @@ impl Budget {
         self.smoothed.map_or(timeout / 4, |smoothed| (4 * smoothed).min(2 * timeout))
     }
 
-    /// Returns the time of a round, which is `usual` in a healthy cluster.
+    /// Returns how long a round lasts, which is `usual` in a healthy cluster.
     pub(crate) fn round_time(&self, usual: Duration) -> Duration {
         let round_trip = self.round_trips.into_iter().min().unwrap_or_default();
         (round_trip / ROUND_TRIP_ROUNDS).clamp(usual, usual * MULTIPLIER_MAX)
     }
 
-    /// Lets a peer wait for a probe.
+    /// Queues a peer for a probe.
     pub(crate) fn enqueue(&mut self, id: NodeId) {
         if !self.expected.contains(&id) {
             self.listed.insert(id);
         }
     }
 
-    /// Marks a peer as expected to answer, if it waits.
+    /// Moves a queued peer ahead, because we expect it to answer.
     pub(crate) fn expect(&mut self, id: NodeId) {
         self.expected.extend(self.listed.take(&id));
     }
@@ -112,14 +113,15 @@ impl Budget {
         self.listed.remove(&id);
     }
 
-    /// Takes the next peer, if the budget allows a further probe. Each node begins at its own position, so that
-    /// nodes that start together ping different peers.
+    /// Takes the next peer, if the budget allows another probe. Each node starts from its own position in the ring, so
+    /// that nodes that start together ping different peers.
     pub(crate) fn dequeue(&mut self, own: NodeId, probes: usize) -> Option<(NodeId, Priority)> {
         let (queue, priority, probes_max) = if self.expected.is_empty() {
             (&mut self.listed, Priority::Listed, PROBES_MAX)
         } else {
             (&mut self.expected, Priority::Expected, 2 * PROBES_MAX)
         };
+
         if probes >= probes_max || self.unanswered >= priority.unanswered_max() {
             return None;
         }

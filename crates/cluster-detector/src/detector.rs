@@ -1,4 +1,4 @@
-//! State machine of the failure detector.
+//! The failure detector's state machine. This file has its inputs and timers, and the submodules do the work.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -7,6 +7,7 @@ use std::{
 };
 
 use cluster_core::{NodeName, Suspicion};
+use tracing::debug;
 
 use self::{broadcasts::Broadcasts, turns::Turns};
 use crate::{
@@ -32,16 +33,15 @@ mod repair;
 mod sending;
 mod turns;
 
-/// Time between two pings of an observer: SWIM's protocol period. With the acks, a daemon sends four datagrams per
-/// second at rest.
+/// How often an observer pings: SWIM's protocol period. Counting acks, an idle daemon sends four datagrams per second.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// Number of first acks in one interval that shows that the cluster is forming.
+/// How many first acks in one interval show that the cluster is still forming.
 const FORMING_NEWCOMERS_MIN: usize = 3;
 
-/// Failure detector of one daemon. The [crate](crate) describes the protocol.
+/// One daemon's failure detector. The [crate] documentation describes the protocol.
 ///
 /// 1. Follow the membership with [`Detector::set_local`], [`Detector::set_member`] and [`Detector::remove_member`].
-/// 2. Pass on all received messages and results of ports: [`Detector::handle_message`], [`Detector::handle_port`].
+/// 2. Pass in every message and port test result: [`Detector::handle_message`], [`Detector::handle_port`].
 /// 3. At the time of [`Detector::poll_timeout`], call [`Detector::handle_timeout`].
 /// 4. After each input, take all outputs with [`Detector::poll_output`].
 #[derive(Debug)]
@@ -53,9 +53,9 @@ pub struct Detector {
     version: u64,
     pub(crate) peers: Peers,
     pub(crate) subscribers: Subscribers,
-    /// Peers that are pinged in each interval.
+    /// The peers that we ping in every interval.
     observed: BTreeSet<NodeId>,
-    /// Number of intervals since the last ping of the own observer.
+    /// Intervals since our own observer last pinged us.
     unobserved_intervals: u32,
     /// Number of peers whose first ack has arrived in this interval.
     newcomers: usize,
@@ -66,17 +66,17 @@ pub struct Detector {
     budget: Budget,
     /// Indirect pings that the current input has requested.
     requests: Vec<Target>,
-    /// Sender of the last nack.
+    /// The witness that replied most recently.
     last_witness: Option<NodeId>,
     /// Number of ports that were tested in this interval to verify alerts.
     verified_ports: u32,
-    /// End of the time in which TCP is used too.
+    /// Until when messages go out by TCP as well.
     tcp_until: Option<Instant>,
-    /// Observed peer whose digest has differed in this interval.
+    /// An observed peer whose digest differed from ours in this interval.
     disagreement: Option<(NodeId, Digest)>,
     turns: Turns,
     broadcasts: Broadcasts,
-    /// Time of the last message of any member.
+    /// When we last heard from any member.
     pub(crate) received_at: Instant,
     /// Number of rounds since then.
     silent_rounds: u32,
@@ -133,7 +133,7 @@ impl Detector {
         self.local.node.name()
     }
 
-    /// Whether the local daemon has sent a message itself. All watchers have the same id, so the run decides.
+    /// Whether we sent a message ourselves. All watchers share an id, so the run tells them apart.
     pub(crate) fn is_own(&self, message: &Message) -> bool {
         message.sender == self.id && message.revision.run == self.local.revision.run
     }
@@ -144,7 +144,7 @@ impl Detector {
         self.peers.get(NodeId::of(name)).is_some_and(Peer::is_alive)
     }
 
-    /// Returns the evidence for the death of a member, until it answers again.
+    /// Returns the evidence that a member is dead, until it answers again.
     #[must_use]
     pub fn suspicion(&self, name: &NodeName) -> Option<&Suspicion> {
         self.peers.get(NodeId::of(name))?.suspicion.as_deref()
@@ -181,12 +181,14 @@ impl Detector {
 
     /// Changes the description of the local node, and sends it to all subscribers. The name must be the same.
     pub fn set_local(&mut self, mut local: Description, now: Instant) {
+        // These fields are the detector's own, and must not count as a change.
         local.revision = self.local.revision;
         local.observer = self.local.observer;
         local.topologies.clone_from(&self.local.topologies);
         if local != self.local {
             local.revision.advance();
-            (self.version, self.local) = (local.version(), local);
+            self.version = local.version();
+            self.local = local;
             self.broadcasts.add_description();
             self.send_description_copy();
             self.finish(now);
@@ -203,18 +205,21 @@ impl Detector {
         }
     }
 
-    /// Adds a member, or changes its location. A member that `is_expected` to answer, for example because it
-    /// sends heartbeats, does not wait for the first probes of the others. Until it answers, witnesses are queried
-    /// about it.
+    /// Adds a member, or changes its location. A member that `is_expected` to answer, for example because it sends
+    /// heartbeats, jumps the queue for first probes. Until it answers, we also ask witnesses about it.
     pub fn set_member(&mut self, name: &NodeName, location: Location, is_expected: bool, now: Instant) {
         let id = NodeId::of(name);
         if id == self.id {
             return;
         }
-        if self.peers.locate(id, name, location, now) && !self.peers.alive().contains(&id) {
+
+        // A silent peer may answer at its new location, so its probe starts over.
+        let has_moved = self.peers.locate(id, name, location, now);
+        if has_moved && !self.peers.alive().contains(&id) {
             self.probes.remove(&id);
             self.budget.enqueue(id);
         }
+
         self.peers.update(id, |peer| {
             peer.is_expected = is_expected;
             peer.is_listed = true;
@@ -239,8 +244,14 @@ impl Detector {
             self.peers.locate(id, name, Location::at(address.ip()), now);
             self.peers.update(id, |peer| peer.is_expected = true);
         }
+
         let Some(peer) = self.peers.get_mut(id) else { return };
-        peer.joins.extend(join.map(str::to_owned).filter(|topology| !peer.joins.contains(topology)));
+        if let Some(topology) = join.map(str::to_owned)
+            && !peer.joins.contains(&topology)
+        {
+            peer.joins.push(topology);
+        }
+
         if peer.is_alive() {
             // The node is a member of another topology, and this one needs an answer too.
             self.confirm_member(name, now);
@@ -250,20 +261,21 @@ impl Detector {
         }
     }
 
-    /// Whether the first probe of a peer, or any other, has not ended yet.
+    /// Whether a probe of a peer is running, or its first one is still queued.
     pub(crate) fn is_probing(&self, id: NodeId) -> bool {
         self.probes.contains_key(&id) || self.peers.get(id).is_some_and(|peer| peer.liveness().is_none())
     }
 
-    /// Marks a member that was just added as one that answered before the local daemon restarted. Until its
-    /// first probe ends, an earlier incarnation cannot replace it. If its machine runs, it has the grace period.
+    /// Marks a newly added member as one that was answering before this daemon restarted. Until its first probe ends,
+    /// an earlier incarnation can't replace it, and if its machine is up it gets the grace period.
     pub fn restore_member(&mut self, name: &NodeName, incarnation: Option<u64>) {
         if let Some(peer) = self.peers.get_mut(NodeId::of(name)).filter(|peer| peer.liveness().is_none()) {
-            (peer.is_restored, peer.incarnation) = (true, incarnation);
+            peer.is_restored = true;
+            peer.incarnation = incarnation;
         }
     }
 
-    /// Probes a member, and reports its next ack even if nothing has changed. It serves
+    /// Probes a member, and reports its next ack even if nothing has changed. Call it for the result of
     /// [`Membership::take_confirmations`](cluster_core::Membership::take_confirmations).
     pub fn confirm_member(&mut self, name: &NodeName, now: Instant) {
         let id = NodeId::of(name);
@@ -273,7 +285,7 @@ impl Detector {
         }
     }
 
-    /// Reports the result about a node again, because it has become a member after the detector began to watch it.
+    /// Repeats the result for a node that only became a member after the detector had begun to watch it.
     pub fn report_again(&mut self, name: &NodeName, now: Instant) {
         let Some(peer) = self.peers.get(NodeId::of(name)) else { return };
         if let Some(liveness) = peer.liveness() {
@@ -290,11 +302,12 @@ impl Detector {
         let endpoints = self.endpoints([&id]);
         if let Some(peer) = self.peers.remove(id).filter(|peer| peer.is_alive() && !peer.has_left) {
             self.send(endpoints, Body::Unsubscribe);
-            // If the member has just died, it names no other observer.
+            // If the member has just died, it will never name another observer, so our subscribers must take over.
             if peer.observer == Some(self.id) {
                 self.send_news(Body::Unobserved(id));
             }
         }
+
         self.probes.remove(&id);
         self.budget.remove(id);
         self.finish(now);
@@ -319,18 +332,26 @@ impl Detector {
         self.send(destinations, Body::Forget(NodeId::of(name)));
     }
 
-    /// Handles all deadlines that have passed. Pass the datagrams that wait to [`Detector::handle_message`]
-    /// first, or use [`Detector::handle_backlog`].
+    /// Handles all deadlines that have passed. Pass any queued datagrams to [`Detector::handle_message`] first, or use
+    /// [`Detector::handle_backlog`].
     pub fn handle_timeout(&mut self, now: Instant) {
-        self.tcp_until.take_if(|until| *until <= now);
-        if self.round_at.take_if(|due| *due <= now).is_some() {
+        if self.tcp_until.is_some_and(|until| until <= now) {
+            debug!("TCP fallback ended");
+            self.tcp_until = None;
+        }
+
+        if self.round_at.is_some_and(|due| due <= now) {
+            self.round_at = None;
             self.run_round(now);
         }
+
         if self.interval_at <= now {
-            (self.interval_at, self.verified_ports) = (now + PROBE_INTERVAL, 0);
+            self.interval_at = now + PROBE_INTERVAL;
+            self.verified_ports = 0;
             self.intervals += 1;
             self.subscribers.expire(now);
             self.check_observer();
+            // While the cluster forms, our successor keeps changing, and each change costs a message to every member.
             if !self.is_forming() {
                 self.choose_observer();
             }
@@ -342,9 +363,10 @@ impl Detector {
         self.finish(now);
     }
 
-    /// Replaces [`Detector::handle_timeout`] after a batch of `datagrams`, if further ones wait.
+    /// Call this instead of [`Detector::handle_timeout`] after a batch of `datagrams` that has more queued behind it.
     ///
-    /// They may be acks, so the deadlines wait too. Otherwise, a slow daemon would cause more acks than it reads.
+    /// Those may be acks, so the deadlines wait for them. Otherwise a slow daemon would provoke more acks than it can
+    /// read.
     pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
         if self.budget.add_backlog(datagrams) || self.probes.is_empty() {
             self.handle_timeout(now);
@@ -357,23 +379,26 @@ impl Detector {
         self.round_at.map_or(self.interval_at, |at| at.min(self.interval_at))
     }
 
-    /// Returns the next output, and removes it.
+    /// Takes the next output.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// Ends each input: replaces a lost observer, starts waiting probes, and schedules the next round.
+    /// Runs after every input: replaces a lost observer, starts queued probes, and schedules the next round.
     fn finish(&mut self, now: Instant) {
         if self.local.observer.is_some_and(|id| !self.peers.ring().contains(&id)) {
             self.choose_observer();
         }
+        // Rounds only run while there are probes, so nothing else would refill the budget.
         if self.probes.is_empty() {
             self.budget.begin_round();
         }
+
         while let Some((id, priority)) = self.budget.dequeue(self.id, self.probes.len()) {
             self.start_probe(id, Probe::new(Purpose::Contact(priority), now), now);
         }
         self.send_requests(now);
+
         let is_busy = !self.probes.is_empty() || !self.broadcasts.is_empty();
         self.round_at = is_busy.then(|| self.round_at.unwrap_or_else(|| now + self.round_time()));
     }

@@ -1,4 +1,4 @@
-//! Digest of the living members and their descriptions.
+//! A digest of the living members and their descriptions, with which two daemons notice that they disagree.
 
 use minicbor::{Decode, Encode};
 
@@ -16,14 +16,14 @@ pub(crate) struct Digest {
 }
 
 impl Digest {
-    /// Replaces the version of a member. A member that is not alive has the version 0.
+    /// Replaces a member's version. A member that isn't alive has version 0.
     pub(crate) fn replace(&mut self, id: u64, old: u64, new: u64) {
         let change = new.wrapping_sub(old);
         self.versions = self.versions.wrapping_add(change);
         self.products = self.products.wrapping_add(change.wrapping_mul(id));
     }
 
-    /// Whether this member is the only difference between two digests that are not equal.
+    /// Given two unequal digests, returns whether this member is their only difference.
     pub(crate) fn differs_only_in(self, other: Self, id: u64) -> bool {
         let change = self.versions.wrapping_sub(other.versions);
         change.wrapping_mul(id) == self.products.wrapping_sub(other.products)

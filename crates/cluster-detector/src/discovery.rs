@@ -33,20 +33,23 @@ use std::{
 
 use cluster_core::{Member, Node, NodeName, Observation, TopologyName, membership::SeedEvent};
 
-pub use self::topology::{DiscoveryOptions, SavedPeers, Seed};
 use self::topology::{Origin, Topology};
+pub use self::{saved::SavedPeers, seeds::Seed, topology::DiscoveryOptions};
 use crate::{
     Detector,
     datagram::{Endpoint, Transport},
     message::{Body, Members, Message, NodeId, TAGS_MAX, TopologyTag},
 };
 
+mod exchange;
+mod saved;
+mod seeds;
 mod topology;
 
-/// Time between two looks at the candidates, while there are any. The start of an application may wait for them.
+/// How often to check on the candidates, while there are any. An application's startup may be waiting for them.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Exchange of members between daemons, without I/O.
+/// Exchanges members with other daemons, without I/O.
 ///
 /// 1. Describe the topologies with [`Discovery::configure`] and [`Discovery::set_seeds`], and follow the membership
 ///    with [`Discovery::set_member`].
@@ -58,7 +61,7 @@ pub struct Discovery {
     topologies: BTreeMap<TopologyName, Topology>,
     /// The topologies as the local description names them.
     tags: Vec<TopologyTag>,
-    /// Time of the next look at the candidates.
+    /// When to check on the candidates next.
     check_at: Option<Instant>,
 }
 
@@ -124,6 +127,7 @@ impl Discovery {
                         topology.add_watcher(from, &request.reply_topology, now);
                     }
                 } else {
+                    // Say that we have no such topology, so that the sender can tell its operator.
                     let reply = Members {
                         topology: request.reply_topology.clone(),
                         source: None,
@@ -200,6 +204,7 @@ impl Discovery {
             events.extend(moved.into_iter().chain(status).map(|event| (name.clone(), event)));
         }
 
+        // The detector only lets go of a peer once no topology has it as a candidate.
         ended.retain(|id| !self.topologies.values().any(|topology| topology.candidates.contains_key(id)));
         for id in ended {
             let Some(peer) = detector.peers.get_mut(id) else { continue };

@@ -1,4 +1,4 @@
-//! Entry point of `make fuzz`. An input is a sequence of records, each after its length (u8).
+//! Entry point for `make fuzz`. An input is a sequence of records, each prefixed with its length as a `u8`.
 //!
 //! A node receives each record as a datagram, and then as a message that was decrypted. So the fuzzer does not
 //! need the secret.

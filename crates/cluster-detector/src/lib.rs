@@ -1,4 +1,4 @@
-//! Failure detector between daemons, without I/O. It decides which members are dead.
+//! The failure detector that daemons run among themselves to decide which members are dead. It does no I/O.
 //! The terms are those of [SWIM] and [Lifeguard].
 //!
 //! # States of a peer
@@ -27,8 +27,8 @@
 //!
 //! # Rules
 //!
-//! 1. **Only an ack with the number of a recent ping shows life.** Any other message can at most cause a ping.
-//! 2. **A ping subscribes its sender to news:** the description of the receiver, and its alerts.
+//! 1. **Only an ack that echoes a recent ping's number proves life.** Any other message can at most cause a ping.
+//! 2. **A ping subscribes its sender to news:** the receiver's description, and its alerts.
 //! 3. **Each node names an *observer*,** which pings it twice per second. With equal lists, the observers form a
 //!    ring, as with `FD_SOCK` of [JGroups]. A daemon that would receive no alert about a member observes that member
 //!    itself. A *watcher* is a daemon that no other daemon lists.
@@ -43,7 +43,7 @@
 //! 9. Unanswered pings have a budget. If all replies are late, the rounds become longer: the *local health*.
 //!
 //! [`Detector`] is the state machine, and [`Sessions`] carries its messages in
-//! encrypted datagrams. [`PathTest`] uses the same messages to find a fault of the network. [`Guard`] uses them to
+//! encrypted datagrams. [`PathTest`] uses the same messages to diagnose the network. [`Guard`] uses them to
 //! close the Erlang connections to a dead machine, and [`Discovery`] to learn members from seeds.
 //!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection

@@ -1,7 +1,7 @@
 //! Messages between failure detectors, in [CBOR](https://www.rfc-editor.org/rfc/rfc8949).
 //!
-//! Each field and each variant has a number, which must never change or be used again. A receiver skips unknown
-//! fields and messages. A new field must be an `Option`, because earlier versions do not send it.
+//! Every field and variant has a number, which must never change or be reused. Receivers skip unknown fields and
+//! messages. A new field must be an `Option`, because earlier versions don't send it.
 
 use std::net::SocketAddr;
 
@@ -14,31 +14,29 @@ use crate::{
     ping_number::PingNumber,
 };
 
-/// Maximum size of the name, the addresses and the attributes of a node, as
-/// [`Node::encode`](cluster_core::Node::encode) writes them. The rest of a datagram is for the reason of a
-/// failed check and for headers, also those of gossip.
+/// Maximum size of a node's name, addresses and attributes, as [`Node::encode`](cluster_core::Node::encode) writes
+/// them. The rest of a datagram is for a failed check's reason and for headers, including gossip's.
 pub const DESCRIPTION_BYTES_MAX: usize = 700;
-/// Attribute of a node with the address of its failure detector, for a daemon behind NAT.
+/// The attribute in which a daemon behind NAT advertises its failure detector's address.
 pub const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
 /// Number of alerts, targets or opinions that fit in a datagram.
 pub(crate) const ITEMS_MAX: usize = 28;
 /// Number of topologies that fit in an ack, next to the largest description.
 pub(crate) const TAGS_MAX: usize = 5;
 
-/// Hash of the name of a node. It is the position of the node in the ring, and stands for the name in
-/// messages.
+/// The hash of a node's name. It's the node's position in the ring, and stands in for the name in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct NodeId(pub(crate) u64);
 
-/// Description of a node by its own daemon.
+/// How a daemon describes its own node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Description {
     /// Name, incarnation and attributes of the node, and whether it is leaving or failing.
     #[cbor(n(0), with = "record")]
     pub node: Node,
-    /// Whether the application runs on while its daemon restarts. Then a stopped daemon has a grace period.
+    /// Whether the application keeps running while its daemon restarts. If so, a stopped daemon gets a grace period.
     #[n(1)]
     pub outlives_daemon: bool,
     /// Whether the node has stopped answering its own daemon. The other daemons report it as
@@ -50,7 +48,7 @@ pub struct Description {
     pub is_guarded: bool,
     #[n(4)]
     pub(crate) revision: Revision,
-    /// Daemon that has to ping this one in each interval.
+    /// The daemon that must ping this one in every interval.
     #[n(5)]
     pub(crate) observer: Option<NodeId>,
     /// The daemon's topologies. `None` if there are more than [`TAGS_MAX`].
@@ -70,17 +68,17 @@ pub(crate) struct TopologyTag {
     pub(crate) seeds: u32,
 }
 
-/// Position of a description among those of one run of its daemon. Datagrams can overtake each other.
+/// Orders the descriptions from one run of a daemon, because datagrams can overtake each other.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Revision {
-    /// Random number of the run.
+    /// A random number that identifies the run.
     #[n(0)]
     pub(crate) run: u32,
     #[n(1)]
     pub(crate) number: u32,
 }
 
-/// Message of one failure detector to another.
+/// A message from one failure detector to another.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Message {
@@ -92,7 +90,7 @@ pub struct Message {
     /// Revision of the sender's description.
     #[n(2)]
     pub(crate) revision: Revision,
-    /// `None` for a message of a later version.
+    /// `None` if the message is of a kind that only a later version knows.
     #[n(3)]
     pub(crate) body: Option<Body>,
     /// The sender asks the receiver to make it a member.
@@ -212,7 +210,7 @@ pub(crate) enum Body {
     Unsubscribe,
     #[n(9)]
     DeadPeersRequest,
-    /// Some peers that are dead for the sender. Unlike alerts, they may be out of date.
+    /// Some of the peers that the sender considers dead. Unlike alerts, this may be out of date.
     #[n(10)]
     DeadPeers(#[n(0)] Vec<NodeId>),
     #[n(11)]
@@ -280,7 +278,7 @@ pub(crate) struct Target {
     pub(crate) address: Option<SocketAddr>,
 }
 
-/// Immediate reply of a witness.
+/// A witness's immediate reply, which shows that the request arrived.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Nack {
@@ -290,7 +288,7 @@ pub(crate) struct Nack {
     pub(crate) opinions: Vec<Opinion>,
 }
 
-/// Own result of a witness for one target.
+/// What a witness itself has found out about one target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Opinion {
@@ -310,7 +308,7 @@ pub(crate) struct Alert {
     pub(crate) result: ProbeResult,
 }
 
-/// Result for one incarnation of a node that does not answer.
+/// The verdict on one incarnation of a node that doesn't answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct ProbeResult {
@@ -320,7 +318,7 @@ pub(crate) struct ProbeResult {
     pub(crate) incarnation: Option<u64>,
 }
 
-/// Message of one [`Guard`](crate::Guard) to another.
+/// A message from one [`Guard`](crate::Guard) to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) enum GuardMessage {
@@ -347,7 +345,7 @@ pub(crate) enum GuardMessage {
     },
 }
 
-/// Result of a test of connections. Its size does not depend on their number.
+/// The outcome of a connection test, in a size that doesn't depend on the number of connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Summary {
@@ -406,7 +404,7 @@ impl Message {
         minicbor::decode(bytes).ok()
     }
 
-    /// Whether this version has the kind of the message. Other messages have no effect.
+    /// Whether this version knows the message's kind. Other messages have no effect.
     #[must_use]
     pub fn is_known(&self) -> bool {
         self.body.is_some()
@@ -414,7 +412,7 @@ impl Message {
 }
 
 impl NodeId {
-    /// Sender that is no node, and needs no news. No name is known to have this hash.
+    /// The id of a sender that isn't a node and needs no news. No name is known to hash to it.
     pub(crate) const ANONYMOUS: Self = Self(0);
 
     pub(crate) fn of(name: &NodeName) -> Self {
@@ -471,9 +469,10 @@ impl Description {
         NodeId::of(self.node.name())
     }
 
-    /// Returns a number that changes with the description. It is never 0.
+    /// Returns a hash that changes with the description. It's never 0, which the digest uses for a member that isn't
+    /// alive.
     pub(crate) fn version(&self) -> u64 {
-        let name = hash(self.node.name().as_str().as_bytes()).rotate_left(1 + u32::from(self.is_frozen));
+        let name = self.id().0.rotate_left(1 + u32::from(self.is_frozen));
         (hash(self.node.entry_bytes()) ^ name) | 1
     }
 }
@@ -488,7 +487,7 @@ fn hash(bytes: &[u8]) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// Format of a node: its name, and its encoded entries.
+/// Encodes a node as its name and its entries.
 mod record {
     use cluster_core::{Node, NodeName};
     use minicbor::{
@@ -513,7 +512,8 @@ mod record {
     }
 }
 
-/// Format of a result: a number. An unknown number is no death, so the other alerts of its message still count.
+/// Encodes a verdict as a number. An unknown number isn't treated as a death, and the message's other alerts still
+/// count.
 mod liveness {
     use cluster_core::Liveness;
     use minicbor::{
@@ -522,24 +522,28 @@ mod liveness {
         encode::{Error as EncodeError, Write},
     };
 
-    const NUMBERS: [(u32, Liveness); 3] =
-        [(1, Liveness::Unreachable), (2, Liveness::Stopped), (3, Liveness::Frozen)];
-
     #[expect(clippy::trivially_copy_pass_by_ref, reason = "minicbor requires this signature")]
     pub(super) fn encode<C, W: Write>(
         liveness: &Liveness,
         encoder: &mut Encoder<W>,
         _: &mut C,
     ) -> Result<(), EncodeError<W::Error>> {
-        encoder.u32(NUMBERS.iter().find(|(_, it)| it == liveness).map_or(0, |(number, _)| *number))?.ok()
+        let number = match liveness {
+            Liveness::Unreachable => 1,
+            Liveness::Stopped => 2,
+            Liveness::Frozen => 3,
+            _ => 0,
+        };
+        encoder.u32(number)?.ok()
     }
 
     pub(super) fn decode<C>(decoder: &mut Decoder<'_>, _: &mut C) -> Result<Liveness, DecodeError> {
-        let number = decoder.u32()?;
-        Ok(NUMBERS
-            .iter()
-            .find(|(it, _)| *it == number)
-            .map_or(Liveness::Unanswered, |(_, liveness)| *liveness))
+        Ok(match decoder.u32()? {
+            1 => Liveness::Unreachable,
+            2 => Liveness::Stopped,
+            3 => Liveness::Frozen,
+            _ => Liveness::Unanswered,
+        })
     }
 }
 

@@ -1,8 +1,8 @@
-//! Choice of the peers that the local daemon pings in each interval.
+//! Chooses the peers that we ping in every interval.
 //!
-//! Each peer names its observer. The local daemon receives the alerts of all its members, so it can rely on an
-//! observer that is a living member. It has to ping the ends of these chains, and one peer of each ring, because a
-//! ring can die as a whole.
+//! Every peer names its observer. We get the alerts of all our members, so we can rely on any observer that is a living
+//! member. That leaves the ends of these chains for us to ping, and one peer in each ring, because a ring can die as a
+//! whole.
 //!
 //! ```text
 //! equal lists         local ─► a ─► b ─► c ─► local      "─►" means "observes"
@@ -25,14 +25,16 @@ pub(crate) fn observed_by(local: NodeId, peers: &Peers) -> BTreeSet<NodeId> {
         let mut id = first;
         let end = loop {
             if let Some(walk) = visited.get(&id) {
+                // Meeting our own walk means a ring. Meeting an earlier one means that it's covered already.
                 break (*walk == first).then(|| choose_in_ring(local, id, peers));
             }
             visited.insert(id, first);
             let observer = peers.get(id).and_then(|peer| peer.observer);
             match observer.and_then(|next| Some((next, peers.get(next)?))) {
                 Some((next, peer)) if peer.is_alive() && !peer.has_left => id = next,
-                // The first probe of the observer ends soon. More pings would only delay it.
+                // The observer's first probe will end soon, and more pings would only delay it.
                 Some((_, peer)) if peer.is_awaited() => break None,
+                // The observer is unknown, dead, or the local node itself.
                 _ => break Some(id),
             }
         };
@@ -41,7 +43,7 @@ pub(crate) fn observed_by(local: NodeId, peers: &Peers) -> BTreeSet<NodeId> {
     observed
 }
 
-/// Returns a peer of the ring that contains `first`. Each daemon chooses another one, to spread the load.
+/// Picks a peer from the ring that contains `first`. Each daemon picks a different one, to spread the load.
 fn choose_in_ring(local: NodeId, first: NodeId, peers: &Peers) -> NodeId {
     let ring = successors(Some(first), |id| peers.get(*id)?.observer.filter(|next| *next != first));
     ring.min_by_key(|id| id.0.wrapping_mul(local.0 | 1)).unwrap_or(first)

@@ -1,13 +1,13 @@
-//! Settings of the failure detector.
+//! The failure detector's settings.
 
 use std::time::Duration;
 
 /// Settings of a [`Detector`](crate::Detector).
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
-    /// Time from a late ack to the result. A network outage that is shorter is not reported.
+    /// How long it takes from a late ack to the verdict. A shorter network outage goes unreported.
     pub timeout: Duration,
-    /// First of the [`PORTS`](crate::PORTS) ports at which daemons receive.
+    /// The first of the [`PORTS`](crate::PORTS) ports that daemons listen on.
     pub port: u16,
     /// Seed for the choice of witnesses.
     pub seed: u64,

@@ -1,4 +1,4 @@
-//! Work that the failure detector requests.
+//! What the failure detector asks the daemon to do.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ pub enum Output {
     /// Send a message to each of these addresses.
     Send(Vec<Endpoint>, Message),
     /// Open a TCP connection, and pass the result to
-    /// [`Detector::handle_port`](crate::Detector::handle_port). A time-out is no result.
+    /// [`Detector::handle_port`](crate::Detector::handle_port). Don't report a timeout.
     Connect(NodeId, SocketAddr),
     /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
     Observed(NodeName, Observation),
@@ -28,7 +28,7 @@ pub enum Output {
     Suspicion(NodeName, SuspicionEvent, Suspicion),
 }
 
-/// Step of a suspicion.
+/// A stage in a suspicion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SuspicionEvent {
     /// A living member has missed its first pings, or an alert about it has arrived.

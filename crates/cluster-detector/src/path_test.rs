@@ -1,7 +1,7 @@
-//! Test of the paths between the local machine and other daemons, for `cluster-host doctor`.
+//! Tests the network paths between this machine and other daemons, for `cluster-host doctor`.
 //!
-//! The test is a node that is no member, so it changes nothing. It pings each daemon. For the other direction, it
-//! makes that daemon a witness, which pings the local daemon.
+//! The test poses as a node that isn't a member, so it changes nothing. It pings each daemon, and checks the other
+//! direction by asking that daemon to ping ours as a witness.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -15,7 +15,7 @@ use crate::{
 
 const TRANSPORTS: [Transport; 2] = [Transport::Udp, Transport::Tcp];
 
-/// Test of several daemons.
+/// A test of the paths to and from several daemons.
 #[derive(Debug)]
 pub struct PathTest {
     local: NodeName,
@@ -28,9 +28,9 @@ pub struct PathTest {
 /// Result for one daemon.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Paths {
-    /// Protocols by which the daemon has answered a ping.
+    /// The transports over which the daemon answered our ping.
     pub outbound: Vec<Transport>,
-    /// Protocols by which the local daemon has answered its ping.
+    /// The transports over which the local daemon answered its ping.
     pub inbound: Vec<Transport>,
     /// Another node that answers at the address.
     pub other_node: Option<NodeName>,
@@ -48,15 +48,13 @@ impl PathTest {
         peers: impl IntoIterator<Item = (NodeName, SocketAddr)>,
     ) -> Self {
         let inbound = if local.is_some() { Vec::new() } else { TRANSPORTS.to_vec() };
-        let (local, paths) = (
-            local.unwrap_or_else(|| Description::of_watcher().node.name().clone()),
-            Paths { inbound, ..Paths::default() },
-        );
+        let local = local.unwrap_or_else(|| Description::of_watcher().node.name().clone());
+        let paths = Paths { inbound, ..Paths::default() };
         let peers = peers.into_iter().map(|(name, address)| (name, (address, paths.clone()))).collect();
         Self { local, local_address, is_advertised, peers }
     }
 
-    /// Returns the messages for the paths that have not passed yet. Send them repeatedly, because of loss.
+    /// Returns the messages for the paths that haven't passed yet. Send them repeatedly, since some may get lost.
     #[must_use]
     pub fn messages(&self) -> Vec<(Endpoint, Message)> {
         let mut messages = Vec::new();
@@ -64,6 +62,7 @@ impl PathTest {
             let message = Message::new(NodeId::ANONYMOUS, None, Revision::default(), body);
             messages.push((Endpoint { address, transport }, message));
         };
+
         let number = PingNumber::default();
         for ((address, paths), transport) in self.peers.values().flat_map(|it| TRANSPORTS.map(|by| (it, by)))
         {
@@ -71,6 +70,7 @@ impl PathTest {
                 add(*address, transport, Body::Ping(Ping { number, relay_to: None }));
             }
             if !paths.inbound.contains(&transport) {
+                // Ask over both transports, so that a blocked outbound path doesn't hide a working inbound one.
                 for by in TRANSPORTS {
                     let targets = vec![Target { id: NodeId::of(&self.local), address: self.local_address }];
                     add(*address, by, Body::PingRequest(PingRequest { number, targets, transport }));
@@ -80,12 +80,13 @@ impl PathTest {
         messages
     }
 
-    /// Handles a message.
+    /// Records the path that a reply proves to work.
     pub fn handle_message(&mut self, from: Endpoint, message: &Message) {
         for (name, (_, paths)) in self.peers.iter_mut().filter(|(_, (address, _))| *address == from.address) {
             let is_peer = NodeId::of(name) == message.sender;
             let (passed, transport) = match &message.body {
                 Some(Body::Ack(_)) if is_peer => (&mut paths.outbound, from.transport),
+                // Something answers at the address, but it isn't the node that we expected.
                 Some(Body::Ack(Ack { description, .. })) => {
                     paths.other_node = Some(description.node.name().clone());
                     continue;

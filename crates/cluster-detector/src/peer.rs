@@ -1,4 +1,4 @@
-//! One other member: its state, and the evidence that may change it.
+//! What we know about one peer, and which evidence may change that.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use crate::{
     route::Route,
 };
 
-/// Additional time for a suspect whose machine runs. It covers a pause of 3 s, and a restart of the daemon.
+/// Extra time for a suspect whose machine is up. It covers a 3 s pause, or a restart of its daemon.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
@@ -24,21 +24,21 @@ pub(crate) struct Peer {
     /// Observer that the peer has named.
     pub(crate) observer: Option<NodeId>,
     pub(crate) subscription: Subscription,
-    /// Time of the last ping that the peer has answered.
+    /// When we sent the latest ping that the peer has answered.
     pub(crate) answered_at: Option<Instant>,
-    /// Time of the last result other than an ack. At first, it is the time at which the peer was added.
+    /// When we last declared that the peer doesn't answer, or else when it was added.
     pub(crate) declared_at: Instant,
-    /// Time of the last ping outside of a probe.
+    /// When we last pinged the peer outside a probe.
     pub(crate) pinged_at: Instant,
-    /// Upper estimate of the time that an ack needs.
+    /// A generous estimate of how long its acks take.
     pub(crate) round_trip: Duration,
-    /// Time from which the membership needs a new ack, even with the same description.
+    /// If set, the membership wants an ack to a ping sent after this time, even if the description is unchanged.
     pub(crate) confirm_from: Option<Instant>,
     /// `Frozen` or `Stopped`, if the machine has outlived the daemon. It stays while the machine is unreachable.
     pub(crate) daemon_state: Option<Liveness>,
-    /// Evidence for the death of the peer.
+    /// The evidence that the peer is dead.
     pub(crate) suspicion: Option<Box<Suspicion>>,
-    /// Witness that has passed on the last ack of a living peer. In a partial partition, few others can.
+    /// The witness that relayed a living peer's last ack. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
     /// Incarnation that the liveness is about, and whether that incarnation has announced that it left.
     pub(crate) incarnation: Option<u64>,
@@ -73,10 +73,10 @@ pub(crate) enum Subscription {
     Inactive,
 }
 
-/// Age of the connection that a connector holds to a peer, compared with the last result about that peer.
+/// How old a connector's connection to a peer is, compared with our last verdict on that peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConnectionAge {
-    /// A connection may exist that is older than the last result. It may be dead without a sign.
+    /// There may be a connection from before the verdict, which could be dead without anyone noticing.
     Old,
     None,
     /// The connection was opened after the peer was found dead.
@@ -150,13 +150,13 @@ impl Peer {
         self.is_alive() || self.is_restored
     }
 
-    /// Whether this incarnation is known to be dead, or a later one.
+    /// Whether we know that this incarnation, or a later one, is dead.
     pub(crate) fn has_died(&self, incarnation: Option<u64>) -> bool {
         self.is_dead() && incarnation <= self.incarnation
     }
 
-    /// Whether the ack of a ping from this time shows life. A paused daemon answers old pings, even if it can no
-    /// longer be reached. So a dead peer must answer a later ping, within the `timeout`.
+    /// Whether an ack to a ping sent at this time proves life. A paused daemon answers old pings even if it can no
+    /// longer be reached, so a dead peer must answer a later ping, within the `timeout`.
     pub(crate) fn is_fresh(&self, sent_at: Instant, timeout: Duration, now: Instant) -> bool {
         if self.is_dead() {
             self.declared_at <= sent_at && now <= sent_at + timeout
@@ -166,7 +166,8 @@ impl Peer {
         }
     }
 
-    /// Whether a description counts without an ack. Only an ack shows that another incarnation lives.
+    /// Whether we take in a description that arrives without an ack. Only an ack can show that another incarnation is
+    /// alive.
     pub(crate) fn accepts_news(&self, description: &Description) -> bool {
         self.is_alive()
             && (self.confirm_from.is_none() || description.node.has_left())
@@ -174,7 +175,7 @@ impl Peer {
             && description.node.incarnation().is_none_or(|it| Some(it) == self.incarnation)
     }
 
-    /// Adds a measurement. The estimate grows slowly, so that one pause does not delay the next probe.
+    /// Adds a measurement. The estimate grows slowly, so that one pause doesn't delay the next probe.
     pub(crate) fn add_round_trip(&mut self, time: Duration, timeout: Duration) {
         let limit = (2 * self.round_trip + timeout / 32).min(timeout / 3);
         self.round_trip = time.max(self.round_trip * 3 / 4).min(limit);
@@ -184,12 +185,12 @@ impl Peer {
         self.liveness == Some(Liveness::Unreachable)
     }
 
-    /// Whether the peer has answered since the start of the local daemon.
+    /// Whether the peer has answered since this daemon started.
     pub(crate) fn is_described(&self) -> bool {
         self.revision != Revision::default()
     }
 
-    /// Whether the peer has a guard, or only other daemons know that.
+    /// Whether the peer has a guard, or died before we could find out.
     pub(crate) fn may_be_guarded(&self) -> bool {
         self.is_guarded || (self.is_unreachable() && !self.is_described())
     }
@@ -208,26 +209,37 @@ impl Peer {
         };
     }
 
-    /// Makes the peer alive with a description, unless that was overtaken. Returns what is new to the membership.
+    /// Marks the peer as alive with this description, unless it's out of date. Returns what the membership doesn't know
+    /// yet.
     pub(crate) fn describe(&mut self, description: Description) -> Option<(NodeName, Observation)> {
-        // A machine that is restored from a snapshot returns with an earlier revision.
+        // Only a living peer's revisions are compared, because a machine restored from a snapshot returns with an
+        // earlier one.
         if self.is_alive()
             && description.revision != self.revision
             && !description.revision.is_news_for(self.revision)
         {
             return None;
         }
+
         let version = description.version();
         let is_new = self.confirm_from.take().is_some() || self.version != version;
         let Description { node, outlives_daemon, is_frozen, is_guarded, revision, observer, topologies } =
             description;
+
         self.topologies = topologies;
-        (self.revision, self.observer, self.is_frozen, self.is_guarded) =
-            (revision, observer, is_frozen, is_guarded);
-        (self.incarnation, self.has_left) = (node.incarnation().or(self.incarnation), node.has_left());
+        self.revision = revision;
+        self.observer = observer;
+        self.is_frozen = is_frozen;
+        self.is_guarded = is_guarded;
+        // A daemon that has just restarted may not know its node's incarnation yet.
+        self.incarnation = node.incarnation().or(self.incarnation);
+        self.has_left = node.has_left();
         self.outlives_daemon = outlives_daemon && !self.has_left;
-        (self.daemon_state, self.suspicion) = (None, None);
+        self.daemon_state = None;
+        self.suspicion = None;
         self.set_liveness(Liveness::Alive, version);
+
+        // The daemon answers, but its node doesn't, which the membership treats as a death.
         let observation = if is_frozen && !self.has_left {
             Observation::Dead { liveness: Liveness::Frozen, incarnation: self.incarnation }
         } else {
@@ -245,7 +257,10 @@ impl Peer {
         if (self.liveness, self.incarnation) == (Some(liveness), incarnation) {
             return false;
         }
-        (self.incarnation, self.declared_at, self.witness) = (incarnation, now, None);
+
+        self.incarnation = incarnation;
+        self.declared_at = now;
+        self.witness = None;
         if matches!(liveness, Liveness::Frozen | Liveness::Stopped) {
             self.daemon_state = Some(liveness);
         }
@@ -256,23 +271,29 @@ impl Peer {
     }
 
     fn set_liveness(&mut self, liveness: Liveness, version: u64) {
-        (self.liveness, self.version, self.is_restored) = (Some(liveness), version, false);
+        self.liveness = Some(liveness);
+        self.version = version;
+        self.is_restored = false;
+        // The same connection may have a different age now.
         self.set_connected(self.connection != ConnectionAge::None);
     }
 
-    /// Handles a test of the port. Returns the result that follows from it, if the peer is dead.
+    /// Handles a port test. If the peer is dead, returns the verdict that follows from it.
     pub(crate) fn handle_port(&mut self, port: PortState) -> Option<Liveness> {
-        // If the daemon has vanished in an outage, the machine may have started again. An old connection is dead then.
+        // If the daemon vanished during an outage, the machine may have rebooted, and an old connection would be dead.
         let may_be_stale = self.is_unreachable()
             && self.connection == ConnectionAge::Old
             && self.daemon_state != Some(Liveness::Stopped);
         let liveness = match port {
             PortState::Closed if self.is_dead() && !may_be_stale => Liveness::Stopped,
+            // The machine is back, so the daemon is presumably as we last knew it.
             PortState::Open => self.daemon_state?,
             PortState::Closed | PortState::Rejected => return None,
         };
+
         if let Some(suspicion) = &mut self.suspicion {
-            (suspicion.port, suspicion.port_tests) = (Some(port), suspicion.port_tests.saturating_add(1));
+            suspicion.port = Some(port);
+            suspicion.port_tests = suspicion.port_tests.saturating_add(1);
         }
         Some(liveness)
     }
@@ -283,7 +304,7 @@ impl Peer {
         Some(ProbeResult { liveness, incarnation: self.incarnation })
     }
 
-    /// Whether an incarnation is earlier than one that answers, and has not left.
+    /// Whether the incarnation that answers, and hasn't left, is later than this one.
     pub(crate) fn supersedes(&self, incarnation: Option<u64>) -> bool {
         let lives = self.was_answering() && !self.has_left;
         lives && incarnation.is_some() && incarnation < self.incarnation

@@ -1,4 +1,4 @@
-//! The other members: their addresses, their liveness, and the ring of the living ones.
+//! All the peers, indexed by their state, and the ring of the living ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,12 +16,12 @@ use crate::{
     route::Location,
 };
 
-/// Witnesses in each round.
+/// How many witnesses are asked in each round.
 pub(crate) const WITNESSES: usize = 2;
-/// Number of members among which witnesses are chosen that are not suspects themselves.
+/// How many members we pick from, in the hope of finding witnesses that aren't suspects themselves.
 const WITNESS_CANDIDATES: usize = 8;
 
-/// Invariant: the other fields agree with `all`. [`Peers::update`] keeps it.
+/// All other fields are indexes of `all`, which [`Peers::update`] keeps in sync.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     all: BTreeMap<NodeId, Peer>,
@@ -42,7 +42,7 @@ impl Peers {
         self.all.get(&id)
     }
 
-    /// Returns a peer, for a change on which no set depends.
+    /// Returns a peer for a change that affects no index. For any other, use [`Peers::update`].
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
         self.all.get_mut(&id)
     }
@@ -73,8 +73,8 @@ impl Peers {
         self.digest
     }
 
-    /// Whether the result of another observer is news about the current incarnation of a peer. An answer within the
-    /// grace period refutes [`Liveness::Frozen`].
+    /// Whether another observer's verdict is news about a peer's current incarnation. An answer within the grace period
+    /// refutes [`Liveness::Frozen`].
     pub(crate) fn applies(&self, target: NodeId, result: ProbeResult, now: Instant) -> bool {
         let Some(peer) = self.get(target) else { return false };
         let is_refuted =
@@ -83,7 +83,7 @@ impl Peers {
         result.liveness.is_dead() && !is_refuted && !is_outdated
     }
 
-    /// Whether a peer has the host of the local node, or an address of another peer.
+    /// Whether a peer shares its host with the local node, or an address with another peer.
     pub(crate) fn shares_machine(&self, id: NodeId, local: &NodeName) -> bool {
         self.get(id).is_some_and(|peer| {
             let is_shared = |host| self.hosts.get(host).is_some_and(|count| *count > 1);
@@ -99,8 +99,10 @@ impl Peers {
         for host in &location.hosts {
             *self.hosts.entry(*host).or_default() += 1;
         }
-        self.all.entry(id).or_insert_with(|| Peer::new(name.clone(), now)).route.set_location(location)
-            || is_new
+
+        let peer = self.all.entry(id).or_insert_with(|| Peer::new(name.clone(), now));
+        let has_moved = peer.route.set_location(location);
+        is_new || has_moved
     }
 
     fn release_hosts(&mut self, id: NodeId) {
@@ -157,10 +159,12 @@ impl Peers {
         self.update(id, |peer| peer.subscription = subscription);
     }
 
-    /// Handles a restart of a daemon, which cannot observe a peer that has died in the meantime.
+    /// Handles an observer restarting. It may not know the peers that named it, such as one that has died in the
+    /// meantime.
     pub(crate) fn forget_observer(&mut self, id: NodeId) {
         for peer in self.all.values_mut().filter(|peer| peer.observer == Some(id)) {
-            (peer.observer, self.has_changed) = (None, true);
+            peer.observer = None;
+            self.has_changed = true;
         }
     }
 
@@ -169,12 +173,14 @@ impl Peers {
         std::mem::take(&mut self.has_changed)
     }
 
-    /// Changes a peer, and then the sets and the digest.
+    /// Changes a peer, and updates the sets and the digest to match.
     pub(crate) fn update<T>(&mut self, id: NodeId, change: impl FnOnce(&mut Peer) -> T) -> Option<T> {
         let peer = self.all.get_mut(&id)?;
-        let (before, version) = ((sets_of(peer), peer.observer), peer.version());
+        let before = (sets_of(peer), peer.observer);
+        let version = peer.version();
         let result = change(peer);
         self.digest.replace(id.0, version, peer.version());
+
         let sets = sets_of(peer);
         if (sets, peer.observer) != before {
             self.index(id, sets);
@@ -197,7 +203,8 @@ impl Peers {
 
 /// Returns whether a peer belongs to each set of [`Peers::index`].
 fn sets_of(peer: &Peer) -> [bool; 6] {
-    let (alive, dead) = (peer.is_alive(), peer.is_dead());
+    let alive = peer.is_alive();
+    let dead = peer.is_dead();
     let unanswered = peer.liveness() == Some(Liveness::Unanswered);
     let unwatched = peer.is_expected && (dead || unanswered);
     let ring = alive && !peer.has_left && peer.subscription == Subscription::Active;
@@ -205,8 +212,7 @@ fn sets_of(peer: &Peer) -> [bool; 6] {
     [alive, dead, unanswered, unwatched, ring, renewed]
 }
 
-/// Returns the ids of a ring, from the successor of `id` to its predecessor. If `id` is in the ring, it is
-/// left out.
+/// Walks a ring from the successor of `id` around to its predecessor, leaving out `id` itself.
 pub(crate) fn around(ring: &BTreeSet<NodeId>, id: NodeId) -> impl DoubleEndedIterator<Item = NodeId> {
     ring.range((Bound::Excluded(id), Bound::Unbounded)).chain(ring.range(..id)).copied()
 }

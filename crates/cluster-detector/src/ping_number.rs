@@ -1,13 +1,14 @@
-//! Numbers of pings: SWIM's sequence numbers.
+//! Ping numbers, which are SWIM's sequence numbers.
 //!
-//! The number is the time of the ping on the sender's monotonic clock, like a timestamp of
-//! [RFC 7323](https://www.rfc-editor.org/rfc/rfc7323#section-3). So a reply shows its age, without a table of pings.
+//! A ping's number is its send time on the sender's monotonic clock, like a timestamp in [RFC
+//! 7323](https://www.rfc-editor.org/rfc/rfc7323#section-3). A reply therefore shows its own age, and we need no table
+//! of pings in flight.
 
 use std::time::{Duration, Instant};
 
 use minicbor::{Decode, Encode};
 
-/// Number of a ping, which each reply repeats. Only its sender can interpret it.
+/// A ping's number, which every reply echoes. Only its sender can interpret it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub(crate) struct PingNumber(pub(crate) u64);
@@ -15,7 +16,7 @@ pub(crate) struct PingNumber(pub(crate) u64);
 #[derive(Debug)]
 pub(crate) struct PingClock {
     origin: Instant,
-    /// Random number at `origin`, so that a reply to an earlier run of the daemon is not valid.
+    /// The random number that `origin` maps to, so that replies to an earlier run of the daemon are invalid.
     offset: u64,
 }
 
@@ -29,7 +30,7 @@ impl PingClock {
         PingNumber(self.offset.wrapping_add(u64::try_from(nanoseconds).unwrap_or(u64::MAX)))
     }
 
-    /// Returns the time of a ping, or `None` if this clock cannot have given the number.
+    /// Returns when a ping was sent, or `None` if this clock can't have issued the number.
     pub(crate) fn sent_at(&self, number: PingNumber, now: Instant) -> Option<Instant> {
         let elapsed = Duration::from_nanos(number.0.wrapping_sub(self.offset));
         self.origin.checked_add(elapsed).filter(|sent_at| *sent_at <= now)

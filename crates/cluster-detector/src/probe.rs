@@ -1,7 +1,7 @@
-//! Probe of one peer: the evidence so far, the messages of each round, and the result.
+//! A probe of one peer: the evidence so far, what to send in each round, and the verdict.
 //!
-//! All limits are numbers of rounds. A round lasts until the local daemon runs again, so its own pauses do not
-//! count.
+//! All limits are counted in rounds. A round only ends when the local daemon gets to run, so its own pauses don't count
+//! against the peer.
 
 use std::time::Instant;
 
@@ -12,18 +12,18 @@ use crate::{budget::Priority, message::ProbeResult, peer::Peer, route::Search};
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
 pub(crate) const ROUNDS: u32 = 16;
-/// First rounds, which have no witnesses. A late ack is usually a single lost packet.
+/// How many rounds go without witnesses at first. A late ack is usually just one lost packet.
 pub(crate) const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
 const VERIFICATION_ROUNDS: u32 = 2;
 /// Witnessed rounds after which the peers that a suspect observes are probed too.
 const WIDENING_ROUNDS: u32 = 4;
-/// Distance between the pings of a probe that backs off.
+/// Rounds between the pings of a probe that is backing off.
 const SPARSE_ROUNDS: u32 = 4;
 /// Maximum number of witnesses in a [`Suspicion`].
 const SHOWN_WITNESSES_MAX: usize = 4;
 
-/// Question that a probe answers.
+/// The question that a probe is meant to answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Whether a living peer still answers.
@@ -34,7 +34,7 @@ pub(crate) enum Purpose {
     Machine,
 }
 
-/// Messages of one round.
+/// What to send in one round.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Round {
     pub(crate) search: Search,
@@ -46,7 +46,7 @@ pub(crate) struct Round {
     pub(crate) tests_port: bool,
 }
 
-/// Counters of a probe at the last answer of the port.
+/// The probe's counters when the port last answered.
 #[derive(Debug, Clone, Copy)]
 struct PortAnswer {
     round: u32,
@@ -108,8 +108,9 @@ impl Probe {
         }
     }
 
-    /// Handles the nack of a request. It may belong to an earlier round, if round trips are long.
+    /// Handles a witness's nack. With long round trips, it may belong to an earlier round.
     pub(crate) fn handle_nack(&mut self, sent_at: Instant, round_trip: u32) {
+        // A round counts once, however many of its witnesses reply.
         if self.last_witnessed < Some(sent_at) {
             self.last_witnessed = Some(sent_at);
             self.witnessed += 1;
@@ -133,13 +134,14 @@ impl Probe {
         self.suspicion.alert.get_or_insert(result.liveness);
     }
 
-    /// Handles the result of a witness. It may be out of date, so the probe is not shortened.
+    /// Handles a witness's own verdict. It may be out of date, so it doesn't shorten the probe.
     pub(crate) fn handle_opinion(&mut self, result: ProbeResult) {
         self.reported = Some(result);
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {
-        // Until the first own test, a result belongs to an earlier probe.
+        // Until we've asked for a test, a result belongs to an earlier probe. And a firewall's rejection doesn't undo
+        // an answer from the machine itself.
         if self.suspicion.port_tests > 0 && (port != PortState::Rejected || !self.has_port()) {
             self.suspicion.port = Some(port);
             self.is_report_refuted |= self.has_port() && self.is_reported_unreachable();
@@ -151,52 +153,63 @@ impl Probe {
 
     /// Drops the answer of the port if the machine has died in the grace period. That needs as much evidence as any death.
     pub(crate) fn expire_port(&mut self) {
-        let (tests, witnessed) = (self.suspicion.port_tests, self.witnessed);
-        if self
-            .port_answer
-            .take_if(|it| tests >= it.tests + ROUNDS && witnessed >= it.witnessed + ROUNDS)
-            .is_some()
-        {
-            (self.suspicion.port, self.is_report_refuted) = (None, false);
+        let tests = self.suspicion.port_tests;
+        let witnessed = self.witnessed;
+        let is_outdated = |it: PortAnswer| tests >= it.tests + ROUNDS && witnessed >= it.witnessed + ROUNDS;
+        if self.port_answer.is_some_and(is_outdated) {
+            self.port_answer = None;
+            self.suspicion.port = None;
+            self.is_report_refuted = false;
         }
     }
 
-    /// Returns the messages of a round, or `None` if the probe backs off. A peer whose port is open is usually only
-    /// slow, and further pings would add to its load. That is different if it `shares_machine` with another node.
+    /// Plans a round, or returns `None` if the probe sits this one out. A peer whose port is open is usually just slow,
+    /// and more pings would add to its load. But if it `shares_machine` with another node, the open port may not be its
+    /// own.
     pub(crate) fn plan(&self, round: u32, peer: &Peer, shares_machine: bool) -> Option<Round> {
         let distance =
             if self.is_port_open() && !self.verifies_alert() { 2 * SPARSE_ROUNDS } else { SPARSE_ROUNDS };
         let is_sparse = round % distance == DIRECT_ROUNDS;
         let is_urgent = self.priority() == Priority::Urgent
-            || self.reported.is_some()
+            || self.is_reported()
             || (peer.is_restored && !self.has_port() && round >= SPARSE_ROUNDS);
+
+        // Every further port costs a handshake, so we only search on a machine that is known to be up.
         let searches_ports = self.has_port()
             && match self.purpose {
                 _ if shares_machine => true,
+                // The port is closed, so the daemon may have restarted on another one.
                 Purpose::Check => !self.is_port_open() && !peer.has_left,
                 // A daemon of another cluster may have the first port.
                 _ if peer.is_restored => (2 * ROUNDS - SPARSE_ROUNDS..2 * ROUNDS).contains(&round),
                 Purpose::Contact(_) | Purpose::Machine => self.is_port_open() && round == ROUNDS - 1,
             };
+
+        // A dense probe pings in every round, but only for twice the timeout. After that it backs off too.
         let is_dense = searches_ports || (is_urgent && !self.is_port_open());
         let is_port_old = self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS);
         if !(round == 0 || is_sparse || is_port_old || (is_dense && round < 2 * ROUNDS)) {
             return None;
         }
+
+        // Once the ack is late, we bring in the witnesses and the peer's other addresses.
         let direct_rounds = if is_urgent || shares_machine { DIRECT_ROUNDS } else { SPARSE_ROUNDS };
-        let is_late = self.reported.is_some() || (round >= direct_rounds && (is_urgent || is_sparse));
+        let is_late = self.is_reported() || (round >= direct_rounds && (is_urgent || is_sparse));
         let search = match self.purpose {
             _ if searches_ports => Search::Ports { round },
             Purpose::Check | Purpose::Machine if !is_late => Search::None,
             _ => Search::Addresses,
         };
-        // A late ack by UDP is more likely at first.
+
+        // Early on, a late UDP ack is more likely than blocked UDP, so TCP waits for half the probe.
         let by_tcp = match round {
             _ if round < ROUNDS / 2 => usize::from(peer.is_alive() && peer.route.may_lack_udp()),
             ..ROUNDS if searches_ports && shares_machine => usize::MAX,
             _ => usize::from(self.is_port_open()),
         };
-        let tests_port = if self.reported.is_some() {
+
+        let tests_port = if self.is_reported() {
+            // A machine that answers us would refute another daemon's claim that it's unreachable.
             let is_due = round <= DIRECT_ROUNDS || self.has_port() || is_sparse;
             is_due && self.is_reported_unreachable() && !self.is_report_refuted && peer.was_answering()
         } else {
@@ -205,6 +218,7 @@ impl Probe {
             let is_due = is_sparse || (!self.has_port() && round < ROUNDS);
             is_due && !self.is_port_open() && (is_late || self.purpose == Purpose::Machine)
         };
+
         Some(Round {
             search,
             by_tcp,
@@ -218,7 +232,7 @@ impl Probe {
         if let Purpose::Contact(priority) = self.purpose { priority } else { Priority::Urgent }
     }
 
-    /// Whether the first pings have failed, or those of another daemon.
+    /// Whether our first pings have gone unanswered, or another daemon's have.
     pub(crate) fn is_suspicious(&self) -> bool {
         self.round >= DIRECT_ROUNDS || self.is_reported()
     }
@@ -232,7 +246,7 @@ impl Probe {
         self.alerted_at.is_some()
     }
 
-    /// Whether the witnesses of some round have not replied.
+    /// Whether there was a round in which no witness replied.
     pub(crate) fn misses_nacks(&self) -> bool {
         self.witnessed < self.requested
     }
@@ -245,33 +259,42 @@ impl Probe {
     /// Returns `true` once, when the suspicion is strong enough to probe further nodes.
     pub(crate) fn take_widening(&mut self) -> bool {
         let is_due = (self.witnessed >= WIDENING_ROUNDS && !self.verifies_alert()) || self.round >= ROUNDS;
-        is_due && self.purpose == Purpose::Check && !std::mem::replace(&mut self.has_widened, true)
+        if !is_due || self.purpose != Purpose::Check || self.has_widened {
+            return false;
+        }
+        self.has_widened = true;
+        true
     }
 
-    /// Whether enough rounds have had a witness. The verification of an alert lasts a further round trip, because the
-    /// suspect may be slower than the witnesses.
+    /// Whether enough rounds have been witnessed. Verifying an alert takes one more round trip, because the suspect may
+    /// be slower than the witnesses.
     pub(crate) fn is_witnessed(&self) -> bool {
         let complete = if self.is_port_open() { WIDENING_ROUNDS } else { ROUNDS - DIRECT_ROUNDS };
         let verified = self.alerted_at.map(|at| at + VERIFICATION_ROUNDS + self.round_trip.unwrap_or(0));
         self.witnessed >= verified.unwrap_or(complete).min(complete)
     }
 
-    /// Returns the result, if the probe ends with this round. `grace_rounds` is the longest probe. A daemon that
-    /// `is_cut_off` ends all suspicions in one round, because its list would otherwise first shrink.
+    /// Returns the verdict, if the probe ends with this round. `grace_rounds` is the longest that a probe can last. A
+    /// daemon that `is_cut_off` ends all its suspicions in the same round, because its member list would otherwise
+    /// shrink first.
     pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32, is_cut_off: bool) -> Option<ProbeResult> {
+        // The port tells us what has died: the machine, the daemon, or just its ability to answer.
         let (own, has_grace) = match self.suspicion.port {
             None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
-            // The daemon of the peer may restart together with the local one.
+            // The peer's daemon may be restarting along with ours.
             Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon || peer.is_restored),
             Some(PortState::Open) => (Liveness::Frozen, true),
         };
         let (liveness, has_grace) = match self.reported.map(|it| it.liveness) {
-            // An observer that has not reached the machine has granted no grace period.
+            // An observer that couldn't reach the machine hasn't waited out the grace period.
             Some(Liveness::Unreachable) if !self.is_report_refuted => (Liveness::Unreachable, has_grace),
             Some(Liveness::Unreachable) | None => (own, has_grace),
+            // One that reports anything else has, so we needn't wait again.
             Some(liveness) => (liveness, false),
         };
-        let (rounds, incarnation) = (self.round.saturating_add(1), peer.incarnation);
+
+        let rounds = self.round.saturating_add(1);
+        let incarnation = peer.incarnation;
         let rounds_min = if self.purpose == Purpose::Check { DIRECT_ROUNDS } else { ROUNDS };
         let has_expired = rounds >= if is_cut_off { rounds_min } else { grace_rounds };
         if !matches!(self.purpose, Purpose::Contact(_)) {
@@ -279,11 +302,14 @@ impl Probe {
             let is_over = has_expired || (self.is_witnessed() && !has_grace);
             return is_over.then_some(ProbeResult { liveness, incarnation });
         }
+
+        // From here on, the peer wasn't alive to begin with.
         let is_verified = self.witnessed >= VERIFICATION_ROUNDS;
         // After a start without UDP, the witnesses reply only after seconds.
         if peer.is_restored && !has_expired && (has_grace || (self.requested > 0 && !is_verified)) {
             return None;
         }
+
         // Only a peer that has answered can be found dead. An answer to another daemon is enough.
         match self.reported {
             Some(reported) if is_verified && !peer.has_died(reported.incarnation) => {

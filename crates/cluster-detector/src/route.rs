@@ -1,14 +1,14 @@
-//! Addresses of one peer, and the choice among them.
+//! A peer's addresses, and how we choose among them.
 //!
-//! The source of a datagram may be a temporary address of IPv6, or a mapping of a NAT that only one peer can use.
-//! So a peer is reached at its own address, and a source is only a further candidate.
+//! A datagram's source may be a temporary IPv6 address, or a NAT mapping that only one peer can use. So we prefer a
+//! peer's own address, and treat a source as just another candidate.
 
 use std::net::{IpAddr, SocketAddr};
 
 use crate::datagram::{Endpoint, Transport};
 
-/// Number of consecutive ports at which a daemon may receive. It takes the first free one, so that several
-/// daemons can run on one machine.
+/// How many consecutive ports a daemon may listen on. It takes the first free one, so that several daemons can share a
+/// machine.
 pub const PORTS: u16 = 16;
 /// Number of these ports that a probe tries in one round.
 const PORTS_PER_ROUND: u16 = 4;
@@ -16,10 +16,10 @@ const PORTS_PER_ROUND: u16 = 4;
 const SEARCH_ROUNDS: u32 = (PORTS / PORTS_PER_ROUND) as u32;
 /// After the first search, one in this many pings of a silent peer searches again.
 const PINGS_PER_SEARCH: u32 = 16;
-/// Number of answers by TCP without any message by UDP, after which UDP counts as blocked.
+/// After this many TCP answers with nothing arriving by UDP, we consider UDP blocked.
 const TCP_ANSWERS_MAX: u8 = 4;
 
-/// Location of a member, according to the strategies and to the member.
+/// Where a member is, according to the strategies and to the member itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Location {
     /// Addresses of the machine.
@@ -31,11 +31,11 @@ pub struct Location {
 #[derive(Debug, Default)]
 pub(crate) struct Route {
     location: Location,
-    /// Best address at which the daemon has answered.
+    /// The best address that the daemon has answered at.
     address: Option<SocketAddr>,
-    /// Source of its last datagram by UDP.
+    /// Where its last UDP datagram came from.
     source: Option<SocketAddr>,
-    /// Number of its answers by TCP since then.
+    /// How many times it has answered by TCP since then.
     tcp_answers: u8,
     /// Number of single pings since the peer's machine was found running without its daemon.
     port_search: Option<u32>,
@@ -52,7 +52,7 @@ pub(crate) enum Search {
     Ports { round: u32 },
 }
 
-/// Quality of an address. The best variant is first.
+/// How good an address is, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Advertised,
@@ -120,21 +120,25 @@ impl Route {
     /// Replaces the location. Returns whether it has changed.
     pub(crate) fn set_location(&mut self, location: Location) -> bool {
         if self.address.is_some() && location.advertised != self.location.advertised {
+            // A newly advertised address outranks whatever has worked so far.
             self.address = location.advertised.or(self.address);
         }
-        std::mem::replace(&mut self.location, location) != self.location
+        let has_changed = location != self.location;
+        self.location = location;
+        has_changed
     }
 
-    /// Handles the source of any message. Returns whether it is new, and as good as the address so far.
+    /// Notes where a message came from. Returns whether that is a new address, and at least as good as the current one.
     pub(crate) fn handle_message(&mut self, from: Endpoint, is_answer: bool, first_port: u16) -> bool {
         if from.transport == Transport::Tcp {
             self.tcp_answers = self.tcp_answers.saturating_add(is_answer.into());
             return false;
         }
+
         self.tcp_answers = 0;
-        self.source.replace(from.address) != self.source
-            && self.address != self.source
-            && self.is_as_good(from.address, first_port)
+        let previous = self.source.replace(from.address);
+        let is_new = previous != Some(from.address) && self.address != Some(from.address);
+        is_new && self.is_as_good(from.address, first_port)
     }
 
     /// Whether a source is a TCP connection that the peer has opened. It does not show that the peer can be reached.
@@ -144,8 +148,8 @@ impl Route {
             && self.rank(from.address, first_port) == Rank::Other
     }
 
-    /// Handles the source of an answer. If the address so far `is_in_doubt`, a worse one replaces it too. If the
-    /// new address is not the peer's own, returns better ones to try.
+    /// Notes where an answer came from. If the current address `is_in_doubt`, even a worse one replaces it. If the new
+    /// address isn't the peer's own, returns better ones to try.
     pub(crate) fn handle_answer(
         &mut self,
         from: Endpoint,
@@ -153,12 +157,16 @@ impl Route {
         first_port: u16,
     ) -> Vec<SocketAddr> {
         self.port_search = None;
-        let is_other = self.rank(from.address, first_port) == Rank::Other;
-        let is_usable = is_in_doubt || self.is_as_good(from.address, first_port);
-        if !is_usable || self.address.replace(from.address) == self.address || !is_other {
+        if !is_in_doubt && !self.is_as_good(from.address, first_port) {
             return Vec::new();
         }
-        // Another port at the own address is a mapping of a NAT, which may have several daemons behind it.
+
+        let previous = self.address.replace(from.address);
+        if previous == Some(from.address) || self.rank(from.address, first_port) != Rank::Other {
+            return Vec::new();
+        }
+
+        // An unusual port at the peer's own address is a NAT mapping, and there may be several daemons behind it.
         let ports = if self.location.hosts.contains(&from.address.ip()) { PORTS } else { 1 };
         let ports: Vec<_> = (0..ports).map(|offset| first_port.saturating_add(offset)).collect();
         self.location.advertised.into_iter().chain(self.own_addresses(&ports)).collect()
@@ -170,6 +178,7 @@ impl Route {
         let mut ports = vec![self.address.map_or(first_port, |address| address.port()), first_port];
         match search {
             Search::None if self.address.is_some() => return destinations,
+            // A peer that has never answered has no best address, so try them all.
             Search::None | Search::Addresses => {}
             Search::Ports { round } => {
                 // The first ports are the most likely ones, and the search usually begins in round 3.
@@ -178,6 +187,7 @@ impl Route {
                 ports.extend((0..PORTS_PER_ROUND).map(|offset| first.saturating_add(offset)));
             }
         }
+
         for address in
             self.location.advertised.into_iter().chain(self.own_addresses(&ports)).chain(self.source)
         {

@@ -36,6 +36,7 @@ impl SecretSurvey {
         for (address, _) in self.reports.iter().filter(|(_, report)| report.is_none()) {
             to.extend(detector.endpoints_at(*address));
         }
+
         let is_waiting = !to.is_empty();
         detector.send(to, Body::SecretsRequest);
         is_waiting

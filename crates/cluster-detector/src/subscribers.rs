@@ -1,4 +1,4 @@
-//! Daemons that receive the news of the local daemon, and are not among its living members.
+//! Daemons that get our news without being living members, such as watchers.
 
 use std::{
     collections::BTreeMap,
@@ -7,9 +7,9 @@ use std::{
 
 use crate::datagram::{Endpoint, Transport};
 
-/// Time for which a ping subscribes its sender. In this time, a daemon renews 5,000 subscriptions.
+/// How long a ping subscribes its sender for. That is enough for a daemon to renew 5,000 subscriptions.
 const LEASE: Duration = Duration::from_mins(3);
-/// Maximum number of subscribers. Further ones find the changes with the digest.
+/// Maximum number of subscribers. Any others notice changes through the digest.
 const SUBSCRIBERS_MAX: usize = 8_192;
 
 /// Subscribers, each with the end of its lease.
@@ -17,7 +17,7 @@ const SUBSCRIBERS_MAX: usize = 8_192;
 pub(crate) struct Subscribers(BTreeMap<Endpoint, Instant>);
 
 impl Subscribers {
-    /// Adds or renews a subscriber. An idle TCP connection ends, so it cannot subscribe.
+    /// Adds or renews a subscriber. TCP can't be used to subscribe, because idle connections get closed.
     pub(crate) fn insert(&mut self, subscriber: Endpoint, now: Instant) {
         let has_room = self.0.len() < SUBSCRIBERS_MAX || self.0.contains_key(&subscriber);
         if has_room && subscriber.transport == Transport::Udp {

@@ -1,10 +1,10 @@
-//! Source or destination of a datagram.
+//! Where a datagram comes from or goes to.
 
 use std::net::SocketAddr;
 
 use minicbor::{Decode, Encode};
 
-/// Maximum size of a datagram. It fits in one packet on each path that can carry IPv6, as in
+/// Maximum size of a datagram. It fits in one packet on any path that can carry IPv6, as in
 /// [QUIC](https://www.rfc-editor.org/rfc/rfc9000#section-14).
 pub const DATAGRAM_BYTES_MAX: usize = 1_200;
 
@@ -15,7 +15,7 @@ pub enum Transport {
     /// The usual protocol.
     #[n(0)]
     Udp,
-    /// The fallback if UDP does not pass. Each datagram follows its length, a big-endian `u16`.
+    /// The fallback for when UDP is blocked. Each datagram is prefixed with its length as a big-endian `u16`.
     #[n(1)]
     Tcp,
 }

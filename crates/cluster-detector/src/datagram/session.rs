@@ -1,4 +1,4 @@
-//! Encrypted sessions between two daemons, in which a recorded datagram has no effect. They use no wall clock.
+//! Encrypted, replay-proof sessions between two daemons. They don't rely on wall clocks.
 //!
 //! The construction is that of [WireGuard], with the shared secret instead of static keys. A handshake of the
 //! [Noise] pattern `NNpsk0` gives fresh keys to both sides. Each message then has a counter, which the receiver
@@ -29,6 +29,7 @@ use std::{
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 use snow::{Builder, HandshakeState, StatelessTransportState};
+use tracing::debug;
 
 use super::{
     endpoint::{DATAGRAM_BYTES_MAX, Endpoint, Transport},
@@ -36,7 +37,7 @@ use super::{
     window::Window,
 };
 
-/// The last byte is the protocol version that has introduced this handshake. Later versions keep it.
+/// The last byte is the protocol version that introduced this handshake. Later versions keep it.
 const MAGIC: &[u8] = b"CHFD\x03";
 const INITIATION: u8 = 1;
 const RESPONSE: u8 = 2;
@@ -46,13 +47,13 @@ const FROM_SPARE: u8 = 0x80;
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 const TAG_BYTES: usize = 16;
 
-/// Shortest time between two copies of an initiation. It is shorter than any round of a probe.
+/// Shortest interval between retransmissions of an initiation. It's shorter than any probe round.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
-/// Time without a datagram after which [`Sessions::retain`] may drop the sessions with an address.
+/// How long an address must be idle before [`Sessions::retain`] may drop its sessions.
 const IDLE_AFTER: Duration = Duration::from_mins(1);
-/// Maximum number of unfinished handshakes in each direction. A further one replaces the oldest.
+/// Maximum number of unfinished handshakes in each direction. Beyond that, the oldest is dropped.
 const HANDSHAKES_MAX: usize = 2_048;
-/// Maximum number of messages that wait for one handshake. A further one replaces the oldest.
+/// Maximum number of messages waiting for one handshake. Beyond that, the oldest is dropped.
 const WAITING_MAX: usize = 4;
 /// Maximum number of sessions, and of addresses with sessions.
 const SESSIONS_MAX: usize = 100_000;
@@ -68,7 +69,8 @@ pub enum Rejection {
     Unreadable,
     /// The datagram has arrived before, or is older than the last 128 of its session.
     Duplicate,
-    /// The handshake has ended or is not known. Each copy of an initiation has a response, and the first one counts.
+    /// The handshake is already over, or unknown. Every copy of an initiation gets a response, and only the first
+    /// counts.
     LateResponse,
     /// The session is not known, usually because the local daemon has restarted. The sender receives a reset.
     UnknownSession,
@@ -76,8 +78,8 @@ pub enum Rejection {
     UnsupportedVersion,
 }
 
-/// Sessions of one daemon with all others. After each input, take all datagrams with
-/// [`Sessions::poll_transmit`]. Only the keys of a handshake come from the random generator of the system.
+/// One daemon's sessions with all the others. After each input, drain [`Sessions::poll_transmit`]. The only randomness
+/// taken from the system is for the handshake keys.
 pub struct Sessions {
     cluster: String,
     version: Version,
@@ -85,14 +87,14 @@ pub struct Sessions {
     unsupported: BTreeMap<SocketAddr, (Version, Instant)>,
     keys: Vec<Key>,
     port: u16,
-    /// Next id of a handshake or a session. Ids grow, so the first entry of a map is its oldest.
+    /// The last id given to a handshake or a session. Ids grow, so a map's first entry is its oldest.
     next_id: u64,
     /// Handshakes that wait for a response, and their ids by address.
     initiated: BTreeMap<u64, Handshake>,
     initiated_to: BTreeMap<Endpoint, u64>,
-    /// Sessions that wait for their first message. Until then, their initiation may be a recording.
+    /// Sessions waiting for their first message. Until it arrives, their initiation could be a replay.
     responded: BTreeMap<u64, Session>,
-    /// Last responses, by handshake id. A copy of an initiation must be cheap, because a slow daemon receives many.
+    /// Recent responses, by handshake id. A repeated initiation must be cheap, because a slow daemon gets many.
     responses: BTreeMap<u64, Response>,
     established: BTreeMap<u64, Session>,
     routes: BTreeMap<Endpoint, Route>,
@@ -106,12 +108,12 @@ pub struct Sessions {
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct Hello {
-    /// Port at which the sender receives.
+    /// The port that the sender listens on.
     #[n(0)]
     port: u16,
     #[n(1)]
     version: Version,
-    /// Id of the session. Only a response has one, and only if the versions fit.
+    /// The session's id. Only a response has one, and only if the versions are compatible.
     #[n(2)]
     session: Option<u64>,
 }
@@ -137,11 +139,11 @@ struct Response {
 struct Session {
     key: Key,
     transport: StatelessTransportState,
-    /// Port at which the other daemon receives.
+    /// The port that the other daemon listens on.
     port: u16,
     version: Version,
-    /// Destination of the handshake, if the local daemon began it, and the source of the response. Datagrams from
-    /// that source count for the destination.
+    /// If we began the handshake: the address that we dialed, and the one that the response came from. Datagrams from
+    /// the latter are attributed to the former.
     dialled: Option<(Endpoint, IpAddr)>,
     counter: u64,
     window: Window,
@@ -151,7 +153,7 @@ struct Session {
 
 /// Sessions with an address.
 struct Route {
-    /// Session of the last received message, which is used for sending.
+    /// The session that the last message arrived in. We send in it too.
     current: u64,
     /// If both sides begin a handshake at the same time, each may send in another session.
     previous: Option<u64>,
@@ -166,11 +168,11 @@ struct Source {
 }
 
 impl Sessions {
-    /// Bytes that a datagram has in addition to its message.
+    /// How many bytes a datagram adds to its message.
     pub const OVERHEAD_BYTES: usize = MAGIC.len() + 1 + 2 * size_of::<u64>() + TAG_BYTES;
 
-    /// Creates the sessions of a daemon that others reach at `port`. They need [`Sessions::set_secrets`]. Give each
-    /// process another `seed`.
+    /// Creates the sessions for a daemon that listens on `port`. Call [`Sessions::set_secrets`] before using them, and
+    /// give each process a different `seed`.
     #[must_use]
     pub fn new(cluster: &str, port: u16, seed: u64) -> Self {
         Self {
@@ -199,14 +201,14 @@ impl Sessions {
         routes.into_iter().find_map(|route| Some(&self.established.get(&route?.current)?.version))
     }
 
-    /// Returns the daemons of the last minute that have no protocol version in common with the local one. An entry
-    /// without [`Version::program`] is not authenticated.
+    /// Returns the daemons seen in the last minute that share no protocol version with us. An entry without
+    /// [`Version::program`] isn't authenticated.
     pub fn unsupported(&self) -> impl Iterator<Item = (SocketAddr, &Version)> {
         self.unsupported.iter().map(|(address, (version, _))| (*address, version))
     }
 
-    /// Replaces the secrets. The first one begins handshakes, and all of them are accepted. The sessions of a
-    /// removed secret end.
+    /// Replaces the secrets. We begin handshakes with the first and accept all of them. Sessions that used a removed
+    /// secret end.
     pub fn set_secrets(&mut self, secrets: &[impl AsRef<[u8]>]) {
         // The prefix keeps the key apart from that of `gossip`, which is the plain hash of its secret.
         let key = |secret| Sha256::new().chain_update(MAGIC).chain_update(secret).finalize().into();
@@ -231,18 +233,20 @@ impl Sessions {
         hashes.filter_map(|hash| Some(u32::from_le_bytes(*hash.first_chunk()?))).collect()
     }
 
-    /// Sends a message to the daemon that receives at an address. Without a session, the message waits for a
-    /// handshake. Each further message repeats that handshake, so it needs no timer.
+    /// Sends a message to the daemon at an address. Without a session, the message waits for a handshake. Every further
+    /// message retransmits that handshake, so it needs no timer.
     pub fn send(&mut self, to: Endpoint, message: &[u8], now: Instant) {
         if let Some(route) = self.routes.get_mut(&to)
             && let Some(session) = self.established.get_mut(&route.current)
         {
             route.used_at = now;
             self.transmits.extend(session.seal(route.current, message).map(|datagram| (to, datagram)));
+            // Anyone can forge a reset, so we keep sending in the old session while the new handshake runs.
             if !session.is_reset {
                 return;
             }
         }
+
         if let Some(Handshake { waiting, .. }) = self.connect(to, now) {
             if waiting.len() >= WAITING_MAX {
                 waiting.pop_front();
@@ -254,7 +258,7 @@ impl Sessions {
     /// Handles a datagram. If it has a message, returns the address for answers, and the message.
     ///
     /// # Errors
-    /// [`Rejection`]. No session has changed then.
+    /// [`Rejection`], in which case no session has changed.
     pub fn receive(
         &mut self,
         from: Endpoint,
@@ -262,7 +266,10 @@ impl Sessions {
         now: Instant,
     ) -> Result<Option<(Endpoint, Vec<u8>)>, Rejection> {
         let mut from = from;
+        // A dual-stack socket shows IPv4 senders as `::ffff:a.b.c.d`.
         from.address.set_ip(from.address.ip().to_canonical());
+
+        // This is one of our daemons, but its handshake has a format that we can't read.
         if let [b'C', b'H', b'F', b'D', protocol, INITIATION | MESSAGE, ..] = *datagram
             && !datagram.starts_with(MAGIC)
         {
@@ -274,6 +281,7 @@ impl Sessions {
             }
             return Err(Rejection::UnsupportedVersion);
         }
+
         let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
         let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
         match kind & !FROM_SPARE {
@@ -288,7 +296,10 @@ impl Sessions {
             INITIATION => self.handle_initiation(from, id, body, now)?,
             RESPONSE => self.handle_response(from.endpoint.address.ip(), id, body, now)?,
             MESSAGE => return self.handle_message(from, id, body, now).map(Some),
-            RESET => self.established.get_mut(&id).ok_or(Rejection::Duplicate)?.is_reset = true,
+            RESET => {
+                debug!(from = %from.endpoint.address, "session reset");
+                self.established.get_mut(&id).ok_or(Rejection::Duplicate)?.is_reset = true;
+            }
             _ => return Err(Rejection::Unreadable),
         }
         Ok(None)
@@ -311,6 +322,8 @@ impl Sessions {
     pub fn retain(&mut self, addresses: impl IntoIterator<Item = Endpoint>, now: Instant) {
         let addresses = BTreeSet::from_iter(addresses);
         self.routes.retain(|address, route| addresses.contains(address) || now < route.used_at + IDLE_AFTER);
+
+        // Drop whatever is no longer referenced, or has been abandoned.
         let used = self.routes.values().flat_map(|route| route.previous.into_iter().chain([route.current]));
         let used: BTreeSet<_> = used.collect();
         self.established.retain(|id, _| used.contains(id));
@@ -318,6 +331,7 @@ impl Sessions {
         self.initiated.retain(|_, handshake| now < handshake.retry_at + IDLE_AFTER);
         self.unsupported.retain(|_, (_, at)| now < *at + IDLE_AFTER);
         self.initiated_to.retain(|_, id| self.initiated.contains_key(id));
+
         for address in addresses {
             let session = self.routes.get(&address).and_then(|route| self.established.get(&route.current));
             if session.is_none_or(|session| session.is_reset) {
@@ -338,12 +352,14 @@ impl Sessions {
     }
 
     fn initiate(&mut self, to: Endpoint, now: Instant) -> Option<u64> {
-        let (id, key) = (self.take_id(), *self.keys.first()?);
+        let id = self.take_id();
+        let key = *self.keys.first()?;
         let mut state = self.handshake(id, &key, true)?;
         let initiation = handshake_datagram(INITIATION, id, &mut state, &self.hello(None))?;
         if self.initiated.len() >= HANDSHAKES_MAX {
             self.initiated_to.remove(&self.initiated.pop_first()?.1.to);
         }
+
         let waiting = VecDeque::new();
         self.initiated
             .insert(id, Handshake { to, key, state, initiation, retry_at: now, waiting, has_crossed: false });
@@ -369,6 +385,8 @@ impl Sessions {
             self.connect(from.endpoint, now);
             return Ok(());
         }
+
+        // A retransmission gets the same response, which saves a key exchange.
         if let Some(Response { session, port, datagram, .. }) =
             self.responses.get(&id).filter(|it| it.initiation == body)
             && (self.responded.contains_key(session) || self.established.contains_key(session))
@@ -376,13 +394,18 @@ impl Sessions {
             self.transmits.push_back((from.reply_to(*port), datagram.clone()));
             return Ok(());
         }
+
+        // The sender may use any of our secrets, as it does during a rotation.
         let opened = self.keys.iter().find_map(|key| {
             let mut state = self.handshake(id, key, false)?;
             let hello = read_handshake(&mut state, body)?;
             Some((*key, state, hello))
         });
         let (key, mut state, hello) = opened.ok_or(Rejection::Unreadable)?;
-        let (port, session) = (hello.port, self.version.supports(&hello.version).then(|| self.take_id()));
+
+        // An incompatible daemon still gets a response, so that it can tell its operator why.
+        let port = hello.port;
+        let session = self.version.supports(&hello.version).then(|| self.take_id());
         let response = handshake_datagram(RESPONSE, id, &mut state, &self.hello(session))
             .ok_or(Rejection::Unreadable)?;
         self.transmits.push_back((from.reply_to(port), response.clone()));
@@ -390,6 +413,7 @@ impl Sessions {
             self.add_unsupported(SocketAddr::new(from.endpoint.address.ip(), port), hello.version, now);
             return Err(Rejection::UnsupportedVersion);
         };
+
         if self.responded.len() >= HANDSHAKES_MAX {
             self.responded.pop_first();
         }
@@ -409,14 +433,17 @@ impl Sessions {
         now: Instant,
     ) -> Result<(), Rejection> {
         let handshake = self.initiated.get_mut(&id).ok_or(Rejection::LateResponse)?;
+        // Read it before removing the handshake, so that a forged response can't cancel it.
         let hello = read_handshake(&mut handshake.state, body).ok_or(Rejection::Unreadable)?;
         let Handshake { to, key, state, waiting, .. } =
             self.initiated.remove(&id).ok_or(Rejection::LateResponse)?;
         self.initiated_to.remove(&to);
+
         let (Some(id), true) = (hello.session, self.version.supports(&hello.version)) else {
             self.add_unsupported(to.address, hello.version, now);
             return Err(Rejection::UnsupportedVersion);
         };
+
         let mut session = Session::new(key, state, hello, Some((to, source))).ok_or(Rejection::Unreadable)?;
         self.transmits.extend(waiting.iter().filter_map(|message| Some((to, session.seal(id, message)?))));
         self.establish(id, session);
@@ -432,12 +459,15 @@ impl Sessions {
         now: Instant,
     ) -> Result<(Endpoint, Vec<u8>), Rejection> {
         let Some(session) = self.established.get_mut(&id).or_else(|| self.responded.get_mut(&id)) else {
+            // We've probably restarted. The reset makes the sender begin a new handshake.
             self.transmits.push_back((from.endpoint, header(RESET, id)));
             return Err(Rejection::UnknownSession);
         };
+
         let dialled = session.dialled.filter(|(_, source)| *source == from.endpoint.address.ip());
         let from = dialled.map_or_else(|| from.reply_to(session.port), |(dialled, _)| dialled);
         let (counter, message) = session.open(body).ok_or(Rejection::Unreadable)?;
+
         let Some(window) = session.window.with(counter) else {
             // The network usually repeats only the last datagram. A sender whose machine was restored from a
             // snapshot repeats older counters, and needs another session.
@@ -448,9 +478,14 @@ impl Sessions {
         };
         session.window = window;
         // The other daemon has moved, or has a new temporary address. A new handshake shows which.
-        session.is_reset |= dialled.is_none() && session.dialled.take().is_some();
+        if dialled.is_none() && session.dialled.is_some() {
+            session.dialled = None;
+            session.is_reset = true;
+        }
+
         // The other side sends in a session that was reset until it receives a message in the next one.
         let is_replaced = session.is_reset && self.routes.contains_key(&from);
+        // The first message proves that the initiation wasn't a replay.
         if let Some(session) = self.responded.remove(&id) {
             self.establish(id, session);
         }
@@ -484,6 +519,7 @@ impl Sessions {
 
     /// Makes a session the one for sending to an address.
     fn route(&mut self, address: Endpoint, id: u64, now: Instant) {
+        // A working session shows that the daemon has been upgraded.
         self.unsupported.remove(&address.address);
         let old = self.routes.get(&address);
         if old.is_some() || self.routes.len() < SESSIONS_MAX {
@@ -498,7 +534,7 @@ impl Sessions {
         self.next_id
     }
 
-    /// Returns the first state of a handshake. Its prologue makes it fail with another cluster or id.
+    /// Sets up a handshake. The prologue makes it fail if the two sides differ in their cluster name or id.
     fn handshake(&self, id: u64, key: &Key, is_initiator: bool) -> Option<HandshakeState> {
         let prologue = [&header(INITIATION, id), self.cluster.as_bytes()].concat();
         let builder = Builder::new(PROTOCOL.parse().ok()?).psk(0, key).ok()?.prologue(&prologue).ok()?;
@@ -518,7 +554,7 @@ impl fmt::Debug for Sessions {
 }
 
 impl Source {
-    /// Returns where the sender receives, if its handshake had this port.
+    /// Returns where to send replies. For a spare socket, that is the port from the handshake.
     fn reply_to(mut self, port: u16) -> Endpoint {
         if self.is_spare {
             self.endpoint.address.set_port(port);
@@ -557,7 +593,8 @@ impl Session {
     /// Returns the counter and the message.
     fn open(&self, body: &[u8]) -> Option<(u64, Vec<u8>)> {
         let (counter, encrypted) = body.split_first_chunk()?;
-        let (counter, mut message) = (u64::from_le_bytes(*counter), vec![0; encrypted.len()]);
+        let counter = u64::from_le_bytes(*counter);
+        let mut message = vec![0; encrypted.len()];
         let bytes = self.transport.read_message(counter, encrypted, &mut message).ok()?;
         message.truncate(bytes);
         Some((counter, message))
@@ -581,7 +618,7 @@ fn handshake_datagram(kind: u8, id: u64, state: &mut HandshakeState, hello: &Hel
     Some([&header(kind, id), message.get(..bytes)?].concat())
 }
 
-/// Returns the payload of the next message of a handshake. After a failure, the handshake can continue.
+/// Reads the next handshake message and returns its payload. A failure leaves the handshake usable.
 fn read_handshake(state: &mut HandshakeState, message: &[u8]) -> Option<Hello> {
     let mut payload = [0; DATAGRAM_BYTES_MAX];
     let bytes = state.read_message(message, &mut payload).ok()?;

@@ -1,20 +1,20 @@
-//! Versions that two daemons exchange in their handshake, as the nodes of memberlist do.
+//! The versions that two daemons exchange in their handshake, as memberlist's nodes do.
 
 use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// Version of a daemon. New fields and messages need no new protocol version, because a receiver skips them.
+/// A daemon's version. New fields and messages don't need a new protocol version, because receivers skip them.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Version {
     /// Oldest protocol version that the daemon supports.
     #[n(0)]
     pub protocol_min: u32,
-    /// Newest protocol version that the daemon supports. A session has the newest one of both daemons.
+    /// Newest protocol version that the daemon supports. A session uses the newest that both sides have.
     #[n(1)]
     pub protocol_max: u32,
-    /// Version of the program, such as `0.1.0`. It is `None` if the handshake has another format.
+    /// The program's version, such as `0.1.0`, or `None` if we couldn't read the handshake.
     #[n(2)]
     pub program: Option<String>,
 }

@@ -1,14 +1,14 @@
-//! Copies of the messages to all members that are not sent yet.
+//! Broadcasts that still have copies to send.
 
 use crate::message::Alert;
 
-/// Number of times that a message to all members is sent. The digest repairs the remaining losses.
+/// How many times a broadcast is sent. If all copies get lost, the digest reveals it.
 const BROADCAST_COPIES: u8 = 3;
 
 #[derive(Debug, Default)]
 pub(super) struct Broadcasts {
     description_copies: u8,
-    /// Each alert with its number of copies, which is at least 1.
+    /// Each alert with its remaining copies, of which there is at least one.
     alerts: Vec<(Alert, u8)>,
 }
 
@@ -24,7 +24,7 @@ impl Broadcasts {
     /// Takes one copy of the local description. Returns whether one was left.
     pub(super) fn take_description(&mut self) -> bool {
         let is_left = self.description_copies > 0;
-        self.description_copies -= u8::from(is_left);
+        self.description_copies = self.description_copies.saturating_sub(1);
         is_left
     }
 

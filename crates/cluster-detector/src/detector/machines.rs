@@ -1,7 +1,7 @@
-//! Follows the machines of dead peers, with tests of their TCP ports.
+//! Keeps an eye on dead peers' machines by testing their TCP ports.
 //!
-//! A connection keeps a `stopped` member up. So the death of its machine must be found, and also a machine that has
-//! returned without its daemon, as after a rollback to libcluster.
+//! A connection keeps a `stopped` member up, so we have to notice if its machine dies too. We also have to notice a
+//! machine that comes back without its daemon, as after a rollback to libcluster.
 
 use std::time::{Duration, Instant};
 
@@ -15,12 +15,12 @@ use crate::{
     probe::{Probe, Purpose},
 };
 
-/// Age of a result until which its machine is tested often, even without a connection.
+/// How long after a verdict we test the machine frequently, even without a connection.
 const RECENT: Duration = Duration::from_mins(1);
-/// Intervals between two such tests, and between the tests of two other machines.
+/// Intervals between frequent tests, and between the tests that all other machines take turns at.
 const FREQUENT_INTERVALS: u64 = 2;
 const RARE_INTERVALS: u64 = 8;
-/// Maximum number of machines that are tested together. Further ones take turns.
+/// Maximum number of machines tested at once. Any more take turns.
 const MACHINES_MAX: usize = 48;
 
 impl Detector {
@@ -30,6 +30,7 @@ impl Detector {
         if let Some(peer) = self.peers.get_mut(id) {
             peer.set_connected(is_connected);
         }
+        // A connection to a machine that we think is unreachable suggests that it's back.
         self.test_port_of_unreachable(id, ConnectionAge::New);
     }
 
@@ -37,11 +38,13 @@ impl Detector {
     pub fn handle_port(&mut self, id: NodeId, port: PortState, now: Instant) {
         if let Some(probe) = self.probes.get_mut(&id) {
             probe.handle_port(port);
+            // The machine has answered, which is all that this probe wanted to know.
             if probe.purpose == Purpose::Machine && probe.has_port() {
                 self.probes.remove(&id);
                 self.budget.refund();
             }
         }
+
         if let Some(peer) = self.peers.get_mut(id)
             && let Some(liveness) = peer.handle_port(port)
         {
@@ -51,7 +54,7 @@ impl Detector {
         self.finish(now);
     }
 
-    /// Tests the port of a peer, if it is unreachable and has this connection.
+    /// Tests a peer's port, if the peer is unreachable and its connection is of this age.
     pub(crate) fn test_port_of_unreachable(&mut self, id: NodeId, connection: ConnectionAge) {
         let peer = self.peers.get(id).filter(|peer| peer.is_unreachable() && peer.connection == connection);
         if let Some(address) = peer.and_then(|peer| self.address(&peer.name)) {
@@ -65,6 +68,7 @@ impl Detector {
             let matters = peer.connection != ConnectionAge::None || now < peer.declared_at + RECENT;
             peer.connection == ConnectionAge::New || (peer.daemon_state.is_some() && matters)
         };
+
         let mut due = Vec::new();
         if self.intervals.is_multiple_of(FREQUENT_INTERVALS) {
             let is_due = |id| self.peers.get(id).is_some_and(is_frequent);
@@ -73,8 +77,10 @@ impl Detector {
         if self.intervals.is_multiple_of(RARE_INTERVALS) {
             due.extend(self.turns.machine.take(self.peers.dead(), 1));
         }
+
         for id in due {
             match self.peers.get(id) {
+                // One attempt can show that a machine is back, but it takes a whole probe to show that it's gone.
                 Some(peer) if peer.is_unreachable() => self.test_port_of_unreachable(id, peer.connection),
                 _ if self.probes.contains_key(&id) => {}
                 _ => self.start_probe(id, Probe::new(Purpose::Machine, now), now),

@@ -1,6 +1,8 @@
-//! The regular pings of the local daemon, and the choice of its own observer.
+//! Sends the regular pings, and chooses who observes the local node.
 
 use std::time::{Duration, Instant};
+
+use tracing::debug;
 
 use super::{Detector, PROBE_INTERVAL};
 use crate::{
@@ -11,17 +13,17 @@ use crate::{
     probe::ROUNDS,
 };
 
-/// Maximum number of observed peers that are pinged in one interval. Further ones take turns.
+/// Maximum number of observed peers pinged in one interval. Any more take turns.
 const OBSERVED_MAX: usize = 64;
-/// Mean number of daemons that ping a peer without an observer in one interval.
+/// How many daemons, on average, ping a peer that has no observer in each interval.
 const SUBSTITUTES: usize = 6;
 /// Intervals in which all subscriptions are renewed. Linux's connection tracking drops an idle UDP flow after 30 s.
 const RENEWAL_INTERVALS: usize = 40;
-/// Shortest time between two renewals at a peer that answers through witnesses.
+/// Shortest time between renewals at a peer that only answers through witnesses.
 const INDIRECT_RENEWAL: Duration = Duration::from_secs(10);
 /// Maximum number of renewals in one interval.
 const RENEWALS_MAX: usize = 16;
-/// Intervals without a ping of the observer that show that it has missed one.
+/// After this many intervals without a ping, our observer has missed one.
 const MISSED_INTERVALS: u32 = 2;
 
 impl Detector {
@@ -30,14 +32,17 @@ impl Detector {
         if self.peers.take_change() {
             self.observed = observed_by(self.id, &self.peers);
         }
+
         let renewed = self.peers.renewed();
         // Without UDP, a peer that does not list the local node has no way to send its news.
         let intervals = if self.uses_tcp() { 1 } else { RENEWAL_INTERVALS };
         let mut due = self.turns.observed.take(&self.observed, OBSERVED_MAX);
+        // Every daemon covers for a peer that has lost its observer, so thin the pings out at random.
         due.retain(|id| {
             !is_between_observers(*id, &self.peers)
                 || self.random.usize(..self.peers.ring().len()) < SUBSTITUTES
         });
+
         // Across a broken link, each renewal needs witnesses, and subscribes to nothing.
         let is_due = |id| {
             self.peers.get(id).is_some_and(|it| {
@@ -51,18 +56,21 @@ impl Detector {
             renewed.len().div_ceil(intervals).min(RENEWALS_MAX),
             is_due,
         ));
+
         for id in due {
             self.probe(id, now);
         }
     }
 
-    /// Reminds an observer that sends no pings, and then replaces it. It may be paused, or behind a broken link.
+    /// Reminds an observer that has stopped pinging us, and eventually replaces it. It may be paused, or behind a
+    /// broken link.
     pub(super) fn check_observer(&mut self) {
         let Some(observer) = self.local.observer else { return };
         self.unobserved_intervals += 1;
         let missed = self.unobserved_intervals.checked_sub(MISSED_INTERVALS);
         match missed.map(|missed| PROBE_INTERVAL * missed) {
             Some(time) if time > self.round_time() * ROUNDS => {
+                // This takes it out of the ring, so that the next peer becomes our observer.
                 self.peers.set_subscription(observer, Subscription::Inactive);
             }
             Some(_) => {
@@ -73,10 +81,10 @@ impl Detector {
         }
     }
 
-    /// Names the successor in the ring as the observer. One copy is enough: with an outdated name, a subscriber
-    /// still receives the alert, or pings the local node.
+    /// Names our successor in the ring as our observer. One copy of that news is enough: a subscriber with the old name
+    /// still gets the alert, or pings us itself.
     pub(super) fn choose_observer(&mut self) {
-        // The first probe of the observer ends soon, and a change would cost a message to every member.
+        // The observer's first probe will end soon, and a change would cost a message to every member.
         if !self.local.observer.and_then(|id| self.peers.get(id)).is_some_and(Peer::is_awaited) {
             let successor = around(self.peers.ring(), self.id).next();
             self.set_observer(successor);
@@ -94,6 +102,8 @@ impl Detector {
 
     fn set_observer(&mut self, observer: Option<NodeId>) {
         if observer != self.local.observer {
+            debug!(?observer, "observer changed");
+
             // The observer may miss this copy, so the next interval repeats it.
             self.local.observer = observer;
             self.unobserved_intervals = MISSED_INTERVALS - 1;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, time::Instant};
 
 use cluster_core::{NodeName, Observation};
+use tracing::debug;
 
 use super::Detector;
 use crate::{
@@ -15,15 +16,15 @@ use crate::{
     probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS, Round},
 };
 
-/// Number of peers that are probed with a suspect. The search grows by this factor, so that a failure of many nodes
-/// takes few steps.
+/// How many more peers are probed along with a suspect. The search grows by this factor, so that even a mass failure
+/// takes only a few steps.
 const WIDENING: usize = 4;
-/// Maximum number of ports that are tested in an interval to verify the results of others. Each test occupies a
-/// socket, and hundreds of machines can fail together.
+/// Maximum number of ports tested per interval to verify other daemons' results. Each test ties up a socket, and
+/// hundreds of machines can fail at once.
 const VERIFIED_PORTS_MAX: u32 = 32;
 
 impl Detector {
-    /// Probes a peer, unless a probe runs. A peer that is not alive waits for the budget.
+    /// Probes a peer, unless a probe is already running. A peer that isn't alive has to wait for the budget.
     pub(super) fn probe(&mut self, id: NodeId, now: Instant) {
         match self.peers.get(id) {
             _ if self.probes.contains_key(&id) => {}
@@ -36,7 +37,7 @@ impl Detector {
         }
     }
 
-    /// Probes a peer without delay. The probe of a dead peer starts again, because it would end soon.
+    /// Probes a peer right away. A dead peer's probe starts over, because it may be about to end.
     pub(crate) fn probe_again(&mut self, id: NodeId, now: Instant) {
         if self.peers.dead().contains(&id) {
             self.start_probe(id, Probe::new(Purpose::Contact(Priority::Urgent), now), now);
@@ -45,7 +46,7 @@ impl Detector {
         self.finish(now);
     }
 
-    /// Whether the machine of a peer has answered the current probe.
+    /// Whether a peer's machine has answered the current probe.
     pub(crate) fn has_reached_machine(&self, id: NodeId) -> bool {
         self.probes.get(&id).is_some_and(Probe::has_port)
     }
@@ -61,24 +62,30 @@ impl Detector {
         let usual = self.options.timeout / ROUNDS;
         let grace_rounds = GRACE_PERIOD.as_micros() / usual.as_micros().max(1);
         let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
+
         self.silent_rounds = self.silent_rounds.saturating_add(1);
         self.budget.begin_round();
+
+        // The most urgent probes get the budget first, and among equals, those that have had the fewest rounds.
         let mut order = Vec::from_iter(self.probes.iter().map(|(id, it)| (it.priority(), it.round, *id)));
         order.sort_unstable();
         for (_, round, id) in order {
             let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { continue };
             probe.expire_port();
+
             if let Some(result) = probe.result(peer, grace_rounds, self.silent_rounds >= grace_rounds) {
                 self.end_probe(id, result, now);
                 continue;
             }
-            // The ack of a distant peer is not late yet.
+            // A distant peer's ack isn't late yet.
             if round == 0 && !probe.is_reported() && now <= probe.began + usual + peer.round_trip {
                 continue;
             }
+
             // That wait replaces the second direct round.
             let next =
                 if round == 0 && peer.round_trip > usual { DIRECT_ROUNDS } else { round.saturating_add(1) };
+
             if probe.take_widening() {
                 self.widen(id, now);
             }
@@ -90,25 +97,31 @@ impl Detector {
     fn end_probe(&mut self, id: NodeId, result: ProbeResult, now: Instant) {
         let (Some(probe), Some(peer)) = (self.probes.remove(&id), self.peers.get_mut(id)) else { return };
         if probe.has_port() && !peer.is_alive() {
+            // The machine is up, so its daemon may be listening on another port.
             peer.route.begin_port_search();
         }
-        // Without witnesses, the local daemon may be the cause. The subscribers of an observer rely on its alert.
-        if peer.is_alive() && probe.is_witnessed() && (!probe.is_reported() || peer.observer == Some(self.id))
-        {
+
+        // Without witnesses, the fault could be ours. A result that we only verified isn't passed on, unless we're the
+        // peer's observer, whose alert its subscribers rely on.
+        let is_ours_to_report = !probe.is_reported() || peer.observer == Some(self.id);
+        if peer.is_alive() && probe.is_witnessed() && is_ours_to_report {
             self.broadcasts.add_alert(Alert { target: id, result });
         }
+
         if result.liveness.is_dead() && peer.result() != Some(result) {
-            let (name, suspicion) = (peer.name.clone(), probe.suspicion.clone());
+            let name = peer.name.clone();
+            let suspicion = probe.suspicion.clone();
             self.outputs.push_back(Output::Suspicion(name, SuspicionEvent::Confirmed, suspicion));
             peer.suspicion = Some(Box::new(probe.suspicion));
         }
         self.declare(id, result, now);
     }
 
-    /// Reports a peer that does not answer, if that is a change.
+    /// Records the result for a peer that doesn't answer, and reports it if it's new.
     pub(super) fn declare(&mut self, id: NodeId, result: ProbeResult, now: Instant) {
         let change = self.peers.update(id, |peer| peer.declare(result, now).then(|| peer.name.clone()));
         if let Some(name) = change.flatten() {
+            debug!(node = %name, liveness = %result.liveness, "peer does not answer");
             self.report(name, result);
             self.forget_if_dead(id, now);
         }
@@ -116,9 +129,9 @@ impl Detector {
 
     /// Carries out a recent request to forget a peer, unless the peer answers.
     pub(super) fn forget_if_dead(&mut self, id: NodeId, now: Instant) {
-        if let Some(peer) = self.peers.get_mut(id).filter(|peer| !peer.is_alive())
-            && peer.forget_until.take() > Some(now)
-        {
+        let Some(peer) = self.peers.get_mut(id).filter(|peer| !peer.is_alive()) else { return };
+        let requested_until = peer.forget_until.take();
+        if requested_until > Some(now) {
             self.outputs.push_back(Output::Forget(peer.name.clone()));
         }
     }
@@ -129,10 +142,12 @@ impl Detector {
         self.outputs.push_back(Output::Observed(name, observation));
     }
 
-    /// Probes the peers whose observers are suspects. If no daemon replies, these are all peers.
+    /// Probes the peers whose observers are suspects, since nobody would report their death. If we hear from no daemon
+    /// at all, that means every peer.
     fn widen(&mut self, suspect: NodeId, now: Instant) {
         let is_silent = self.silent_rounds >= ROUNDS;
         let mut further = BTreeSet::new();
+        // Walk the ring backwards, because each peer is observed by its successor.
         for id in around(self.peers.alive(), suspect).rev().filter(|id| !self.probes.contains_key(id)) {
             let observer = self.peers.get(id).and_then(|peer| peer.observer);
             let is_in_doubt = |it| further.contains(&it) || self.probes.contains_key(&it);
@@ -148,20 +163,30 @@ impl Detector {
         }
     }
 
-    /// Begins a round of a probe, if the budget allows its pings.
+    /// Begins a probe's next round, if the budget allows its pings.
     fn begin_round(&mut self, id: NodeId, round: u32, now: Instant) {
         let shares_machine = round > 0 && self.peers.shares_machine(id, self.name());
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let plan = probe.plan(round, peer, shares_machine);
+
         // While first acks keep arriving, this one is probably waiting in the same queue.
         let progress_at = self.newcomer_at.clamp(probe.sent_at, probe.sent_at + 2 * self.options.timeout);
         let is_early = now < progress_at + self.budget.retry_time(self.options.timeout);
-        if plan.is_some_and(|plan| (plan.can_wait && is_early) || !self.budget.spend(probe.priority())) {
-            return;
+        if let Some(plan) = plan {
+            // Either way, the probe stays in its current round and tries again at the next one.
+            if plan.can_wait && is_early {
+                return;
+            }
+            if !self.budget.spend(probe.priority()) {
+                return;
+            }
         }
+
         probe.round = round;
-        if peer.is_alive() && probe.is_suspicious() && !std::mem::replace(&mut probe.is_raised, true) {
-            let (name, suspicion) = (peer.name.clone(), probe.suspicion.clone());
+        if peer.is_alive() && probe.is_suspicious() && !probe.is_raised {
+            probe.is_raised = true;
+            let name = peer.name.clone();
+            let suspicion = probe.suspicion.clone();
             self.outputs.push_back(Output::Suspicion(name, SuspicionEvent::Raised, suspicion));
         }
         if let Some(plan) = plan {
@@ -174,17 +199,23 @@ impl Detector {
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let mut destinations = peer.route.destinations(self.options.port, round.search);
         let Some(&address) = destinations.first() else { return };
+
         probe.suspicion.pings += 1;
         probe.sent_at = now;
+
         if round.tests_port && (!probe.is_reported() || self.verified_ports < VERIFIED_PORTS_MAX) {
             self.verified_ports += u32::from(probe.is_reported());
             probe.suspicion.port_tests += 1;
             self.outputs.push_back(Output::Connect(id, address));
         }
+
+        // While UDP is failing, also use TCP for any peer that has a chance of answering.
         let by_tcp =
             round.by_tcp.max(usize::from(has_udp_failed && (peer.was_answering() || probe.has_port())));
         let by_tcp = Vec::from_iter(destinations.iter().take(by_tcp).copied().map(Endpoint::tcp));
+
         if round.has_witnesses && self.peers.alive().iter().any(|other| *other != id) {
+            // Without an address, a witness only pings a peer that is answering it.
             let address = (peer.was_answering() && !probe.verifies_alert()).then_some(address);
             self.requests.push(Target { id, address });
         } else if round.has_witnesses && !matches!(probe.purpose, Purpose::Contact(_)) {
@@ -192,6 +223,7 @@ impl Detector {
             destinations.extend([address; WITNESSES]);
             probe.handle_nack(now, 0);
         }
+
         self.ping(id, destinations.into_iter().map(Endpoint::udp).chain(by_tcp).collect(), now);
     }
 }

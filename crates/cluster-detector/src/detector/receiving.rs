@@ -1,6 +1,8 @@
-//! Handles the messages of other detectors.
+//! Handles messages from other daemons.
 
 use std::time::{Duration, Instant};
+
+use tracing::debug;
 
 use super::Detector;
 use crate::{
@@ -12,23 +14,24 @@ use crate::{
     probe::{Probe, Purpose, ROUNDS},
 };
 
-/// Time after the last sign that UDP fails in which TCP is used too.
+/// How long we keep using TCP as well after the last sign that UDP is failing.
 const TCP_PERIOD: Duration = Duration::from_secs(10);
 
 impl Detector {
-    /// Handles a message. Replies go to `from`, also for nodes that are not members, because member lists can
-    /// differ.
+    /// Handles a message. Replies go to `from` even if the sender isn't a member, because member lists can differ.
     pub fn handle_message(&mut self, from: Endpoint, mut message: Message, now: Instant) {
         let sender = message.sender;
         let Some(body) = message.body.take() else { return };
         if sender == self.id {
             return;
         }
+
         // A paused daemon answers many pings together, so only the first ack of a probe counts.
         let is_answer = matches!(body, Body::Ack(_)) && self.probes.contains_key(&sender);
         match body {
             Body::Ping(ping) => self.handle_ping(from, &message, ping, now),
             Body::Ack(ack) => match ack.ping.relay_to {
+                // We pinged as a witness, so the ack belongs to whoever asked us.
                 Some(requester) => self.send(vec![requester], Body::IndirectAck { ack, from }),
                 None => self.handle_ack(ack, from, None, now),
             },
@@ -54,7 +57,7 @@ impl Detector {
             Body::Unsubscribe => {
                 self.subscribers.remove(from);
                 self.peers.set_subscription(sender, Subscription::None);
-                // The sender has dropped the subscription of the local daemon together with the member.
+                // By removing us, the sender has also dropped our subscription. A ping renews it.
                 self.probe(sender, now);
             }
             Body::DeadPeersRequest => self.send_dead_peers(from),
@@ -66,12 +69,14 @@ impl Detector {
                     self.forget_if_dead(id, now);
                 }
             }
+            // These belong to the guard, discovery and the secret survey.
             Body::Guard(_)
             | Body::MembersRequest(_)
             | Body::Members(_)
             | Body::SecretsRequest
             | Body::Secrets(_) => return,
         }
+
         if let Some(ping) = message.ping {
             self.handle_ping(from, &message, ping, now);
         }
@@ -84,29 +89,41 @@ impl Detector {
         }
     }
 
-    /// Pings a sender that is not known as it describes itself, or that has a new address.
+    /// Pings a sender if we're missing its current description, or if it has a new address.
     fn handle_sender(&mut self, from: Endpoint, header: &Message, is_answer: bool, now: Instant) {
-        let (id, port) = (header.sender, self.options.port);
-        // An earlier incarnation receives replies, and changes nothing.
+        let id = header.sender;
+        let port = self.options.port;
+        // An earlier incarnation gets its replies, but changes nothing.
         if self.peers.get(id).is_none_or(|peer| peer.supersedes(header.incarnation)) {
             return;
         }
-        (self.received_at, self.silent_rounds) = (now, 0);
+
+        self.received_at = now;
+        self.silent_rounds = 0;
         let is_candidate = self.peers.update(id, |peer| peer.route.handle_message(from, is_answer, port));
         let Some(peer) = self.peers.get(id) else { return };
         if peer.route.lacks_udp() {
+            if self.tcp_until.is_none() {
+                debug!(node = %peer.name, "TCP fallback began");
+            }
             self.tcp_until = Some(now + TCP_PERIOD);
         }
+
         let is_current = peer.is_alive() && !header.revision.is_news_for(peer.revision);
         let is_elsewhere = peer.is_alive() && peer.route.address() != Some(from.address);
         let needs_ping = match self.probes.get_mut(&id) {
             _ if peer.route.is_inbound(from, port) => false,
+            // All is well, but the new address is worth a try.
             _ if is_current => is_candidate == Some(true),
             Some(probe) => {
-                probe.round > 0 && !std::mem::replace(&mut probe.has_extra_ping, true) || is_elsewhere
+                // The peer is evidently running, so it's worth one ping ahead of the next round.
+                let is_extra = probe.round > 0 && !probe.has_extra_ping;
+                probe.has_extra_ping |= is_extra;
+                is_extra || is_elsewhere
             }
             None => is_elsewhere,
         };
+
         if needs_ping {
             self.ping(id, vec![from], now);
         }
@@ -117,11 +134,15 @@ impl Detector {
 
     fn handle_ping(&mut self, from: Endpoint, header: &Message, ping: Ping, now: Instant) {
         let peer = self.peers.get(header.sender).filter(|peer| !peer.supersedes(header.incarnation));
-        let (is_subscribed, is_alive) = (peer.is_some(), peer.is_some_and(Peer::is_alive));
+        let is_subscribed = peer.is_some();
+        let is_alive = peer.is_some_and(Peer::is_alive);
+
+        // A ping subscribes its sender, unless it comes from a witness or from `doctor`.
         if ping.relay_to.is_none() && header.sender != NodeId::ANONYMOUS {
             if is_subscribed {
                 self.peers.set_subscription(header.sender, Subscription::Active);
             }
+            // Living members get our news anyway. Anyone else needs a lease.
             if !is_alive {
                 self.subscribers.insert(from, now);
             } else if self.local.observer == Some(header.sender) {
@@ -131,6 +152,7 @@ impl Detector {
         if self.local.observer.is_none() {
             self.choose_first_observer();
         }
+
         let [digest, _] = self.digests();
         self.send(
             vec![from],
@@ -138,17 +160,21 @@ impl Detector {
         );
     }
 
-    /// Handles an ack from an address, which a `witness` may have passed on. Only this function makes a peer alive.
+    /// Handles an ack, which a `witness` may have relayed. This is the only way for a peer to become alive.
     fn handle_ack(&mut self, ack: Ack, from: Endpoint, witness: Option<NodeId>, now: Instant) {
-        let (id, timeout) = (ack.description.id(), self.round_time() * ROUNDS);
+        let id = ack.description.id();
+        let timeout = self.round_time() * ROUNDS;
         let Some(sent_at) = self.clock.sent_at(ack.ping.number, now) else { return };
         let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.is_fresh(sent_at, timeout, now)) else {
             return;
         };
-        let (node, probe) = (&ack.description.node, self.probes.get(&id));
+        let node = &ack.description.node;
+        let probe = self.probes.get(&id);
+        // An ack to an older ping doesn't clear a suspect.
         let probe = probe.filter(|probe| probe.began <= sent_at || !peer.is_alive());
-        // If an earlier incarnation answers a probe at the address of the later one, the later one has ended. A clock
-        // was set back then, or the incarnations of the node have no order.
+
+        // If an earlier incarnation answers a probe at the later one's address, the later one is gone. Either a clock
+        // was set back, or the node's incarnations aren't ordered.
         let has_replaced = probe.is_some()
             && witness.is_none()
             && !node.has_left()
@@ -156,22 +182,31 @@ impl Detector {
         if peer.supersedes(node.incarnation()) && !has_replaced {
             return;
         }
+
+        // If the address that we had may have stopped working, even a worse one replaces it.
         let is_in_doubt = !peer.is_alive()
             || ack.description.revision.run != peer.revision.run
             || (witness.is_none() && probe.is_some_and(Probe::is_suspicious));
         let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
         let mut further = Vec::from_iter(better.into_iter().map(Endpoint::udp));
-        // The peer may not know the address of the local node either.
-        further.extend((witness.is_some() && !peer.is_alive()).then_some(from));
+        // The peer may not know our address either, so contact it directly.
+        if witness.is_some() && !peer.is_alive() {
+            further.push(from);
+        }
+
         // In a first contact, the peer may list us a moment after its ack, and its ping may overtake the ack.
         let may_be_overtaken = !ack.is_subscribed && !peer.is_described();
-        let (was_unreachable, ends_probe) = (peer.is_unreachable(), probe.is_some());
-        (peer.answered_at, peer.witness) = (Some(sent_at), witness);
+        let was_unreachable = peer.is_unreachable();
+        let ends_probe = probe.is_some();
+        peer.answered_at = Some(sent_at);
+        peer.witness = witness;
         if ends_probe {
             peer.add_round_trip(now.saturating_duration_since(sent_at), self.options.timeout);
             self.budget.add_round_trip(now.saturating_duration_since(sent_at));
             self.end_probe_by_ack(id);
         }
+
+        // Only a direct ping subscribes, so a relayed ack says nothing about subscriptions.
         if witness.is_none() {
             self.subscribers.remove(from);
             let subscription = if ack.is_subscribed { Subscription::Active } else { Subscription::None };
@@ -179,11 +214,13 @@ impl Detector {
                 self.peers.set_subscription(id, subscription);
             }
         }
+
         self.budget.remove(id);
         self.ping(id, further, now);
         if self.peers.get(id).is_some_and(|peer| !peer.is_described()) {
             self.newcomer_at = now;
         }
+
         self.describe(ack.description);
         self.compare_digest(id, ack.digest, now);
         if was_unreachable {
@@ -204,10 +241,11 @@ impl Detector {
         }
     }
 
-    /// Sets the description of a living peer.
+    /// Takes in a living peer's description, and tells our subscribers if they may have to subscribe to it again.
     fn describe(&mut self, description: Description) {
         let id = description.id();
         let Some(peer) = self.peers.get(id) else { return };
+
         self.newcomers += usize::from(!peer.is_described());
         let has_restarted = peer.is_described() && peer.revision.run != description.revision.run;
         let [was_observer, is_observer] = [peer.observer, description.observer].map(|it| it == Some(self.id));
@@ -217,6 +255,7 @@ impl Detector {
         if has_restarted {
             self.peers.forget_observer(id);
         }
+        // A new daemon has no subscribers, and its observer is the first to notice.
         if was_observer && has_restarted {
             self.send_news(Body::Started(id));
         } else if is_observer && !was_observer {
@@ -224,10 +263,11 @@ impl Detector {
         }
     }
 
-    /// Acts as a witness.
+    /// Acts as a witness: replies at once with our own opinion, and pings the targets on the sender's behalf.
     fn handle_request(&mut self, from: Endpoint, request: PingRequest) {
         let PingRequest { number, targets, transport } = request;
-        let (mut opinions, mut addresses) = (Vec::new(), Vec::new());
+        let mut opinions = Vec::new();
+        let mut addresses = Vec::new();
         for Target { id, address } in targets {
             let peer = self.peers.get(id);
             opinions.push(Opinion { target: id, result: peer.and_then(Peer::result) });
@@ -238,17 +278,20 @@ impl Detector {
             }
         }
         addresses.dedup();
+
         self.send(vec![from], Body::Nack(Nack { number, opinions }));
         let to = addresses.into_iter().map(|address| Endpoint { address, transport });
         self.send(to.collect(), Body::Ping(Ping { number, relay_to: Some(from) }));
     }
 
+    /// Handles a witness's reply, which shows that our own network works and may carry its verdict on the target.
     fn handle_nack(&mut self, witness: NodeId, nack: Nack, now: Instant) {
         let Some(sent_at) = self.clock.sent_at(nack.number, now) else { return };
         let round_trip = now.saturating_duration_since(sent_at);
         let rounds = u32::try_from(round_trip.as_micros() / self.round_time().as_micros().max(1));
         self.budget.add_round_trip(round_trip);
         self.last_witness = Some(witness);
+
         for Opinion { target, result } in nack.opinions {
             let news = result.filter(|result| self.peers.applies(target, *result, now));
             match (self.probes.get_mut(&target), self.peers.get(witness)) {
@@ -259,19 +302,23 @@ impl Detector {
                         probe.handle_opinion(result);
                     }
                 }
+                // This answers the question that `repair` asked, and we've missed an alert.
                 _ if news.is_some() && self.peers.unwatched().contains(&target) => self.probe(target, now),
                 _ => {}
             }
         }
     }
 
+    /// Verifies an alert with a probe of our own, instead of taking the sender's word for it.
     fn handle_alert(&mut self, sender: &str, Alert { target, result }: Alert, now: Instant) {
         if !self.peers.applies(target, result, now) {
             return;
         }
+        // A running probe keeps the evidence that it has gathered. A test of the machine has none to keep.
         if let Some(probe) = self.probes.get_mut(&target).filter(|probe| probe.purpose != Purpose::Machine) {
             return probe.handle_alert(sender, result);
         }
+
         let is_alive = self.peers.alive().contains(&target);
         let mut probe =
             Probe::new(if is_alive { Purpose::Check } else { Purpose::Contact(Priority::Expected) }, now);

@@ -1,5 +1,5 @@
-//! Finds what the regular pings and the news do not show: peers that answer again, and lost news. Each step has a
-//! constant number of messages.
+//! Finds what the regular pings and the news miss: peers that have come back, and news that got lost. Each step takes a
+//! fixed number of messages, whatever the size of the cluster.
 
 use std::time::Instant;
 
@@ -14,24 +14,30 @@ use crate::{
     peers::around,
 };
 
-/// Maximum number of probes that a list of dead peers starts. In a partial partition, neighbours never agree.
+/// Maximum number of probes started by another daemon's list of dead peers. In a partial partition, neighbors never
+/// agree.
 const DISPUTED_PROBES_MAX: usize = 8;
-/// Number of peers in one step of a search, if they would not contact the local daemon. Otherwise, it is 1.
+/// How many peers one search step covers if they wouldn't contact us by themselves. Otherwise it covers one.
 const FOREIGN_PINGS_MAX: usize = 8;
-/// Number of dead peers that are pinged for each one that returns. So a partition heals in a few round trips.
+/// How many dead peers are pinged for each one that returns, so that a partition heals in a few round trips.
 const PINGS_PER_RETURN: usize = 4;
-/// Number of pings of silent peers of which one also uses TCP, so that a partition heals without UDP.
+/// One in this many pings to silent peers also uses TCP, so that a partition heals even without UDP.
 const SILENT_PINGS_PER_TCP_PING: u8 = 8;
 
 impl Detector {
     pub(super) fn repair(&mut self, now: Instant) {
+        // With an empty ring nobody lists us, as with a watcher, so nobody will come looking for us either.
         let count = if self.peers.ring().is_empty() { FOREIGN_PINGS_MAX } else { 1 };
+
+        // The digests may have converged since the ack arrived.
         if let Some((partner, digest)) = self.disagreement.take()
             && !self.is_forming()
             && !self.digests().contains(&digest)
         {
             self.find_differences(partner, count, now);
         }
+
+        // A dead peer that doesn't list us won't ping us when it returns, so those get more of our pings.
         let is_foreign = |id| {
             self.peers.get(id).is_some_and(|it| it.is_described() && it.subscription == Subscription::None)
         };
@@ -39,13 +45,14 @@ impl Detector {
         silent.extend(self.turns.dead.take_if(self.peers.dead(), count, |id| !is_foreign(id)));
         silent.extend(self.turns.unanswered.take(self.peers.unanswered(), count));
         self.ping_once(&silent, now);
-        // Such a peer is in no digest, so only a witness reveals a lost alert about it.
+
+        // An unwatched peer is in no digest, so only a witness can reveal that we missed an alert about it.
         for id in self.turns.unwatched.take(self.peers.unwatched(), 1) {
             self.requests.push(Target { id, address: None });
         }
     }
 
-    /// Handles the digest in an ack. Only one observed peer counts, if possible the predecessor in the ring.
+    /// Compares the digest in an ack with ours. Only one observed peer counts, preferably our predecessor in the ring.
     pub(super) fn compare_digest(&mut self, id: NodeId, digest: Digest, now: Instant) {
         let rank = |id: &&NodeId| {
             (
@@ -58,6 +65,8 @@ impl Detector {
         if partner != Some(&id) || own.contains(&digest) {
             return;
         }
+
+        // If a single member explains the difference, probing it settles the matter. Otherwise `repair` has to search.
         let disputed = self.peers.ids().find(|id| own.iter().any(|it| it.differs_only_in(digest, id.0)));
         match disputed {
             Some(disputed) if disputed != id => self.probe(disputed, now),
@@ -65,7 +74,7 @@ impl Detector {
         }
     }
 
-    /// Returns the digests of an equal list that has the local node, and of one that lacks it.
+    /// Returns the two digests that agree with ours: that of a peer that lists us, and that of one that doesn't.
     pub(super) fn digests(&self) -> [Digest; 2] {
         let mut with_local = self.peers.digest();
         with_local.replace(self.id.0, 0, self.version);
@@ -88,7 +97,7 @@ impl Detector {
         }
     }
 
-    /// Probes the living peers that are dead for another daemon.
+    /// Probes the peers that we think are alive, but another daemon thinks are dead.
     pub(super) fn handle_dead_peers(&mut self, mut ids: Vec<NodeId>, now: Instant) {
         let is_alive = |id: &NodeId| self.peers.alive().contains(id);
         let running = self.probes.keys().filter(|id| is_alive(id) && !self.observed.contains(id)).count();
@@ -98,7 +107,7 @@ impl Detector {
         }
     }
 
-    /// Handles the return of an unreachable peer. A partition may have healed.
+    /// Handles an unreachable peer coming back. A partition may have healed, so try some of the others.
     pub(super) fn handle_return(&mut self, now: Instant) {
         let is_due = |peer: &Peer| peer.is_unreachable() && peer.pinged_at + PROBE_INTERVAL / 2 <= now;
         let is_due = |id| self.peers.get(id).is_some_and(is_due);
@@ -106,18 +115,21 @@ impl Detector {
         self.ping_once(&further, now);
     }
 
+    /// Pings silent peers once, without starting a probe.
     fn ping_once(&mut self, ids: &[NodeId], now: Instant) {
-        let (has_udp_failed, is_chosen) = (self.uses_tcp(), self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0);
+        let has_udp_failed = self.uses_tcp();
+        let is_chosen = self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
         for id in ids {
             let shares_machine = self.peers.shares_machine(*id, self.name());
             let Some(peer) = self.peers.get_mut(*id) else { continue };
             peer.pinged_at = now;
-            // Each connection stays in the listen queue of a frozen daemon. With a full queue, its machine looks dead.
+            // Every connection stays in a frozen daemon's listen queue. Once that is full, its machine looks dead.
             let uses_tcp = if peer.liveness() == Some(Liveness::Frozen) {
                 is_chosen && (has_udp_failed || peer.route.lacks_udp())
             } else {
                 is_chosen || has_udp_failed
             };
+
             let search = peer.route.next_search(shares_machine);
             let addresses = peer.route.destinations(self.options.port, search);
             let mut destinations = Vec::from_iter(addresses.iter().copied().map(Endpoint::udp));

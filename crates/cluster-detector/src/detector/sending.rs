@@ -1,4 +1,4 @@
-//! Chooses the addresses and the transports of the messages of the detector.
+//! Builds the detector's messages, and chooses their addresses and transports.
 
 use std::{collections::BTreeMap, net::SocketAddr, time::Instant};
 
@@ -36,28 +36,36 @@ impl Detector {
         if self.requests.is_empty() {
             return;
         }
+
         let is_suspect = |id: &NodeId| self.probes.get(id).is_some_and(Probe::is_suspicious);
         let candidates = self.peers.witnesses(is_suspect, &mut self.random);
         let mut requests: BTreeMap<NodeId, Vec<Target>> = BTreeMap::new();
         for target in std::mem::take(&mut self.requests) {
+            // A witness that has reached the peer before comes first. In a partial partition, few others can.
             let mut witnesses = Vec::from_iter(self.peers.get(target.id).and_then(|peer| peer.witness));
             witnesses.extend(&candidates);
             witnesses.retain(|id| *id != target.id && self.peers.alive().contains(id));
             witnesses.dedup();
             let probe = self.probes.get_mut(&target.id);
+            // A request without a probe is only `repair` asking for an opinion.
             witnesses.truncate(if probe.is_some() { WITNESSES } else { 1 });
             if let Some(probe) = probe {
                 // Most of the random witnesses may be dead too.
-                if probe.misses_nacks() {
-                    witnesses
-                        .extend(self.last_witness.filter(|id| *id != target.id && !witnesses.contains(id)));
+                if probe.misses_nacks()
+                    && let Some(id) = self.last_witness
+                    && id != target.id
+                    && !witnesses.contains(&id)
+                {
+                    witnesses.push(id);
                 }
                 probe.requested += 1;
             }
+
             for witness in witnesses {
                 requests.entry(witness).or_default().push(target);
             }
         }
+
         let number = self.clock.number(now);
         for (witness, targets) in requests {
             for to in self.endpoints([&witness]) {

@@ -1,10 +1,10 @@
-//! Round robins, which keep the traffic of an interval independent of the number of peers.
+//! Round robins, which keep the traffic per interval independent of the number of peers.
 
 use std::collections::BTreeSet;
 
 use crate::{message::NodeId, peers::around};
 
-/// Last peer of a round robin.
+/// A round robin's position: the peer whose turn came last.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Turn(NodeId);
 
@@ -23,7 +23,7 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Begins at the local node, so that the daemons choose different peers.
+    /// Starts each one at the local node, so that different daemons pick different peers.
     pub(super) fn new(local: NodeId) -> Self {
         let turn = Turn(local);
         Self {
@@ -52,6 +52,7 @@ impl Turn {
         count: usize,
         is_due: impl Fn(NodeId) -> bool,
     ) -> Vec<NodeId> {
+        // `around` leaves out the current position, whose turn comes again last.
         let all = around(ids, self.0).chain(ids.get(&self.0).copied());
         let taken = Vec::from_iter(all.filter(|id| is_due(*id)).take(count));
         self.0 = taken.last().copied().unwrap_or(self.0);

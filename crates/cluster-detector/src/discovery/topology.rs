@@ -1,19 +1,23 @@
-//! Discovery for one topology: its seeds, its candidates and its recent peers.
+//! Discovery for one topology: asks for members, vets the candidates, and notices members that have moved away.
 
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::SocketAddr,
     time::{Duration, Instant},
 };
 
 use cluster_core::{Allow, Node, NodeName, Observation, Reason, membership::SeedEvent};
-use serde::{Deserialize, Serialize};
+use tracing::debug;
 
+use super::{
+    exchange::{paginate, send_request},
+    saved::{Recent, SAVED_PER_ROUND, SavedPeers, recall},
+    seeds::{Seed, Seeds, take_turn},
+};
 use crate::{
-    Detector, PORTS,
+    Detector,
     datagram::Endpoint,
-    message::{Body, Group, Members, MembersRequest, Message, NodeId, Recall, TopologyTag},
+    message::{Body, Group, Members, MembersRequest, Message, NodeId, TopologyTag},
     peer::{Peer, Subscription},
     peers::around,
     route::as_seen_from,
@@ -30,9 +34,6 @@ const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(10);
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(200);
 /// Number of unanswered rounds after which other ports, members and saved peers are tried too.
 const MISSES_BEFORE_SEARCH: u32 = 3;
-/// Number of seeds, and of saved peers, that one round tries. Further ones take turns.
-const SEEDS_PER_ROUND: usize = 4;
-const SAVED_PER_ROUND: usize = 16;
 /// How long a candidate that has answered waits to become a member. The topology may be at `members_max`.
 const CANDIDATE_TIME: Duration = Duration::from_secs(5);
 const CANDIDATES_MAX: usize = 10_000;
@@ -42,15 +43,6 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const STRAY_TIME: Duration = Duration::from_secs(4);
 /// Number of watchers that are told about newcomers. Further ones find them with their next request.
 const WATCHERS_MAX: usize = 1_024;
-/// How long a departed peer is remembered, counting only the daemon's running time. Serf's `reconnect_timeout` is
-/// the same.
-const SAVED_HOURS: u64 = 24;
-/// Number of saved peers in addition to the members.
-const SAVED_MAX: usize = 1_024;
-/// Room in a datagram for the entries of a list and the sender's name. The rest is for headers and topology names.
-const PAGE_BYTES: usize = 820;
-/// Size of an entry without its name, with an IPv6 address.
-const ENTRY_BYTES: usize = 28;
 
 /// Settings of one topology in a [`Discovery`](super::Discovery).
 #[derive(Debug, Clone, Default)]
@@ -63,32 +55,6 @@ pub struct DiscoveryOptions {
     pub is_loopback_only: bool,
     /// Networks to which the names and the addresses of candidates are limited.
     pub allow: Allow,
-}
-
-/// Address of a seed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Seed {
-    /// Address of its machine.
-    pub ip: IpAddr,
-    /// Port of its failure detector. Without one, any daemon of the topology on that machine will do.
-    pub port: Option<u16>,
-}
-
-/// Recent peers of one topology, in the form in which they are saved.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedPeers {
-    /// The [`DiscoveryOptions::seeds_id`] with which they were found.
-    seeds: String,
-    /// Each peer with the hours of running time until it is forgotten.
-    peers: Vec<(NodeName, SavedPeer, u64)>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct SavedPeer {
-    /// Address of its daemon.
-    address: SocketAddr,
-    /// Hash of the seeds that it had when it was last known to belong to this cluster.
-    seeds: u32,
 }
 
 /// Whether a living peer belongs to the cluster that the local seeds lead to.
@@ -134,15 +100,8 @@ pub(super) struct Topology {
     /// Watchers that have asked for the members, each with its name for the topology and the end of its lease.
     watchers: BTreeMap<Endpoint, (String, Instant)>,
     pub(super) candidates: BTreeMap<NodeId, Candidate>,
-    /// Recent peers, each with the time at which it is forgotten.
-    saved: BTreeMap<NodeName, (SavedPeer, Instant)>,
-    seeds: Vec<Seed>,
-    /// Address and daemon of the seed that has answered last. It is part of every round.
-    last_seed: Option<(SocketAddr, NodeId)>,
-    /// Address at which the local daemon has found itself among the seeds.
-    own_address: Option<SocketAddr>,
-    /// Seed that has answered without knowing the topology.
-    stranger: Option<SocketAddr>,
+    saved: Recent,
+    seeds: Seeds,
     /// Sender of the last heartbeat, and its name for the topology.
     heard: Option<(SocketAddr, String)>,
     pub(super) round_at: Instant,
@@ -169,11 +128,8 @@ impl Topology {
             scan_at: now,
             watchers: BTreeMap::new(),
             candidates: BTreeMap::new(),
-            saved: BTreeMap::new(),
-            seeds: Vec::new(),
-            last_seed: None,
-            own_address: None,
-            stranger: None,
+            saved: Recent::default(),
+            seeds: Seeds::default(),
             heard: None,
             round_at: now,
             rounds: 0,
@@ -195,10 +151,10 @@ impl Topology {
 
     pub(super) fn set_seeds(&mut self, seeds: Vec<Seed>, now: Instant) {
         // While the old seeds are silent, the new ones shouldn't have to wait for the backoff.
-        if seeds != self.seeds && self.misses > 0 {
+        if seeds != self.seeds.all && self.misses > 0 {
             self.round_at = now;
         }
-        self.seeds = seeds;
+        self.seeds.all = seeds;
     }
 
     pub(super) fn set_member(&mut self, id: NodeId, is_member: bool) {
@@ -222,10 +178,11 @@ impl Topology {
 
         // A known daemon is not asked again, because each new neighbor would cost the whole network an ARP request.
         if self.options.learns && (is_news || !self.has_list) {
-            let is_first = self.heard.replace((address, topology.to_owned())).is_none() && !self.has_list;
-            if is_first {
+            // Until we have a list, the first daemon that we hear is asked straight away.
+            if self.heard.is_none() && !self.has_list {
                 self.round_at = now;
             }
+            self.heard = Some((address, topology.to_owned()));
         }
     }
 
@@ -239,11 +196,11 @@ impl Topology {
     ) -> bool {
         let Some(recall) = request.recall else { return true };
         recall.peer == detector.id
-            && (recall.seeds == self.tag.seeds || self.is_seed(from) || self.has_saved_sender(header))
+            && (recall.seeds == self.tag.seeds || self.seeds.contains(from) || self.has_saved_sender(header))
     }
 
     fn has_saved_sender(&self, header: &Message) -> bool {
-        header.join.as_ref().is_some_and(|join| self.saved.contains_key(join.name.as_str()))
+        header.join.as_ref().is_some_and(|join| self.saved.seeds_of(&join.name).is_some())
     }
 
     /// Tells a watcher about newcomers until it has missed a few of its requests.
@@ -264,8 +221,8 @@ impl Topology {
     ) {
         // The request has come back to us, which is how a daemon finds out that it is one of its own seeds.
         if detector.is_own(header) {
-            if self.is_seed(from.address) {
-                self.own_address = Some(from.address);
+            if self.seeds.contains(from.address) {
+                self.seeds.own_address = Some(from.address);
             }
             return;
         }
@@ -273,22 +230,9 @@ impl Topology {
         let living = self.living(detector);
         let differs = Group::of(living.iter().copied()) != request.digest;
         let listed = if differs { &living } else { &BTreeSet::new() };
-        let mut pages = vec![Vec::new()];
-        let mut bytes = 0;
-        // Each newcomer gets another order, so that the same members aren't always lost with the last datagrams.
-        for peer in around(listed, header.sender).filter_map(|id| detector.peers.get(id)) {
-            let Some(address) = peer.route.address() else { continue };
-            let entry_bytes = peer.name.as_str().len() + ENTRY_BYTES;
-            bytes += entry_bytes;
-            if bytes + detector.name().as_str().len() > PAGE_BYTES {
-                pages.push(Vec::new());
-                bytes = entry_bytes;
-            }
-            if let Some(page) = pages.last_mut() {
-                page.push((peer.name.to_string(), address));
-            }
-        }
-        for members in pages {
+        // Each newcomer gets a different order, so that it isn't always the same members that get lost with the last
+        // datagrams.
+        for members in paginate(detector, around(listed, header.sender)) {
             let topology = request.reply_topology.clone();
             let page = Members { topology: topology.clone(), source: Some(self.name.clone()), members };
             detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
@@ -311,12 +255,13 @@ impl Topology {
         now: Instant,
     ) {
         let Some(source) = &page.source else {
-            if self.is_seed(from) {
-                self.stranger = Some(from);
+            if self.seeds.contains(from) {
+                self.seeds.stranger = Some(from);
             }
             return;
         };
-        let is_from_seed = self.is_seed(from) || self.options.seeds_id.is_none();
+
+        let is_from_seed = self.seeds.contains(from) || self.options.seeds_id.is_none();
         // A watcher that has moved to another cluster may still get news from its old seed.
         let is_known = detector.peers.get(header.sender).is_some() || self.has_saved_sender(header);
         if !self.options.learns || !(is_from_seed || is_known) {
@@ -326,12 +271,13 @@ impl Topology {
         self.has_list = true;
         // Only the reply to a request postpones the next one. Otherwise, steady news would let a watcher's lease expire.
         if is_from_seed && self.misses > 0 {
-            self.last_seed = Some((from, header.sender));
-            self.stranger = None;
+            self.seeds.last = Some((from, header.sender));
+            self.seeds.stranger = None;
             self.misses = 0;
             self.silent_since = None;
             self.round_at = now + self.interval(SYNC_INTERVAL_MIN);
         }
+
         for (name, address) in &page.members {
             let Ok(name) = name.parse() else { continue };
             let address = as_seen_from(*address, from);
@@ -367,6 +313,8 @@ impl Topology {
         {
             return;
         }
+
+        debug!(node = %name, %address, topology = self.name, "probing candidate");
         self.candidates.insert(id, Candidate { since: now, has_joined });
         let join = match origin {
             Origin::Join => None,
@@ -391,7 +339,7 @@ impl Topology {
         let Some(peer) = detector.peers.get(id) else { return false };
         if !matches!(observation, Observation::Alive(node) if !node.has_left()) {
             // The seed may come back without its state, and then waits for us.
-            if self.misses == 0 && self.last_seed.is_some_and(|(_, seed)| seed == id) {
+            if self.misses == 0 && self.seeds.last.is_some_and(|(_, seed)| seed == id) {
                 self.round_at = now;
             }
             return false;
@@ -401,7 +349,7 @@ impl Topology {
             && !matches!(self.standing(detector, peer), Standing::Excluded(_));
         if is_candidate {
             // Whatever seeds it had before, it belongs here with its current ones.
-            self.saved.remove(&peer.name);
+            self.saved.forget(&peer.name);
             self.remember(peer, now);
         }
 
@@ -425,6 +373,8 @@ impl Topology {
         self.rounds = self.rounds.wrapping_add(1);
         self.silent_since.get_or_insert(now);
         self.watchers.retain(|_, (_, until)| now < *until);
+
+        // With multicast, the daemon that we heard last stands in for a seed.
         if let Some((address, topology)) = self.heard.take() {
             send_request(detector, vec![Endpoint::udp(address)], self.request(detector, &topology));
         }
@@ -432,29 +382,17 @@ impl Topology {
             return;
         }
 
-        let first_port = detector.options.port;
-        let seeds = take_turn(&self.seeds, SEEDS_PER_ROUND, self.rounds);
-        let addresses = seeds.iter().map(|seed| SocketAddr::new(seed.ip, seed.port.unwrap_or(first_port)));
-        let last = self.last_seed.map(|(address, _)| address).filter(|address| self.is_seed(*address));
-        let mut to = BTreeSet::from_iter(addresses.chain(last).map(Endpoint::udp));
-        if is_searching {
-            // Another daemon on the seed's machine may have the first port, and a firewall may drop UDP.
-            for seed in take_turn(&self.seeds, 1, self.rounds) {
-                let port = seed.port.unwrap_or(first_port);
-                let count = if seed.port.is_some() { 1 } else { PORTS };
-                to.extend(
-                    (0..count).map(|offset| Endpoint::udp((seed.ip, port.saturating_add(offset)).into())),
-                );
-                to.insert(Endpoint::tcp((seed.ip, port).into()));
-            }
-        }
         let request = self.request(detector, &self.name);
-        send_request(detector, Vec::from_iter(to), request.clone());
+        send_request(
+            detector,
+            self.seeds.destinations(detector.options.port, self.rounds, is_searching),
+            request.clone(),
+        );
 
         let living = Vec::from_iter(self.living(detector));
         // The others can always find a daemon that is a seed itself.
-        if is_searching && !self.is_own_seed() {
-            self.ask_saved_peers(detector, &living, &request);
+        if is_searching && !self.seeds.includes_local() {
+            self.saved.ask(detector, &living, &request, self.rounds);
         }
         if detector.is_watcher && !self.strays.is_empty() {
             self.ask_about_strays(detector, &living, &request);
@@ -471,17 +409,6 @@ impl Topology {
         }
     }
 
-    /// Asks one living member, and some of the saved peers that are missing. `living` is sorted.
-    fn ask_saved_peers(&self, detector: &mut Detector, living: &[NodeId], request: &MembersRequest) {
-        let (present, missing): (Vec<_>, Vec<_>) =
-            self.saved.iter().partition(|(name, _)| living.binary_search(&NodeId::of(name)).is_ok());
-        let member = take_turn(&present, 1, self.rounds);
-        for (name, (saved, _)) in member.into_iter().chain(take_turn(&missing, SAVED_PER_ROUND, self.rounds))
-        {
-            recall(detector, NodeId::of(name), *saved, request);
-        }
-    }
-
     /// Finds out whether a watcher's strays are still in the cluster. A node can tell from whether they list it, but
     /// nobody lists a watcher. So it asks a confirmed member for its list, and also the strays themselves, which answer
     /// if the watcher is one of their new seeds.
@@ -494,7 +421,7 @@ impl Topology {
             let seeds =
                 if self.strays.contains_key(id) { Some(self.tag.seeds) } else { peer.seeds(self.tag) };
             if let (Some(address), Some(seeds)) = (peer.route.address(), seeds) {
-                recall(detector, *id, SavedPeer { address, seeds }, request);
+                recall(detector, *id, address, seeds, request);
             }
         }
     }
@@ -537,14 +464,14 @@ impl Topology {
 
         let is_allowed = peer.route.address().is_none_or(|address| self.allows(&peer.name, address));
         let lists_us = !detector.is_watcher && is_mutual(detector, peer);
-        let saved = || self.saved.get(&peer.name).map(|(saved, _)| saved.seeds);
+        let saved = self.saved.seeds_of(peer.name.as_str());
         match peer.seeds(self.tag) {
             None => Standing::Excluded("the node has no topology with this name"),
             Some(_) if !is_allowed => Standing::Excluded("the option `allow` excludes the node"),
-            Some(seeds) if seeds == self.tag.seeds || saved() == Some(seeds) => Standing::Confirmed,
+            Some(seeds) if seeds == self.tag.seeds || saved == Some(seeds) => Standing::Confirmed,
             Some(_) if !lists_us => Standing::Stray,
             // The peer has reloaded its config file with other seeds, and has kept its members.
-            Some(_) if saved().is_some() => Standing::Confirmed,
+            Some(_) if saved.is_some() => Standing::Confirmed,
             Some(_) if self.has_replaced_seeds => Standing::Inherited,
             Some(_) => Standing::Stray,
         }
@@ -604,20 +531,29 @@ impl Topology {
         if self.options.seeds_id.is_none() || !self.candidates.is_empty() {
             return None;
         }
+
         let is_overdue = self.silent_since.is_some_and(|since| since + JOIN_TIME <= now);
-        let result = if self.silent_since.is_none() || (self.is_own_seed() && (is_overdue || self.has_list)) {
+        let result = if self.silent_since.is_none()
+            || (self.seeds.includes_local() && (is_overdue || self.has_list))
+        {
             Ok(())
         } else if is_overdue {
             Err(self.problem())
         } else {
             return None;
         };
+
+        // The membership needs the status again when the first member arrives, which completes a watcher's list.
         let status = Some((result.clone(), self.members.is_empty()));
-        (std::mem::replace(&mut self.reported, status) != self.reported).then_some(result)
+        if status == self.reported {
+            return None;
+        }
+        self.reported = status;
+        Some(result)
     }
 
     fn problem(&self) -> Reason {
-        if let Some(seed) = self.stranger {
+        if let Some(seed) = self.seeds.stranger {
             return Reason::new(format!("the seed {seed} has no topology named {}", self.name))
                 .with_help("give the topology the same name on all daemons, or choose another seed");
         }
@@ -637,49 +573,21 @@ impl Topology {
         for peer in self.living(detector).into_iter().filter_map(|id| detector.peers.get(id)) {
             self.remember(peer, now);
         }
-        self.saved.retain(|_, (_, until)| now < *until);
-
-        let hours_left = |until: &Instant| until.duration_since(now).as_secs().div_ceil(3_600);
-        let saved = self.saved.iter().map(|(name, (peer, until))| (name.clone(), *peer, hours_left(until)));
-        let mut peers = Vec::from_iter(saved);
-        peers.sort_by_key(|(name, _, hours)| Reverse((self.members.contains(&NodeId::of(name)), *hours)));
-        for (name, ..) in peers.split_off(peers.len().min(self.members.len() + SAVED_MAX)) {
-            self.saved.remove(&name);
-        }
-        Some(SavedPeers { seeds, peers })
+        Some(self.saved.save(seeds, &self.members, now))
     }
 
     pub(super) fn restore(&mut self, saved: SavedPeers, now: Instant) -> bool {
         if self.options.seeds_id.as_ref().is_some_and(|seeds| *seeds != saved.seeds) {
             return false;
         }
-        for (name, peer, hours) in saved.peers {
-            self.saved.insert(name, (peer, now + Duration::from_hours(hours.min(SAVED_HOURS))));
-        }
+        self.saved.restore(saved, now);
         true
     }
 
-    /// Saves a peer for another day. If it is saved already, its earlier seeds stay, because the current ones may be
-    /// those of another cluster.
     fn remember(&mut self, peer: &Peer, now: Instant) {
-        if self.options.seeds_id.is_some()
-            && let Some(address) = peer.route.address()
-            && let Some(seeds) =
-                self.saved.get(&peer.name).map(|(it, _)| it.seeds).or_else(|| peer.seeds(self.tag))
-        {
-            let until = now + Duration::from_hours(SAVED_HOURS);
-            self.saved.insert(peer.name.clone(), (SavedPeer { address, seeds }, until));
+        if self.options.seeds_id.is_some() {
+            self.saved.remember(peer, self.tag, now);
         }
-    }
-
-    fn is_seed(&self, address: SocketAddr) -> bool {
-        self.seeds
-            .iter()
-            .any(|seed| seed.ip == address.ip() && seed.port.is_none_or(|it| it == address.port()))
-    }
-
-    fn is_own_seed(&self) -> bool {
-        self.own_address.is_some_and(|address| self.is_seed(address))
     }
 
     /// Returns the time between two rounds, which grows with the cluster.
@@ -688,25 +596,7 @@ impl Topology {
     }
 }
 
-fn send_request(detector: &mut Detector, to: Vec<Endpoint>, request: MembersRequest) {
-    let topologies = vec![request.topology.clone()];
-    detector.send_with_join(to, Body::MembersRequest(request), topologies);
-}
-
-/// Sends a request that only this peer answers, and only if it hasn't moved to another cluster.
-fn recall(detector: &mut Detector, peer: NodeId, saved: SavedPeer, request: &MembersRequest) {
-    let recall = Some(Recall { peer, seeds: saved.seeds });
-    let to = detector.endpoints_at(saved.address);
-    send_request(detector, to.collect(), MembersRequest { recall, ..request.clone() });
-}
-
 /// Whether a peer lists the local node, or has no reason to.
 fn is_mutual(detector: &Detector, peer: &Peer) -> bool {
     detector.is_watcher || peer.subscription != Subscription::None
-}
-
-/// Returns the items whose turn it is in a round, each at most once.
-fn take_turn<T>(items: &[T], count: usize, round: usize) -> Vec<&T> {
-    let first = round.wrapping_mul(count) % items.len().max(1);
-    items.iter().cycle().skip(first).take(count.min(items.len())).collect()
 }

@@ -1,4 +1,4 @@
-//! Permission to connect a node.
+//! Decides when a node may be connected.
 //!
 //! A connection is *stale* if it is silent although the daemon at its other end answers. That end may have
 //! closed it, and then a report of the loss will follow. So two nodes are connected only if neither of them, and
@@ -21,33 +21,36 @@ use crate::{
     peers::Peers,
 };
 
-/// Time after which a node is dialled in any case. By then, Erlang's default tick has ended each dead
-/// connection, which takes at most 75 s.
+/// After this long, a node is dialed regardless. By then Erlang's default tick has closed every dead connection, which
+/// takes at most 75 s.
 const WAIT_MAX: Duration = Duration::from_secs(90);
 
 #[derive(Debug, Default)]
 pub(super) struct Gate {
     dials: BTreeMap<NodeName, Dial>,
-    /// Time of the first refusal of each node since its last connection or permission.
+    /// When each node was first refused since its last connection or permission.
     refused_since: BTreeMap<NodeName, Instant>,
 }
 
 #[derive(Debug)]
 struct Dial {
-    /// Whether the deadline gives the permission. So a slow connection elsewhere does not keep a new node out.
+    /// Whether the dial is allowed once the deadline passes, so that a slow connection elsewhere can't keep a new node
+    /// out.
     is_new: bool,
     deadline: Instant,
-    /// Stale connection that the last poll has found, as a sentence.
+    /// Describes the stale connection that the last poll found.
     obstacle: Option<String>,
 }
 
 impl Gate {
     pub(super) fn request(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
+        // A node that we've refused before doesn't get the benefit of the doubt.
         let is_new = is_new && !self.refused_since.contains_key(name);
         self.dials.insert(name.clone(), Dial { is_new, deadline, obstacle: None });
     }
 
-    /// Ends a waiting dial too. Its later refusal would start the time of the next outage.
+    /// Forgets a node's refusals. A waiting dial is cancelled too, or its refusal would start the clock on the next
+    /// outage.
     pub(super) fn end_wait(&mut self, name: &NodeName) -> Option<GuardOutput> {
         self.refused_since.remove(name);
         self.dials.remove(name)?;
@@ -67,7 +70,7 @@ impl Gate {
         self.dials.keys().map(NodeId::of).filter(|id| peers.get(*id).is_some_and(Peer::is_alive))
     }
 
-    /// Ends the dials that can be decided. Returns the nodes that are refused.
+    /// Answers the dials that can be decided. Returns the nodes that were refused.
     pub(super) fn decide(
         &mut self,
         peers: &Peers,
@@ -80,6 +83,7 @@ impl Gate {
         self.dials.retain(|name, dial| {
             let Some(result) = dial.result(name, peers, poll, now) else { return true };
             let since = *self.refused_since.entry(name.clone()).or_insert(now);
+
             let result = result.or_else(|reason| if now >= since + WAIT_MAX { Ok(()) } else { Err(reason) });
             if result.is_ok() {
                 self.refused_since.remove(name);
@@ -94,7 +98,7 @@ impl Gate {
 }
 
 impl Dial {
-    /// Returns the permission or the refusal, or `None` if the dial waits.
+    /// Returns the permission or the refusal, or `None` if the dial has to keep waiting.
     fn result(
         &mut self,
         name: &NodeName,
@@ -114,21 +118,27 @@ impl Dial {
             }
             Some(peer) if peer.is_alive() => {}
             _ if is_awaited => {}
+            // Only a node with a guard closes connections early, so there is nothing to wait for.
             _ => return Some(Ok(())),
         }
-        if let Some((poll, (test, _))) = poll.and_then(|poll| Some((poll, poll.local.as_ref()?))) {
+
+        if let Some(poll) = poll
+            && let Some((test, _)) = &poll.local
+        {
             match (clearance(peers, test), poll.answer(name).map(|summary| summary.clearance)) {
                 (Clearance::Unguarded, _)
                 | (_, Some(Clearance::Unguarded))
                 | (Clearance::Clear, Some(Clearance::Clear)) => return Some(Ok(())),
                 (Clearance::Stale(id), _) => self.obstacle = Some(stale("this node", id, peers)),
                 (_, Some(Clearance::Stale(id))) => self.obstacle = Some(stale(name.as_str(), id, peers)),
+                // The other daemon hasn't answered yet.
                 (Clearance::Clear, None) => {}
             }
             // A node that has just started has no connection. Otherwise, this dial joins two sides of an outage.
             let alone = Group::of([NodeId::of(name)].into_iter());
             self.is_new &= test.connected.is_empty() || poll.answer(name).is_none_or(|it| it.group == alone);
         }
+
         let obstacle =
             self.obstacle.as_deref().unwrap_or("the two nodes have not tested their connections yet");
         (now >= self.deadline).then(|| if self.is_new { Ok(()) } else { Err(refusal(obstacle)) })

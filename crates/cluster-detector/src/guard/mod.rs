@@ -1,4 +1,4 @@
-//! Closes the Erlang connections to dead machines early, so that healthy nodes lose none.
+//! Closes Erlang connections to dead machines early, without healthy nodes losing any of theirs.
 //!
 //! A node that loses a connection reports this to all its peers, and their [`global`] disconnects the lost node
 //! too. So a node that returns after an outage splits the healthy nodes, if one of them still listens to it.
@@ -26,6 +26,7 @@ use std::{
 };
 
 use cluster_core::{Liveness, NodeName, Obstacle};
+use tracing::debug;
 
 use self::{gate::Gate, participants::Participants, poll::Poll, vote::Vote};
 pub use self::{output::GuardOutput, participants::Participation, poll::ConnectionTest};
@@ -36,9 +37,9 @@ use crate::{
     peer::ConnectionAge,
 };
 
-/// Copies of each message. They are sent together, because a late copy would describe an earlier state.
+/// How many copies of each message are sent. They go out together, because a late copy would describe an earlier state.
 const COPIES: usize = 3;
-/// Maximum number of daemons that wait for the next test. Further ones repeat their request.
+/// Maximum number of daemons waiting for the next test. Any others have to ask again.
 const REQUESTS_MAX: usize = 4_096;
 
 /// Decides when the local node closes and opens connections. It uses the results and the messages of a
@@ -51,12 +52,12 @@ pub struct Guard {
     vote: Vote,
     gate: Gate,
     participants: Participants,
-    /// Poll of this daemon, and the number of the last one.
+    /// Our own poll, and the number of the last one.
     poll: Option<Poll>,
     polls: u32,
     /// Earliest time of the next poll for a dial.
     resumes_at: Option<Instant>,
-    /// Running test: its start, and the requests that it answers.
+    /// The running test: when it began, and the requests that it will answer.
     test: Option<(Instant, Requests)>,
     waiting: Requests,
     outputs: VecDeque<GuardOutput>,
@@ -90,8 +91,8 @@ impl Guard {
         }
     }
 
-    /// Requests the permission to connect a node. [`GuardOutput::Dial`] follows until `deadline`. If the member
-    /// `is_new`, the deadline gives the permission, unless there is a sign of an earlier connection.
+    /// Asks for permission to connect a node. [`GuardOutput::Dial`] follows by the `deadline`. A member that `is_new`
+    /// is let through at the deadline, unless there is a sign of an earlier connection.
     pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
         self.gate.request(name, is_new && self.participation(name) != Some(Participation::Lost), deadline);
     }
@@ -120,6 +121,7 @@ impl Guard {
                 detector.probe_again(id, now);
             }
         }
+
         self.participants.set_connected(names, now);
         // A vote fails if a node has just joined or left, as in a deployment. The next one need not wait for its end.
         if let Some(poll) = &mut self.poll {
@@ -167,8 +169,11 @@ impl Guard {
             _ if sender == detector.id => {}
             GuardMessage::Request { poll, is_vote } => {
                 if is_vote {
+                    // Another daemon is leading a vote, so hold ours back until that one is over.
                     self.vote.postpone(now + poll_time(detector));
                 }
+
+                // Requests arrive in several copies. A new one has to wait for a test that begins after it.
                 let running = self.test.as_ref().and_then(|(_, requests)| requests.get(&sender));
                 if running.is_none_or(|request| request.poll != poll) && self.waiting.len() < REQUESTS_MAX {
                     self.waiting.insert(sender, Request { from: Some(from), poll, is_vote });
@@ -186,18 +191,22 @@ impl Guard {
     /// Handles the result of [`GuardOutput::Test`]. `None` means that the test has failed.
     pub fn handle_test(&mut self, detector: &mut Detector, test: Option<ConnectionTest>, now: Instant) {
         let Some((began, requests)) = self.test.take() else { return };
-        // After a pause of the node, its result describes the time before the pause.
+        // If the node was paused, the result describes the time before the pause.
         if now > began + poll_time(detector) {
             return;
         }
         let Some(test) = test else { return };
+
         self.vote.follow(detector, is_cut_off(detector, now), now);
         let ballot = self.vote.ballot(detector, &test, now);
         let summary = Summary { group: ballot.group, clearance: gate::clearance(&detector.peers, &test) };
+
+        // Only the leader sees the answers, so the other voters log their own reasons.
         let leader = requests.iter().find(|(_, request)| request.is_vote && request.from.is_some());
         if let Some((leader, _)) = leader {
             self.outputs.extend(self.vote.handle_poll(detector, *leader, &test, now));
         }
+
         for Request { from, poll, .. } in requests.into_values() {
             match (from, &mut self.poll) {
                 (Some(from), _) => {
@@ -209,24 +218,30 @@ impl Guard {
         }
     }
 
-    /// Follows the detector and the time.
+    /// Catches up with the detector and the clock.
     pub fn advance(&mut self, detector: &mut Detector, now: Instant) {
         self.vote.follow(detector, is_cut_off(detector, now), now);
         self.participants.expire(&detector.peers, now);
         for name in self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs) {
+            // A refusal is a good moment to check whether the machine is back.
             detector.test_port_of_unreachable(NodeId::of(&name), ConnectionAge::None);
         }
+
         self.count_votes(detector, now);
         self.end_poll(detector, now);
         self.start_poll(detector, now);
+
         if let Some(poll) = &mut self.poll {
+            // Daemons can join a running poll, and only the new ones get the request.
             let voters = if poll.is_vote { detector.peers.guarded().collect() } else { Vec::new() };
             let request = GuardMessage::Request { poll: poll.number, is_vote: poll.is_vote };
             let new = poll.add(voters.into_iter().chain(self.gate.targets(&detector.peers)).collect());
             broadcast(detector, &new, request);
         }
+
         if self.test.is_none() && !self.waiting.is_empty() {
-            // A connection repeats lost data only after seconds. These probes find a node that has just returned.
+            // TCP takes seconds to retransmit, so a silent connection may lead to a node that has just returned. These
+            // probes find out.
             self.vote.overdue(now).for_each(|id| detector.probe_again(id, now));
             self.test = Some((now, std::mem::take(&mut self.waiting)));
             self.outputs.push_back(GuardOutput::Test(ping_time(detector)));
@@ -242,15 +257,16 @@ impl Guard {
         [vote_at, deadline, self.resumes_at, self.gate.poll_timeout()].into_iter().flatten().min()
     }
 
-    /// Returns the next output, and removes it.
+    /// Takes the next output.
     pub fn poll_output(&mut self) -> Option<GuardOutput> {
         self.outputs.pop_front()
     }
 
-    /// Closes the connections on all nodes, if the poll of this daemon is unanimous.
+    /// Closes the connections on every node, if our vote is unanimous.
     fn count_votes(&mut self, detector: &mut Detector, now: Instant) {
         let poll = self.poll.as_ref().filter(|poll| poll.is_vote && now <= poll.deadline);
         if let Some(ballot) = poll.and_then(|poll| self.vote.count(&detector.peers, poll, now)) {
+            debug!(nodes = ?ballot.closing, "vote to disconnect passed");
             let voters: Vec<_> = ballot.voters.iter().map(NodeId::of).collect();
             broadcast(detector, &voters, GuardMessage::Close { group: ballot.group });
             self.outputs.extend(self.vote.close(ballot.group));
@@ -290,6 +306,7 @@ impl Guard {
     fn vote_at(&self, detector: &Detector) -> Option<Instant> {
         let due = self.vote.due()?;
         let turn = detector.peers.guarded().take_while(|id| *id < detector.id).count();
+        // If we can't know whether a dead node had a guard, let every other daemon go first.
         let is_last = self.vote.unknown(&detector.peers).next().is_some();
         let turn = turn + if is_last { detector.peers.guarded().count() + 1 } else { 0 };
         Some(due + step_time(detector) * u32::try_from(turn).unwrap_or(u32::MAX))
@@ -301,7 +318,7 @@ fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
     detector.send(endpoints.repeat(COPIES), Body::Guard(message));
 }
 
-/// Whether no daemon has sent anything for so long that a test would end after an outage of the time-out.
+/// Whether we've heard from no daemon for so long that, by the end of a test, the outage would exceed the timeout.
 ///
 /// Without witnesses, the detector needs seconds for its results. But a node that is cut off should close before
 /// the others do: a node that has just started may connect it without the gate. Two nodes cannot hurt a third one.
@@ -311,13 +328,13 @@ fn is_cut_off(detector: &Detector, now: Instant) -> bool {
     peers > 1 && silence >= PROBE_INTERVAL + detector.options.timeout
 }
 
-/// Returns the time limit of a poll: a round trip, a running test, and the own test.
+/// Returns how long a poll may take: a round trip, a test that is already running, and the poll's own test.
 fn poll_time(detector: &Detector) -> Duration {
     detector.options.timeout + ping_time(detector)
 }
 
-/// Returns the time limit of a ping. The time-out of the detector is at least three round trips. The default
-/// also exceeds the 200 ms after which TCP stops sending new data on a connection without answers.
+/// Returns how long a ping may take. The detector's timeout is at least three round trips. The default also exceeds the
+/// 200 ms after which TCP stops sending new data on a connection that gets no answers.
 fn ping_time(detector: &Detector) -> Duration {
     detector.options.timeout / 3
 }

@@ -1,4 +1,4 @@
-//! Outputs of the guard.
+//! What the guard asks the daemon to do.
 
 use std::time::Duration;
 

@@ -12,12 +12,12 @@ use cluster_core::{Liveness, NodeName, Obstacle};
 
 use crate::{message::NodeId, peer::Peer, peers::Peers};
 
-/// Time for which a lost node is remembered. Linux retransmits for about this long (`tcp_retries2`).
+/// How long a lost node is remembered. Linux retransmits for about this long (`tcp_retries2`).
 const LOST_TIME_MAX: Duration = Duration::from_mins(15);
 /// Maximum number of lost nodes. The oldest ones are forgotten first.
 const LOST_MAX: usize = 1_024;
 
-/// Reason why the [`Guard`](crate::Guard) needs the results of the detector about a node.
+/// Why the [`Guard`](crate::Guard) needs the detector to watch a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Participation {
     /// The local node has a visible connection to it.
@@ -52,6 +52,7 @@ impl Participants {
         self.lost.extend(self.connected.difference(&connected).map(|name| (name.clone(), now)));
         self.lost.retain(|name, _| !connected.contains(name));
         self.connected = connected;
+
         let mut by_age = Vec::from_iter(self.lost.iter().map(|(name, since)| (*since, name.clone())));
         by_age.sort_unstable();
         for (_, name) in by_age.into_iter().rev().skip(LOST_MAX) {
@@ -60,7 +61,7 @@ impl Participants {
         }
     }
 
-    /// Forgets the lost nodes for which the gate would not wait. So a deployment leaves none behind.
+    /// Forgets the lost nodes that the gate wouldn't wait for anyway, so that a deploy leaves none behind.
     pub(super) fn expire(&mut self, peers: &Peers, now: Instant) {
         let may_return = |peer: &Peer| peer.may_be_guarded() && !peer.has_left;
         let expired = self.lost.extract_if(.., |name, since| {
@@ -74,7 +75,7 @@ impl Participants {
     }
 }
 
-/// Returns why a connected node cannot vote. An unreachable node need not, unless its connection `is_kept`.
+/// Returns why a connected node can't vote. An unreachable node doesn't have to, unless its connection `is_kept`.
 pub(super) fn obstacle(name: &NodeName, peer: Option<&Peer>, is_kept: bool) -> Option<Obstacle> {
     let (code, reason, help) = match peer.and_then(|peer| Some((peer.liveness()?, peer))) {
         None | Some((Liveness::Unanswered, _)) => (

@@ -1,12 +1,15 @@
-//! Poll of one daemon: the test of its own node, and the answers of other daemons.
+//! One daemon's poll: its own node's test, and the other daemons' answers.
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    time::Instant,
+};
 
 use cluster_core::NodeName;
 
 use crate::message::{Group, NodeId, Summary};
 
-/// Result of a ping on each visible connection of a node.
+/// The result of pinging each of a node's visible connections.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConnectionTest {
     /// Visible nodes that are connected.
@@ -30,7 +33,7 @@ pub(super) struct Poll {
     pub(super) is_vote: bool,
     pub(super) deadline: Instant,
     pub(super) local: Option<(ConnectionTest, Ballot)>,
-    /// Daemons that were sent the request.
+    /// The daemons that we've asked, with their answers so far.
     answers: BTreeMap<NodeId, Option<Summary>>,
 }
 
@@ -40,9 +43,15 @@ impl Poll {
     }
 
     /// Adds daemons to the poll. Returns those that need the request.
-    pub(super) fn add(&mut self, mut ids: Vec<NodeId>) -> Vec<NodeId> {
-        ids.retain(|id| !self.answers.contains_key(id) && self.answers.insert(*id, None).is_none());
-        ids
+    pub(super) fn add(&mut self, ids: Vec<NodeId>) -> Vec<NodeId> {
+        let mut new = Vec::new();
+        for id in ids {
+            if let Entry::Vacant(entry) = self.answers.entry(id) {
+                entry.insert(None);
+                new.push(id);
+            }
+        }
+        new
     }
 
     pub(super) fn handle_answer(&mut self, sender: NodeId, summary: Summary) {

@@ -1,11 +1,11 @@
-//! Agreement to close the connections to unreachable nodes.
+//! The vote on closing the connections to unreachable nodes.
 //!
-//! The *group* of a node is the node itself and the visible nodes that it would stay connected to. If all nodes
-//! of a group have that same group, no connection leaves it after the closing. So no report can enter it. A node
-//! that is frozen, or has no guard, sends no answer, and so prevents the closing.
+//! A node's *group* is the node itself plus the visible nodes that it would stay connected to. If every node in a group
+//! has that same group, then after the closing no connection leads out of it, and so no report of a loss can get in. A
+//! node that is frozen or has no guard doesn't answer, and thereby blocks the closing.
 //!
-//! The order to close takes one trip through the network. A reset that returns as a report needs two. For
-//! busy nodes, the package for Erlang adds a margin.
+//! The order to close crosses the network once, while a reset that comes back as a report has to cross it twice. The
+//! Erlang package adds a margin for busy nodes.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ use crate::{
 };
 
 const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, and start other nodes as hidden";
-/// Time after which further votes show that another node disagrees. Before, two votes may only overlap.
+/// If votes go on for longer than this, another node must disagree. Until then, two votes may simply have overlapped.
 const AGREEMENT_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ struct Unreachable {
     connection: Connection,
 }
 
-/// Connection to an unreachable node. The last two states end only with an answer of the node.
+/// The connection to an unreachable node. The last two states only end when the node answers.
 #[derive(Debug, PartialEq, Eq)]
 enum Connection {
     /// The first vote leads to one of the other states.
@@ -73,7 +73,8 @@ impl Vote {
         let is_lost =
             |id: &NodeId| is_cut_off && peers.alive().contains(id) && !detector.has_reached_machine(*id);
         let unreachable = |id: &NodeId| peers.get(*id).filter(|peer| peer.is_unreachable() || is_lost(id));
-        let candidates = peers.dead().iter().chain(peers.alive().iter().take_while(|_| is_cut_off));
+        let alive = is_cut_off.then(|| peers.alive()).into_iter().flatten();
+        let candidates = peers.dead().iter().chain(alive);
         for (id, peer) in candidates.filter_map(|id| Some((*id, unreachable(id)?))) {
             self.unreachable.entry(id).or_insert_with(|| Unreachable {
                 name: peer.name.clone(),
@@ -81,6 +82,7 @@ impl Vote {
                 connection: Connection::Open,
             });
         }
+
         self.unreachable.retain(|id, _| unreachable(id).is_some());
     }
 
@@ -111,16 +113,20 @@ impl Vote {
                 node.connection = Connection::Absent;
             }
         }
-        // Next to an outsider, no dial of this daemon waits. So it objects, also if the leader knows that node.
+
+        // No dial of ours waits while an outsider is connected. So we object, even if the leader knows that node.
         let has_veto = self.outsider(&detector.peers, test, now).is_some();
         let is_closing = |name: &NodeName| {
             !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()
         };
+
         let (closing, voters): (Vec<_>, Vec<_>) = test.connected.iter().cloned().partition(is_closing);
+        // A veto is a group that consists of us alone, which can't match anyone else's.
         let others = if has_veto { &[] } else { voters.as_slice() };
         let group = Group::of(others.iter().map(NodeId::of).chain([detector.id]));
         let ballot = Ballot { closing, voters, group };
         if ballot.closing.is_empty() {
+            // We've changed our mind, so an order for this group must no longer close anything.
             self.cast.take_if(|earlier| earlier.group == group);
         } else {
             self.cast = Some(ballot.clone());
@@ -144,7 +150,7 @@ impl Vote {
         (is_current && ballot.voters.iter().all(agrees)).then_some(ballot)
     }
 
-    /// Carries out the ballot of the local node for a group.
+    /// Closes the connections on our own ballot, provided that it was for this group.
     pub(super) fn close(&mut self, group: Group) -> Option<GuardOutput> {
         let Ballot { closing, .. } = self.cast.take_if(|ballot| ballot.group == group)?;
         for node in self.unreachable.values_mut().filter(|node| closing.contains(&node.name)) {
@@ -153,7 +159,7 @@ impl Vote {
         Some(GuardOutput::Close(closing))
     }
 
-    /// Handles a vote of this daemon that has closed nothing.
+    /// Handles a vote that we led and that closed nothing.
     pub(super) fn handle_failure(
         &mut self,
         detector: &Detector,
@@ -163,6 +169,7 @@ impl Vote {
         let Some((test, ballot)) = &poll.local else {
             return self.keep(now, |_| Some("the local node does not test its connections in time".into()));
         };
+
         let dissent = ballot.voters.iter().find_map(|voter| match poll.answer(voter) {
             Some(summary) if summary.group == ballot.group => None,
             Some(_) => {
@@ -170,17 +177,21 @@ impl Vote {
             }
             None => Some(format!("{voter} does not answer the vote")),
         });
+
         let cause = self.doubt(&detector.peers, test, now).or_else(|| dissent.map(Reason::new));
-        let unknown =
-            || Some("no connected daemon is old enough to know that it has `disconnect_after`".into());
         self.keep(now, |node| {
             let is_known = detector.peers.is_guarded(&node.name);
             let cause = objection(detector, &node.name, test).or_else(|| cause.clone());
-            cause.or_else(|| if is_known { None } else { unknown() })
+            if cause.is_none() && !is_known {
+                return Some(
+                    "no connected daemon is old enough to know that it has `disconnect_after`".into(),
+                );
+            }
+            cause
         })
     }
 
-    /// Handles a vote of another daemon. Only that `leader` receives the answers.
+    /// Handles another daemon's vote. Only that `leader` sees the answers, so we can only infer that it has failed.
     pub(super) fn handle_poll(
         &mut self,
         detector: &Detector,
@@ -274,7 +285,7 @@ impl Unreachable {
     }
 }
 
-/// Returns why the connection to an unreachable node must stay, whatever the other nodes find.
+/// Returns why the connection to an unreachable node must stay, regardless of what the other nodes find.
 fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Option<Reason> {
     let peer = detector.peers.get(NodeId::of(name));
     if !test.silent.contains(name) {
