@@ -113,7 +113,7 @@ pub enum NodeError {
         key: String,
     },
     /// The pairs of [`Node::from_pairs`] have no name.
-    #[error("the pairs of a node lack the key \".name\"")]
+    #[error("the node's pairs lack the key \".name\"")]
     NoName,
     /// The name of a node is not valid.
     #[error(transparent)]

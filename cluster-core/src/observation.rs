@@ -71,7 +71,7 @@ impl Liveness {
             Self::Alive => return None,
             Self::Unanswered => {
                 ReasonCode::Unanswered.because("it has not answered the failure detector").with_help(
-                    "run `cluster-host doctor`, which finds the cause; for nodes without a daemon, set \
+                    "run `cluster-host doctor` to find the cause; for nodes without a daemon, set \
                  `failure_detector = false` in the topology",
                 )
             }
@@ -79,11 +79,11 @@ impl Liveness {
                 ReasonCode::Unreachable.because("the failure detector cannot reach its machine")
             }
             Self::Stopped => {
-                ReasonCode::Stopped.because("the failure detector finds that its daemon has ended")
+                ReasonCode::Stopped.because("the failure detector found that its daemon has exited")
             }
             Self::Frozen => ReasonCode::Frozen
-                .because("the failure detector finds that the node or its daemon does not answer")
-                .with_help("if neither is frozen, check the secret of the daemon"),
+                .because("the failure detector found that the node or its daemon does not answer")
+                .with_help("if neither is frozen, check the daemon's secret"),
         })
     }
 }

@@ -73,7 +73,7 @@ impl Suspicion {
             None => "its TCP port did not answer",
         };
 
-        [format!("{origin}; pings of this daemon: {}", self.pings), witnesses, port.to_owned()]
+        [format!("{origin}; pings from this daemon: {}", self.pings), witnesses, port.to_owned()]
     }
 }
 
@@ -81,7 +81,7 @@ impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.liveness {
             Some(liveness) => write!(f, "{} had found it {liveness}", self.name),
-            None => write!(f, "{} had no answer", self.name),
+            None => write!(f, "{} could not reach it either", self.name),
         }
     }
 }

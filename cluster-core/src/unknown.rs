@@ -19,7 +19,7 @@ pub enum Unknown {
     #[error("topology {0} has not answered yet")]
     Unanswered(TopologyName),
     /// More members may answer in a moment.
-    #[error("the first probes or connections have not ended")]
+    #[error("the first probes or connection attempts are still in flight")]
     Pending,
     /// The daemon reaches no other machine.
     #[error("no other member answers, so this machine may be cut off")]

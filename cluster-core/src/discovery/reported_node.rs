@@ -82,10 +82,10 @@ impl Absence {
     pub(crate) fn reason(self, prune: &PrunePolicy, is_planned: bool) -> Reason {
         let reason = match self {
             Self::Missing { others_since: Some(_) } => "its strategy does not report it any more",
-            Self::Missing { others_since: None } => "the answers of its strategy are empty",
+            Self::Missing { others_since: None } => "its strategy reports no nodes at all",
             Self::Silent => "no heartbeats arrive from it",
             Self::Restored => "its strategy has not reported it since the daemon restarted",
-            Self::Replaced => "its strategy has not reported it since the strategy started again",
+            Self::Replaced => "its strategy has not reported it since the strategy restarted",
         };
         let stays = match self {
             _ if is_planned => "",

@@ -361,7 +361,7 @@ impl Membership {
                     && old.incarnation != new.incarnation
                     && !new.has_connector();
                 if is_next_start && was_up && new.is_up() {
-                    let reason = Some(ReasonCode::Restarted.because("the node has started again"));
+                    let reason = Some(ReasonCode::Restarted.because("the node restarted"));
                     self.emit(EventKind::NodeDown, Some(Member::down(&old, reason, now.wall)), change);
                     self.emit(EventKind::NodeUp, Some(Member { since: now.wall, ..new }), change);
                     return;

@@ -201,7 +201,7 @@ fn state(
 }
 
 pub(super) fn terminating() -> Reason {
-    ReasonCode::Terminating.because("its source reports that it will end")
+    ReasonCode::Terminating.because("its source reports that it is terminating")
 }
 
 /// Rule 9: returns the failure detector's verdict, if it counts against the member.

@@ -211,7 +211,7 @@ impl Membership {
 
         // The member under the old name leaves.
         if let Some(previous) = previous.filter(|previous| *previous.name() != name) {
-            let reason = Some(ReasonCode::Left.because("the local node has another name"));
+            let reason = Some(ReasonCode::Left.because("the local node was renamed"));
             self.refresh(previous.name(), &Cause { reason, ..Cause::default() }, now);
         }
         self.update(&name, &Cause::default(), now);
@@ -297,7 +297,7 @@ impl Membership {
             let cause = if old.connector == spec.connector {
                 Cause::default()
             } else {
-                Cause::reconfigured(&old.name, "its topology has another connector")
+                Cause::reconfigured(&old.name, "its topology's connector has changed")
             };
             topology.spec = spec;
             for node in Vec::from_iter(topology.names().cloned()) {
@@ -340,7 +340,7 @@ impl Membership {
     pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
         if let Some(topology) = self.topologies.get_mut(name) {
             let cleared = std::mem::replace(topology, Topology::new(topology.spec.clone()));
-            self.drop_nodes(&cleared, "the topology has other seeds", now);
+            self.drop_nodes(&cleared, "the topology's seeds have changed", now);
         }
     }
 

@@ -110,7 +110,7 @@ fn reports_the_first_error_of_each_part() {
             host.toml:9: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
             host.toml:10: topologies.two.members_max: expected a whole number from 1, found 0
             host.toml:11: topologies.three.strategy: missing: this key is required (name of a strategy in any plugin)
-            host.toml:13: topologies."not good": topology name "not good" is not of 1 to 64 letters, digits, '-', '_' or '.'
+            host.toml:13: topologies."not good": topology name "not good" must be 1 to 64 letters, digits, '-', '_' or '.'
         "#]],
     );
 }
@@ -511,7 +511,7 @@ fn reads_the_conditions_of_readiness() {
     check(
         "ready = { topologies = [\"ofice\", \"\"] }\n[topologies.office]\nstrategy = \"epmd\"\n",
         &expect![[r#"
-            host.toml:1: ready.topologies[1]: topology name "" is not of 1 to 64 letters, digits, '-', '_' or '.'
+            host.toml:1: ready.topologies[1]: topology name "" must be 1 to 64 letters, digits, '-', '_' or '.'
         "#]],
     );
     check(

@@ -228,7 +228,7 @@ fn the_longest_configured_time_applies() {
     assert_eq!(closings(&cluster, &(0..4)), []);
     assert!(
         reasons(&cluster, 1..3)
-            .contains(&"s1@3 would keep other connections than this node; its log has the cause".to_owned())
+            .contains(&"s1@3 disagrees about which connections to keep; its log says why".to_owned())
     );
     cluster.run_until(ms(3_000), |cluster| has_closed(cluster, 1..4, 0..1));
 }

@@ -75,7 +75,7 @@ fn reports_the_errors_of_all_hooks_together() {
             host.toml:12: on_event[2].timeout: 1ms is not between 10ms and 600s
             host.toml:13: on_event[2].give_up_after: must be greater than 0
             host.toml:14: on_event[2].events: an empty list matches no event; remove it to match all
-            host.toml:15: on_event[2].topologies[0]: topology name "not good" is not of 1 to 64 letters, digits, '-', '_' or '.'
+            host.toml:15: on_event[2].topologies[0]: topology name "not good" must be 1 to 64 letters, digits, '-', '_' or '.'
             host.toml:16: on_event[2].nodes[0]: an empty pattern matches no node
             host.toml:17: on_event[2].bearer: this option is for `post`, but the hook has a `command`
             host.toml:18: on_event[2].env."A=B": is not a valid environment variable

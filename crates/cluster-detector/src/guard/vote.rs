@@ -167,15 +167,13 @@ impl Vote {
         now: Instant,
     ) -> Vec<GuardOutput> {
         let Some((test, ballot)) = &poll.local else {
-            return self.keep(now, |_| Some("the local node does not test its connections in time".into()));
+            return self.keep(now, |_| Some("the local node did not test its connections in time".into()));
         };
 
         let dissent = ballot.voters.iter().find_map(|voter| match poll.answer(voter) {
             Some(summary) if summary.group == ballot.group => None,
-            Some(_) => {
-                Some(format!("{voter} would keep other connections than this node; its log has the cause"))
-            }
-            None => Some(format!("{voter} does not answer the vote")),
+            Some(_) => Some(format!("{voter} disagrees about which connections to keep; its log says why")),
+            None => Some(format!("{voter} did not answer the vote")),
         });
 
         let cause = self.doubt(&detector.peers, test, now).or_else(|| dissent.map(Reason::new));
@@ -201,8 +199,7 @@ impl Vote {
     ) -> Vec<GuardOutput> {
         let doubt = self.doubt(&detector.peers, test, now);
         let leader = detector.peers.get(leader).map_or("another node", |peer| peer.name.as_str());
-        let dissent =
-            Reason::new(format!("the connected nodes do not agree; the log of {leader} has the cause"));
+        let dissent = Reason::new(format!("the connected nodes do not agree; {leader}'s log says why"));
         self.keep(now, |node| {
             let known = objection(detector, &node.name, test).or_else(|| doubt.clone());
             let has_failed = match &node.connection {
@@ -226,7 +223,7 @@ impl Vote {
         Some(match connection {
             Connection::Open | Connection::Voted(_) => {
                 let seconds = due.saturating_duration_since(now).as_secs_f64().ceil();
-                format!("a connection to it is closed in {seconds}s, if all connected nodes agree")
+                format!("any connection to it will be closed in {seconds}s, if all connected nodes agree")
             }
             Connection::Kept(reason) => {
                 let help = reason.help().map(|help| format!("; {help}")).unwrap_or_default();
@@ -289,7 +286,7 @@ impl Unreachable {
 fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Option<Reason> {
     let peer = detector.peers.get(NodeId::of(name));
     if !test.silent.contains(name) {
-        let help = "allow the port of the failure detector for UDP and TCP";
+        let help = "allow the failure detector's port for UDP and TCP";
         Some(Reason::new("the node answers over this connection").with_help(help))
     } else if detector.has_reached_machine(NodeId::of(name)) {
         Some("its machine answers again, so the node may be paused".into())
