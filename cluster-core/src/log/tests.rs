@@ -213,8 +213,7 @@ fn only_the_waker_of_the_last_poll_is_kept() {
     assert_eq!((first.count(), second.count()), (0, 1));
 }
 
-/// A dropped subscription frees the slot of its waker. A slot of an earlier round must not remove the waker
-/// that is there now.
+/// A dropped subscription removes its own waker, and never that of another subscription.
 #[test]
 fn a_dropped_subscription_is_not_woken_and_frees_its_place() {
     let log = empty(0, 10, 0);
@@ -227,7 +226,7 @@ fn a_dropped_subscription_is_not_woken_and_frees_its_place() {
         assert!(poll(&mut subscription, &dropped_waker).is_pending());
         assert_eq!(log.subscribers(), 2);
     }
-    assert_eq!((log.subscribers(), waker_places(&log), Arc::strong_count(&dropped)), (1, 2, 2));
+    assert_eq!((log.subscribers(), waker_places(&log), Arc::strong_count(&dropped)), (1, 1, 2));
 
     let mut last = log.subscribe(Start::Now);
     assert!(poll(&mut last, &dropped_waker).is_pending());

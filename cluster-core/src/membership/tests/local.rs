@@ -56,12 +56,12 @@ fn a_member_can_become_the_local_node() {
             0.0 node_up a up t=up
             0.0 -> tcp connect c
         local a
-            0.0 node_down me down: the local node has another name
-            0.0 node_left me: the local node has another name
+            0.0 node_down me down: the local node was renamed
+            0.0 node_left me: the local node was renamed
             0.0 node_updated a up
         local b
-            0.0 node_down a down: the local node has another name
-            0.0 node_left a: the local node has another name
+            0.0 node_down a down: the local node was renamed
+            0.0 node_left a: the local node was renamed
             0.0 node_up b up
             0.0 -> tcp cancel b
         t is [a b c]
@@ -100,7 +100,7 @@ fn a_local_node_that_was_never_present_is_discovered() {
         absent: not attached yet
             0.0 node_down me down: not attached yet
         local a
-            0.0 node_left me: the local node has another name
+            0.0 node_left me: the local node was renamed
             0.0 node_discovered a discovered
             0.0 node_updated a discovered: not attached yet
         local a/2
