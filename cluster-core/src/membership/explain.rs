@@ -38,7 +38,7 @@ impl Membership {
             ProbeStatus::Alive { .. } => Some(Liveness::Alive),
             ProbeStatus::Dead { liveness, .. } => Some(liveness),
         });
-        let damped_until = self.records.get(name).and_then(Record::poll_timeout).map(|at| now.wall_at(at));
+        let damped_until = self.records.get(name).and_then(Record::damped_until).map(|at| now.wall_at(at));
         Some(Explanation {
             name: name.clone(),
             member,

@@ -218,7 +218,12 @@ impl Record {
     /// Returns when flap damping ends, or when an earlier incarnation may replace the saved one.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let saved_until = if self.ignores_heartbeats { self.saved_until } else { None };
-        self.damping.poll_timeout().into_iter().chain(saved_until).min()
+        self.damped_until().into_iter().chain(saved_until).min()
+    }
+
+    /// Returns when flap damping lets the member be up again.
+    pub(super) fn damped_until(&self) -> Option<Instant> {
+        self.damping.poll_timeout()
     }
 
     /// Returns the result of the failure detector for a member that it watches.
