@@ -115,12 +115,14 @@ impl fmt::Display for CookieSource {
 
 fn from_file(path: PathBuf) -> Result<CookieWithSource, CookieError> {
     let failed = |source| CookieError::File { path: path.clone(), source };
-    let file = File::open(&path).map_err(failed)?;
-    let metadata = file.metadata().map_err(failed)?;
+
+    // The type is checked first, because opening a named pipe would block.
+    let metadata = path.metadata().map_err(failed)?;
     if !metadata.is_file() {
         return Err(CookieError::NotRegular(path));
     }
 
+    let file = File::open(&path).map_err(failed)?;
     let mut bytes = Vec::new();
     // Leave room for a CRLF, and for one more byte that gives away a cookie that is too long.
     let most = u64::try_from(COOKIE_BYTES_MAX).unwrap_or(u64::MAX).saturating_add(3);
