@@ -368,7 +368,7 @@ fn reports_errors_in_the_plugins_section() {
     check(
         "[plugins.chairs]\nsource = 'chairs.toml'\n",
         &expect![[r#"
-            host.toml:1: plugins.chairs.sha256: missing: this key is required (SHA-256 of the release's manifest, which covers every platform, or of the plugin file itself.)
+            host.toml:1: plugins.chairs.sha256: missing: this key is required (SHA-256 of the release manifest, which covers every platform, or of the plugin file.)
         "#]],
     );
 }
@@ -600,4 +600,28 @@ fn junk_toml() -> impl Strategy<Value = String> {
         1 => "\\PC{0,20}".boxed(),
     ];
     prop::collection::vec(line, 0..8).prop_map(|lines| lines.join("\n"))
+}
+
+#[test]
+fn a_list_is_not_read_as_a_table() {
+    for text in
+        ["ready = [3]", "reload = [false]", "dns = ['127.0.0.1:53']", "[[dns]]\nlisten = '127.0.0.1:53'"]
+    {
+        let errors = Config::from_json(toml::from_str(text).unwrap()).unwrap_err().to_string();
+        assert!(errors.contains(": expected a table, found a list"), "{text}: {errors}");
+    }
+}
+
+#[test]
+fn a_command_that_is_written_as_a_string_is_not_printed() {
+    for text in [
+        "on_event = [{ name = 'a', command = 'curl -u me:hunter2' }]",
+        "node = { name = 'a@h', check.exec = 'ping -phunter2' }",
+    ] {
+        let errors = Config::from_json(toml::from_str(text).unwrap()).unwrap_err().to_string();
+        assert!(
+            errors.contains("expected a list, found a string") && !errors.contains("hunter2"),
+            "{errors}"
+        );
+    }
 }

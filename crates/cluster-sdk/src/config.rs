@@ -32,6 +32,8 @@ mod suggestion;
 #[cfg(test)]
 mod tests;
 
+use std::cell::LazyCell;
+
 use schemars::{JsonSchema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -42,7 +44,12 @@ pub use self::{
     path::key_path,
     suggestion::{nearest, suggestion},
 };
-use self::{explanation::InvalidConfig, path::steps_of_ignored, serde_error::SerdeError};
+use self::{
+    explanation::InvalidConfig,
+    path::{Step, render, steps_of_ignored},
+    schema::Subschemas,
+    serde_error::SerdeError,
+};
 
 /// Maximum number of errors that [`parse`] returns. Only unknown keys can reach this limit.
 pub const ERRORS_MAX: usize = 32;
@@ -70,6 +77,13 @@ pub const ERRORS_MAX: usize = 32;
 /// # Errors
 /// The unknown keys that serde skipped, followed by the first error that it raised.
 pub fn parse<T: DeserializeOwned + JsonSchema>(value: Value) -> Result<T, Vec<ConfigError>> {
+    let schema = LazyCell::new(|| Value::from(SchemaGenerator::default().into_root_schema_for::<T>()));
+    if let Some(place) =
+        list_for_table(&value, &mut Vec::new(), &|place| Subschemas::at(&schema, place).is_only_table())
+    {
+        return Err(vec![ConfigError::new(render(&place), "expected a table, found a list")]);
+    }
+
     let mut ignored = Vec::new();
     let mut track = serde_path_to_error::Track::new();
     let tracked = serde_path_to_error::Deserializer::new(&value, &mut track);
@@ -79,8 +93,7 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(value: Value) -> Result<T, Vec<Co
         Err(error) => Some(error.to_string()),
     };
 
-    let schema = SchemaGenerator::default().into_root_schema_for::<T>();
-    let config = InvalidConfig { value, schema: schema.into() };
+    let config = InvalidConfig { value, schema: Value::clone(&schema) };
     let mut errors: Vec<_> =
         ignored.iter().take(ERRORS_MAX - 1).map(|steps| config.unknown_key(steps, &[])).collect();
 
@@ -91,6 +104,30 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(value: Value) -> Result<T, Vec<Co
         errors.push(error);
     }
     Err(errors)
+}
+
+/// Finds a list where a table belongs. Serde would accept it, and assign its items to the fields by position.
+fn list_for_table(
+    value: &Value,
+    place: &mut Vec<Step>,
+    is_table: &dyn Fn(&[Step]) -> bool,
+) -> Option<Vec<Step>> {
+    let children = match value {
+        Value::Array(_) if is_table(place) => return Some(place.clone()),
+        Value::Array(items) => Vec::from_iter((0..).map(Step::Index).zip(items)),
+        Value::Object(table) => Vec::from_iter(table.keys().cloned().map(Step::Key).zip(table.values())),
+        _ => return None,
+    };
+
+    for (step, child) in children {
+        place.push(step);
+        let found = list_for_table(child, place, is_table);
+        place.pop();
+        if found.is_some() {
+            return found;
+        }
+    }
+    None
 }
 
 /// Like [`parse`], but returns a pair: the config if it is valid, and otherwise `None` and the errors.

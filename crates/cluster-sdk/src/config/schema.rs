@@ -107,6 +107,12 @@ impl<'a> Subschemas<'a> {
         }))
     }
 
+    /// Whether this is a table with fixed keys, and can't also be written as a list.
+    pub(super) fn is_only_table(&self) -> bool {
+        !self.keys().is_empty()
+            && !self.0.iter().flat_map(|schema| schema.types()).any(|name| name == "array")
+    }
+
     /// Returns the allowed keys of a table, sorted.
     pub(super) fn keys(&self) -> Vec<&'a str> {
         let keys: BTreeSet<_> =

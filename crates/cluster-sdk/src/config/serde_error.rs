@@ -81,9 +81,9 @@ fn in_words(text: &str) -> String {
         return if is_table { "expected a table, found a list".to_owned() } else { text.to_owned() };
     };
     let expected = expected_in_words(expected);
-    if expected == "a table" && found.starts_with("string ") {
-        // The string may be a header with a secret.
-        return "expected a table, found a string".to_owned();
+    if matches!(expected.as_str(), "a table" | "a list") && found.starts_with("string ") {
+        // The string may be a header or a command line that contains a secret.
+        return format!("expected {expected}, found a string");
     }
     // The string may have come from a variable, which can't be written without quotes.
     let hint =
