@@ -48,7 +48,8 @@ pub(crate) fn missing_permission_help(
 
 /// Returns why objects are polled and not watched.
 pub(crate) fn polling(error: &ApiError, resource: RbacResource, namespace: Option<&str>) -> Reason {
-    let (plural, message) = (resource.plural, &error.message);
+    let plural = resource.plural;
+    let message = &error.message;
     match error.kind {
         ErrorKind::Forbidden => {
             Reason::new(format!("cluster-host may list {plural} but not watch them: {message}"))

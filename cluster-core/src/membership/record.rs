@@ -85,22 +85,23 @@ impl Record {
     /// ends. So while the node answers, a heartbeat only counts if it's the first to show a later incarnation. Each
     /// channel has already chosen between overlapping incarnations (rule 7).
     pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
-        // A later incarnation may be real, as after a rollback. So it counts as new when the answers have ended.
-        let is_held = |it: &&ReportedNode| {
-            self.overrules(it)
-                && self.answer.as_ref().is_none_or(|answer| it.node.incarnation() > answer.incarnation())
+        let mut heartbeat = match heartbeat {
+            Some(report) if !self.holds_back(report) => Some(&report.node),
+            _ => None,
         };
-        let heartbeat = heartbeat.filter(|it| !is_held(it)).map(|it| &it.node);
 
         // Just after a restart, the saved incarnation gets a chance to be heard before an earlier one replaces it.
-        let is_earlier = |it: &Node| it.incarnation().is_some() && it.incarnation() < self.incarnation();
-        self.ignores_heartbeats = self.saved_until.is_some() && heartbeat.is_some_and(is_earlier);
-        let heartbeat = if self.ignores_heartbeats { None } else { heartbeat };
+        let heard = heartbeat.and_then(Node::incarnation);
+        self.ignores_heartbeats = self.saved_until.is_some() && heard.is_some() && heard < self.incarnation();
+        if self.ignores_heartbeats {
+            heartbeat = None;
+        }
 
         // An unchanged heartbeat must not undo what an answer has told us since.
         let has_changed = heartbeat != self.heartbeat.as_ref();
         self.heartbeat = heartbeat.cloned();
         let current = if has_changed || self.heartbeat == self.description { heartbeat } else { None };
+
         // The last heartbeat of a dead incarnation does not keep out an earlier one that answers (rule 8).
         let is_dead = matches!(self.last, LastResult::Dead { .. }) && !has_changed;
         match (self.answer.clone(), current) {
@@ -119,9 +120,18 @@ impl Record {
         }
     }
 
+    /// Whether to ignore a heartbeat for now, because it shows a later incarnation that the answers contradict.
+    ///
+    /// That incarnation may be real. Since we don't remember the heartbeat, it counts as news once the answers end.
+    fn holds_back(&self, heartbeat: &ReportedNode) -> bool {
+        self.overrules(heartbeat)
+            && self.answer.as_ref().is_none_or(|answer| heartbeat.node.incarnation() > answer.incarnation())
+    }
+
     /// Replaces the description. Results about one incarnation don't carry over to another.
     fn adopt(&mut self, description: Node) {
         if self.description.is_some() && self.incarnation() != description.incarnation() {
+            tracing::debug!(node = %description.name(), incarnation = description.incarnation(), "incarnation changed");
             self.damping = Damping::default();
             if !matches!(self.last, LastResult::None) {
                 self.last = LastResult::Unanswered;
@@ -198,7 +208,10 @@ impl Record {
 
     /// Forgets the results of the failure detector, because it no longer watches the member.
     pub(super) fn unwatch(&mut self) {
-        (self.answer, self.last, self.damping, self.unreachable_hosts) = Default::default();
+        self.answer = None;
+        self.last = LastResult::None;
+        self.damping = Damping::default();
+        self.unreachable_hosts = Arc::default();
     }
 
     /// Handles a member without heartbeats. Its description can only be kept current if it has answered the failure

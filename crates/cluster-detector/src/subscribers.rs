@@ -7,7 +7,8 @@ use std::{
 
 use crate::datagram::{Endpoint, Transport};
 
-/// How long a ping subscribes its sender for. That is enough for a daemon to renew 5,000 subscriptions.
+/// How long a ping subscribes its sender for. A daemon renews its subscriptions one at a time, and this gives it
+/// time to get around to 5,000 members.
 const LEASE: Duration = Duration::from_mins(3);
 /// Maximum number of subscribers. Any others notice changes through the digest.
 const SUBSCRIBERS_MAX: usize = 8_192;

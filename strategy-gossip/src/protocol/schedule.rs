@@ -3,6 +3,9 @@
 //! As in libcluster, the first goes out immediately, and each later one after a random part of the interval.
 //! An extra heartbeat can be *requested* to answer a new node or announce a local change. Those are limited
 //! to one per [`REQUESTED_INTERVAL`], so that nobody can use us to flood the network.
+//!
+//! While the failure detector watches (*monitors*) the members, heartbeats only have to find new nodes. The regular ones
+//! then become *rare*: their interval grows with the cluster.
 
 use std::time::{Duration, Instant};
 

@@ -134,7 +134,7 @@ fn send_help(kind: ErrorKind) -> &'static str {
         ErrorKind::NetworkUnreachable | ErrorKind::HostUnreachable | ErrorKind::AddrNotAvailable => {
             OTHER_INTERFACE
         }
-        ErrorKind::PermissionDenied => "change the firewall of this machine, which forbids it",
+        ErrorKind::PermissionDenied => "allow it in this machine's firewall",
         _ => "cluster-host repeats it with each heartbeat",
     }
 }

@@ -102,7 +102,8 @@ impl KeepAlive {
     /// Forgets past trials, because the application has exited.
     pub(super) fn reset(&mut self) {
         if self.state != State::Off {
-            (self.state, self.pause) = (State::Untested(Instant::now()), PAUSE_MIN);
+            self.state = State::Untested(Instant::now());
+            self.pause = PAUSE_MIN;
         }
     }
 

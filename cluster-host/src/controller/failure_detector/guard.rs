@@ -108,7 +108,8 @@ impl GuardRuntime {
                     }
                 }
                 GuardOutput::Kept(node, reason) => {
-                    let (reason, help) = (reason.message(), reason.help());
+                    let help = reason.help();
+                    let reason = reason.message();
                     warn!(%node, reason, help, "connection to an unreachable node kept");
                 }
                 GuardOutput::Dial(node, result) => {

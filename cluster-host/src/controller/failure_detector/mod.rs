@@ -548,7 +548,8 @@ impl FailureDetector {
         for (address, version) in self.network.sessions.unsupported() {
             self.unsupported.insert(address);
             if !logged.contains(&address) {
-                let (version, own_version) = (version.to_string(), Version::current().to_string());
+                let version = version.to_string();
+                let own_version = Version::current().to_string();
                 warn!(%address, version, own_version, help = UNSUPPORTED_HELP, "daemon has an unsupported version");
             }
         }

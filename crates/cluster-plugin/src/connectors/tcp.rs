@@ -121,7 +121,8 @@ impl Connector for Tcp {
             errors.push(ConfigError::new("port", "must not be 0"));
         }
         if !(DEAD_AFTER_MIN..=DEAD_AFTER_MAX).contains(&config.dead_after.get()) {
-            let (min, max) = (DEAD_AFTER_MIN.as_secs(), DEAD_AFTER_MAX.as_secs());
+            let min = DEAD_AFTER_MIN.as_secs();
+            let max = DEAD_AFTER_MAX.as_secs();
             let message = format!("{} is not between {min}s and {max}s", config.dead_after);
             errors.push(ConfigError::new("dead_after", message));
         }

@@ -111,7 +111,9 @@ fn is_root_outside_namespace() -> bool {
 fn id_outside(map: &str, id: u32) -> Option<u64> {
     map.lines().find_map(|line| {
         let mut numbers = line.split_whitespace().map(str::parse::<u64>);
-        let (inside, outside, count) = (numbers.next()?.ok()?, numbers.next()?.ok()?, numbers.next()?.ok()?);
+        let inside = numbers.next()?.ok()?;
+        let outside = numbers.next()?.ok()?;
+        let count = numbers.next()?.ok()?;
         let index = u64::from(id).checked_sub(inside)?;
         (index < count).then(|| outside.saturating_add(index))
     })

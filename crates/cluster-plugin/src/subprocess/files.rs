@@ -108,45 +108,76 @@ impl Files {
     /// Returns a path that now leads to a different file. A missing file needs no new rule, and neither does
     /// one in an allowed directory.
     pub(super) fn replaced(&self) -> Option<PathBuf> {
-        let is_new = |(path, before): &(PathBuf, _)| identity(path).filter(|now| Some(*now) != *before);
-        let directories = || Vec::from_iter(self.granted.iter().filter(|path| path.is_dir()).cloned());
+        for (path, before) in self.named.iter().take(WATCHED_MAX) {
+            let now = identity(path);
+            if now == *before || !is_file(now) {
+                continue;
+            }
 
-        let watched = self.named.iter().take(WATCHED_MAX);
-        let named = watched.filter(|entry| is_file(is_new(entry)) && !is_within(&entry.0, &directories()));
-        let listed = self.read.iter().chain(&*self.write).filter(|entry| is_new(entry).is_some());
-        named.chain(listed).map(|(path, _)| path.clone()).next()
+            let directories = Vec::from_iter(self.granted.iter().filter(|path| path.is_dir()).cloned());
+            if !is_within(path, &directories) {
+                return Some(path.clone());
+            }
+        }
+
+        for (path, before) in self.read.iter().chain(&*self.write) {
+            let now = identity(path);
+            if now.is_some() && now != *before {
+                return Some(path.clone());
+            }
+        }
+        None
+    }
+
+    /// Returns the paths that a problem is probably about.
+    fn suspects<'a>(&'a self, message: &'a str) -> Vec<&'a Path> {
+        // The best clue is a path in the message itself.
+        let mut suspects = Vec::new();
+        for word in message.split([' ', '"', '\'', '`', '(', ')']) {
+            let path = Path::new(word.trim_end_matches([':', ',', ';']));
+            if path.exists() || is_in_directory(path) {
+                suspects.push(path);
+            }
+        }
+
+        // Failing that, suspect the directories in the config, since only named files are granted.
+        if suspects.is_empty() {
+            for (path, identity) in &*self.named {
+                if identity.is_some_and(|it| !it.is_file) && !is_within(path, &self.allowed()) {
+                    suspects.push(path);
+                }
+            }
+        }
+        suspects
     }
 
     /// Adds the likely path, and the option that would allow it, to a problem that the sandbox may have
     /// caused.
     pub(super) fn explain(&self, reason: Reason) -> Reason {
-        // The best clue is a path in the message itself.
-        let in_message = reason.message().split([' ', '"', '\'', '`', '(', ')']);
-        let in_message = in_message.map(|word| Path::new(word.trim_end_matches([':', ',', ';'])));
-        let in_message: Vec<_> = in_message.filter(|path| path.exists() || is_in_directory(path)).collect();
-
-        // Failing that, suspect the directories in the config, since only named files are granted.
-        let in_config = self.named.iter().filter(|(_, it)| it.is_some_and(|it| !it.is_file));
-        let in_config =
-            in_config.map(|(path, _)| path.as_path()).filter(|path| !is_within(path, &self.allowed()));
-        let candidates = if in_message.is_empty() { in_config.collect() } else { in_message };
+        let candidates = self.suspects(reason.message());
 
         // If the daemon can't open the path either, its permissions are to blame and not the sandbox.
         if candidates.iter().any(|path| path.exists() && File::open(path).is_err()) {
             return reason;
         }
 
-        // If the process may read all of them, it must have tried to write. Creating a file needs its
-        // directory.
         let readable = self.allowed();
         let writable: Vec<_> = self.write.iter().map(|(path, _)| path.clone()).collect();
-        let unwritable = || candidates.iter().copied().filter(|path| !is_within(path, &writable));
-        let unreadable: Vec<_> =
-            unwritable().filter(|path| path.exists() && !is_within(path, &readable)).collect();
-        let unwritable =
-            unwritable().filter_map(|path| if path.exists() { Some(path) } else { path.parent() });
-        let (option, paths) =
-            if unreadable.is_empty() { ("write", unwritable.collect()) } else { ("read", unreadable) };
+        let mut to_read = Vec::new();
+        let mut to_write = Vec::new();
+        for path in candidates.into_iter().filter(|path| !is_within(path, &writable)) {
+            if !path.exists() {
+                // Creating a file needs its directory.
+                to_write.extend(path.parent());
+            } else if is_within(path, &readable) {
+                to_write.push(path);
+            } else {
+                to_read.push(path);
+            }
+        }
+
+        // If the process may read all of them, it must have tried to write.
+        let (option, paths) = if to_read.is_empty() { ("write", to_write) } else { ("read", to_read) };
         let paths: BTreeSet<_> =
             paths.iter().map(|path| format!("{:?}", path.display().to_string())).collect();
         let paths = Vec::from_iter(paths).join(", ");
