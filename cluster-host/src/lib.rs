@@ -42,6 +42,7 @@ mod net;
 mod platform;
 pub mod state;
 mod status;
+mod text;
 
 pub use cluster_client::{
     Endpoint, Endpoints, Forgotten, Hook, NodeUpdate, Preview, ServiceQuery, Topology, UpdatedNode,

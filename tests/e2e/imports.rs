@@ -10,7 +10,7 @@ use std::{
 };
 
 /// Modules of `cluster-host`, from the highest layer to the lowest.
-const LAYERS: [&str; 14] = [
+const LAYERS: [&str; 15] = [
     "cli",
     "host",
     "api",
@@ -23,6 +23,7 @@ const LAYERS: [&str; 14] = [
     "config",
     "net",
     "io",
+    "text",
     "clock",
     "platform",
 ];

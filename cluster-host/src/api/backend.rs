@@ -5,6 +5,7 @@ use std::{future::Future, pin::Pin, sync::Arc};
 use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
+use cluster_sdk::Check;
 
 use super::counters::ApiCounters;
 use crate::{
@@ -75,6 +76,11 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns why a restart of the daemon would not give back the same cluster.
     fn restart_risks(&self) -> BoxFuture<'_, Vec<RestartRisk>> {
+        Box::pin(async { Vec::new() })
+    }
+
+    /// Returns the restart risks and the warnings about the config file, without asking other daemons.
+    fn check_files(&self) -> BoxFuture<'_, Vec<Check>> {
         Box::pin(async { Vec::new() })
     }
 

@@ -28,6 +28,7 @@ mod routes;
 mod selection;
 mod server;
 mod sse;
+mod status;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -59,8 +59,9 @@ pub(super) struct AppState {
 }
 
 /// Returns the paths with their methods. A test compares them with the description of the API.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 16] {
     [
+        ("/v1/status", get(status)),
         ("/v1/members", get(members)),
         ("/v1/members/{name}", get(explain)),
         ("/v1/members/{name}/forget", post(forget)),
@@ -211,6 +212,16 @@ async fn explain(
     let name = node_name(name)?;
     let explanation = state.backend.explain(name.clone()).await;
     respond_json(&explanation.ok_or_else(|| unknown_node(&name))?)
+}
+
+async fn status(
+    State(state): State<Arc<AppState>>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
+    match super::status::status(&state.backend).await {
+        Ok(status) => respond_json(&status),
+        Err(error) => Err(Problem::of(ProblemKind::InternalError, error.to_string())),
+    }
 }
 
 async fn daemon(

@@ -35,14 +35,7 @@ pub(super) async fn run(args: HooksArgs, out: &mut dyn Write) -> Result<Exit, Co
     })
 }
 
-/// Returns why a hook is failing now. A failure that it has recovered from appears only in the JSON.
-pub(super) fn current_failure(hook: &Hook) -> Option<&str> {
-    match &hook.last_failure {
-        Some(failure) if hook.last_success < Some(failure.at) => Some(&failure.reason),
-        _ => hook.save_error.as_deref(),
-    }
-}
-
+/// Prints a table. A failure that a hook has recovered from appears only in the JSON.
 pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour: Colour) -> io::Result<()> {
     let titles = [
         "NAME",
@@ -71,7 +64,7 @@ pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour
                 .into(),
             hook.cursor.to_string().into(),
             Cell::from(&*hook.action),
-            headline(current_failure(hook).unwrap_or_default()).into(),
+            headline(hook.current_failure().unwrap_or_default()).into(),
         ]);
     }
     table.print(out, colour)

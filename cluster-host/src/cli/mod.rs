@@ -20,7 +20,6 @@ mod members;
 mod node;
 mod options;
 mod output;
-mod overview;
 pub mod plugins;
 mod ready;
 mod reload;
@@ -130,7 +129,7 @@ pub(super) struct RunArgs {
     pub(super) stdio: bool,
     #[command(flatten)]
     directory: plugins::DirectoryArgs,
-    /// Address of the API; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
+    /// Address of the API, instead of the default socket; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
     pub(super) listen: Vec<ListenAddress>,
     /// Name of this daemon, if the machine has several. Each gets its own default socket

@@ -12,6 +12,7 @@ use comfy_table::{Row, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
 
 use crate::config::Diagnostic;
+pub(super) use crate::text::{count, few};
 
 /// States in the order of summaries.
 const STATES: [MemberState; 4] =
@@ -167,23 +168,6 @@ fn span(duration: Duration) -> String {
         seconds if seconds < 2 * HOUR => format!("{}m", seconds / MINUTE),
         seconds if seconds < 2 * DAY => format!("{}h", seconds / HOUR),
         seconds => format!("{}d", seconds / DAY),
-    }
-}
-
-/// Returns a number with its noun: `1 member`, `2 members`.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
-/// Returns the first names of a list: `a, b, c, d and 2 more`.
-pub(super) fn few(names: impl IntoIterator<Item: Display>) -> String {
-    const SHOWN_MAX: usize = 4;
-
-    let mut names = names.into_iter();
-    let shown = Vec::from_iter(names.by_ref().take(SHOWN_MAX).map(|name| name.to_string())).join(", ");
-    match names.count() {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
     }
 }
 

@@ -3,17 +3,15 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Client, Endpoints, Error as ClientError, Members, ServiceQuery};
-use cluster_sdk::Check;
-use serde::Serialize;
+use cluster_client::{Client, Endpoints, Error as ClientError, Service, ServiceQuery};
 use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Cell, Colour, Table, count, few, pairs, plain},
+    output::{Cell, Colour, Table, few, pairs, plain},
     print_error,
 };
-use crate::{controller::ISOLATED_HELP, status::by_service};
+use crate::controller::ISOLATED_HELP;
 
 const STALE: &str = "stale: these are the last known endpoints, and the daemon can't confirm that they work";
 
@@ -42,17 +40,6 @@ pub(super) struct ServicesArgs {
     api: ApiArgs,
 }
 
-/// A service's instances, and what proxies receive for it.
-#[derive(Debug, Serialize)]
-pub(super) struct Service {
-    name: String,
-    up: Vec<String>,
-    not_up: Vec<String>,
-    /// Addresses of the endpoints. `None` while the daemon doesn't know them.
-    endpoints: Option<Vec<String>>,
-    stale: bool,
-}
-
 pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client()?;
     let members = client.members().await?;
@@ -66,7 +53,7 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
         return show_endpoints(out, &client, query, args.json).await;
     }
 
-    let services = Service::read_all(&client, &members).await?;
+    let services = client.status().await?.services;
     if args.json {
         let list =
             json!({ "complete": members.complete, "isolated": members.isolated, "services": services });
@@ -130,16 +117,16 @@ fn print_endpoints(out: &mut dyn Write, selected: &Endpoints) -> io::Result<()> 
 pub(super) fn print_table(out: &mut dyn Write, services: &[Service]) -> io::Result<()> {
     let mut table = Table::new(["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"]);
     for service in services {
-        let up = service.up.len();
+        let up = service.up;
         let state = match (up, service.not_up.len()) {
             (0, _) => "down",
             (_, 0) => "up",
             _ => "degraded",
         };
-        let endpoints = match &service.endpoints {
+        let endpoints = match service.endpoints {
             None => "unknown".to_owned(),
-            Some(endpoints) if service.stale => format!("{} stale", endpoints.len()),
-            Some(endpoints) => endpoints.len().to_string(),
+            Some(endpoints) if service.stale => format!("{endpoints} stale"),
+            Some(endpoints) => endpoints.to_string(),
         };
 
         table.row([
@@ -151,53 +138,4 @@ pub(super) fn print_table(out: &mut dyn Write, services: &[Service]) -> io::Resu
         ]);
     }
     table.print(out, Colour::of_stdout())
-}
-
-impl Service {
-    /// Groups the members by service, and asks the daemon for each service's endpoints.
-    pub(super) async fn read_all(client: &Client, members: &Members) -> Result<Vec<Self>, ClientError> {
-        let mut services = Vec::new();
-        for (name, instances) in by_service(&members.members) {
-            let mut service =
-                Self { name, up: Vec::new(), not_up: Vec::new(), endpoints: None, stale: false };
-            for instance in instances {
-                let names = if instance.is_up() { &mut service.up } else { &mut service.not_up };
-                names.push(instance.name.to_string());
-            }
-
-            match client.endpoints(service.name.as_str()).await {
-                Ok(selected) => {
-                    service.stale = selected.stale;
-                    service.endpoints = Some(selected.endpoints.into_iter().map(|it| it.address).collect());
-                }
-                // The daemon answered, but not with a list. One such service mustn't hide the others.
-                Err(error) if error.status().is_some() => {}
-                Err(error) => return Err(error),
-            }
-            services.push(service);
-        }
-        Ok(services)
-    }
-
-    /// Returns what is wrong with the service as a whole, if anything is.
-    pub(super) fn check(&self) -> Option<Check> {
-        let name = &self.name;
-        let fix = format!("'cluster-host members --service {name}' shows the state of each instance");
-        let served = match &self.endpoints {
-            None => "an error, and keep the servers that they have".to_owned(),
-            Some(endpoints) => count(endpoints.len(), if self.stale { "stale endpoint" } else { "endpoint" }),
-        };
-
-        if self.up.is_empty() {
-            Some(Check::fail(
-                "service",
-                format!("no instance of {name} is up; proxies receive {served}"),
-                fix,
-            ))
-        } else if self.stale || self.endpoints.is_none() {
-            Some(Check::warn("service", format!("for {name}, proxies receive {served}"), fix))
-        } else {
-            None
-        }
-    }
 }

@@ -3,23 +3,23 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Client, Error as ClientError};
-use cluster_sdk::{Check, CheckResult};
+use cluster_client::{Members, Service, Status, StatusCheck, Verdict};
 use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Colour, few, headline, members_summary, missing_text, plain},
-    overview::{Overview, check_health},
-    services::{self, Service},
+    output::{Colour, headline, members_summary, plain},
+    services,
 };
-use crate::{clock, controller::UNWATCHED_HELP};
+
+/// Number of services that fit on a screen together with the warnings.
+const SERVICES_MAX: usize = 20;
 
 /// Show this node, the services and every current warning
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command only reports what the daemon already knows, so it is quick. To test the network and the
-config file step by step, run 'cluster-host doctor'.
+The command only reports what the daemon can tell without asking others, so it is quick. To test
+the network step by step, run 'cluster-host doctor'.
 
 Examples:
   cluster-host status
@@ -36,87 +36,63 @@ pub(super) struct StatusArgs {
 
 pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client()?;
-    let overview = Overview::read(&client, client.members().await?).await?;
-    let warnings = warnings(&client, &overview).await?;
+    let members = client.members().await?;
+    let Status { services, mut checks, .. } = client.status().await?;
+    checks.retain(|check| check.result != Verdict::Pass);
 
     if args.json {
-        let status =
-            json!({ "self": overview.local_node(), "services": overview.services, "warnings": warnings });
-        writeln!(out, "{status}")?;
+        let local = members.members.iter().find(|member| member.is_self);
+        writeln!(out, "{}", json!({ "self": local, "services": services, "warnings": checks }))?;
     } else {
-        print(out, &overview, &warnings)?;
+        print_members(out, &members)?;
+        print_services(out, services)?;
+        print_warnings(out, &checks)?;
     }
 
-    let has_failure = warnings.iter().any(|check| check.result == CheckResult::Fail);
+    let has_failure = checks.iter().any(|check| check.result == Verdict::Fail);
     Ok(if has_failure { Exit::Negative } else { Exit::Success })
 }
 
-/// Returns everything that needs attention. Causes tend to come before their effects.
-async fn warnings(client: &Client, overview: &Overview) -> Result<Vec<Check>, ClientError> {
-    let mut checks = overview.check_daemon();
-
-    for plugin in client.plugins().await?.plugins {
-        if let Some(rejected) = plugin.rejected {
-            let details = format!("{} was rejected: {}", plugin.file.unwrap_or_default(), rejected.reason);
-            checks.push(Check::warn("plugin", details, rejected.help.unwrap_or_default()));
-        }
-    }
-
-    for topology in &overview.topologies {
-        let name = format!("topology {}", topology.name);
-        if let Some(first) = topology.status.missing.first() {
-            let names = few(topology.status.missing.iter().map(|missing| &missing.name));
-            let details = format!("{names}: {}", missing_text(first, clock::now().wall));
-            checks.push(Check::warn(&name, details, "'cluster-host topologies' lists all missing nodes"));
-        }
-
-        let mut health = check_health(topology);
-        health.name = name;
-        checks.push(health);
-    }
-
-    let members = &overview.members;
-    let not_up = few(members.members.iter().filter(|it| !it.is_up() && !it.is_self).map(|it| &it.name));
-    if !not_up.is_empty() {
-        checks.push(Check::warn(
-            "members",
-            format!("not up: {not_up}"),
-            "'cluster-host explain NODE' shows why",
-        ));
-    }
-    if !members.unwatched.is_empty() {
-        let details = format!("not watched by the failure detector: {}", few(&members.unwatched));
-        checks.push(Check::warn("members", details, UNWATCHED_HELP));
-    }
-
-    checks.extend(overview.services.iter().filter_map(Service::check));
-
-    if let Err(error) = client.get("/ready").await {
-        checks.push(Check::warn("readiness", error.to_string(), "the conditions are in [ready]"));
-    }
-
-    checks.retain(|check| check.result >= CheckResult::Warn);
-    Ok(checks)
-}
-
-fn print(out: &mut dyn Write, overview: &Overview, warnings: &[Check]) -> io::Result<()> {
+fn print_members(out: &mut dyn Write, members: &Members) -> io::Result<()> {
     let colour = Colour::of_stdout();
-    match overview.local_node() {
+    match members.members.iter().find(|member| member.is_self) {
         Some(node) => writeln!(out, "this node: {} is {}", node.name, colour.word(node.state.as_str()))?,
         None => writeln!(out, "this node: none, so the daemon only watches")?,
     }
-    writeln!(out, "cluster:   {}\n", members_summary(&overview.members.members))?;
+    writeln!(out, "cluster:   {}\n", members_summary(&members.members))
+}
 
-    if !overview.services.is_empty() {
-        services::print_table(out, &overview.services)?;
-        writeln!(out)?;
+fn print_services(out: &mut dyn Write, mut services: Vec<Service>) -> io::Result<()> {
+    if services.is_empty() {
+        return Ok(());
     }
 
+    // The services in trouble come first, so they are the last to be left out.
+    let total = services.len();
+    services.sort_by_key(|service| (service.up > 0, service.not_up.is_empty()));
+    services.truncate(SERVICES_MAX);
+
+    services::print_table(out, &services)?;
+    if total > SERVICES_MAX {
+        writeln!(out, "'cluster-host services' lists all {total} services")?;
+    }
+    writeln!(out)
+}
+
+fn print_warnings(out: &mut dyn Write, warnings: &[StatusCheck]) -> io::Result<()> {
     if warnings.is_empty() {
-        writeln!(out, "no warnings")?;
+        return writeln!(out, "no warnings");
     }
-    for Check { name, result, message, help, .. } in warnings {
-        writeln!(out, "{}  {}: {}", colour.word(result.as_str()), colour.bold(name), headline(message))?;
+
+    let colour = Colour::of_stdout();
+    for StatusCheck { name, topology, result, message, help, .. } in warnings {
+        let result = colour.word(if *result == Verdict::Fail { "fail" } else { "warn" });
+        let subject = match topology {
+            Some(topology) => format!("topology {topology}"),
+            None => plain(name),
+        };
+        writeln!(out, "{result}  {}: {}", colour.bold(&subject), headline(message))?;
+
         for line in help.iter().flat_map(|help| help.lines()) {
             writeln!(out, "      {}", plain(line))?;
         }

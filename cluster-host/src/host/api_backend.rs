@@ -5,7 +5,7 @@ use std::{path::Path, sync::Arc};
 use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
-use cluster_sdk::ExportKind;
+use cluster_sdk::{Check, ExportKind};
 
 use super::HostHandle;
 use crate::{
@@ -66,6 +66,10 @@ impl Backend for HostHandle {
 
     fn restart_risks(&self) -> BoxFuture<'_, Vec<RestartRisk>> {
         Box::pin(self.restart_risks())
+    }
+
+    fn check_files(&self) -> BoxFuture<'_, Vec<Check>> {
+        Box::pin(self.check_files())
     }
 
     fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {

@@ -202,6 +202,7 @@ impl HostBuilder {
             registry,
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
+            rotation_risk: watch::Sender::default(),
         };
 
         let mut controller = Controller::new(membership, events, ctx, detector, random);

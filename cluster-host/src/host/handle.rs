@@ -17,11 +17,12 @@ use cluster_core::{
     Event, EventLog, Explanation, NodeName, Snapshot, Start, Subscription, TopologyName, Unknown,
 };
 use cluster_plugin::PluginRegistry;
+use cluster_sdk::Check;
 use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
-use super::restart_risks;
+use super::restart_risks::{self, LocalFindings};
 use crate::{
     api::ApiCounters,
     clock,
@@ -89,6 +90,8 @@ pub struct HostHandle {
     pub(super) api_counters: Arc<ApiCounters>,
     /// Result of the last search for restart risks.
     pub(super) restart_risks: Arc<Mutex<Vec<RestartRisk>>>,
+    /// The one among them that came from asking other daemons. It can be read while the next search is running.
+    pub(super) rotation_risk: watch::Sender<Option<RestartRisk>>,
 }
 
 impl HostHandle {
@@ -355,19 +358,12 @@ impl HostHandle {
     /// Finds out why a restart would not give back the same cluster. It also logs new risks, and updates the metric.
     pub(crate) async fn restart_risks(&self) -> Vec<RestartRisk> {
         let mut known = self.restart_risks.lock().await;
-        let mut risks = Vec::from_iter(restart_risks::of_state(
-            &self.state.get(),
-            self.state_directory.as_deref(),
-            &self.members(),
-        ));
-        if let Some(reloader) = &self.reloader {
-            let files = restart_risks::of_files(reloader).await;
-            // The survey costs two datagrams for each daemon, so it only runs during a rotation.
-            if files.as_ref().is_ok_and(|secrets| *secrets > 1) {
-                risks.extend(restart_risks::of_rotation(&self.secrets().await));
-            }
-            risks.extend(files.err());
-        }
+        let LocalFindings { mut risks, secrets, .. } = self.inspect_files().await;
+
+        // The survey costs two datagrams for each daemon, so it only runs during a rotation.
+        let rotation = if secrets > 1 { restart_risks::of_rotation(&self.secrets().await) } else { None };
+        self.rotation_risk.send_replace(rotation.clone());
+        risks.extend(rotation);
 
         for risk in risks.iter().filter(|risk| !known.contains(risk)) {
             warn!(err = risk.reason, help = risk.help, "a restart would not give back this cluster");
@@ -378,6 +374,28 @@ impl HostHandle {
         self.counters.is_restart_at_risk.store(!risks.is_empty(), Relaxed);
         known.clone_from(&risks);
         risks
+    }
+
+    /// Checks the files now. A survey of the other daemons' secrets can take a second, so the last one has to do.
+    pub(crate) async fn check_files(&self) -> Vec<Check> {
+        let LocalFindings { mut risks, secrets, warnings } = self.inspect_files().await;
+        if secrets > 1 {
+            risks.extend(self.rotation_risk.borrow().clone());
+        }
+
+        let risks = risks.into_iter().map(|risk| Check::fail("restart", risk.reason, risk.help));
+        let help = "'cluster-host check --config FILE' shows the line";
+        risks.chain(warnings.iter().map(|warning| Check::warn("config", warning.to_string(), help))).collect()
+    }
+
+    async fn inspect_files(&self) -> LocalFindings {
+        let mut findings = match &self.reloader {
+            Some(reloader) => restart_risks::of_files(reloader).await,
+            None => LocalFindings::default(),
+        };
+        let directory = self.state_directory.as_deref();
+        findings.risks.extend(restart_risks::of_state(&self.state.get(), directory, &self.members()));
+        findings
     }
 
     /// Returns a channel with the outcome of the last reload: `true` if it was refused. `None` without a
@@ -415,6 +433,7 @@ impl HostHandle {
             registry: Arc::new(PluginRegistry::new()),
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
+            rotation_risk: watch::Sender::default(),
         }
     }
 }

@@ -9,12 +9,22 @@ use cluster_core::{Readiness, Snapshot};
 use tokio::task::spawn_blocking;
 
 use crate::{
-    config::{Config, ConfigErrors, address::DerivedAddress},
+    config::{self, Config, ConfigErrors, Diagnostic, address::DerivedAddress},
     controller::ConfigReloader,
     state::StateHealth,
 };
 
-const CHECK_HELP: &str = "run 'cluster-host reload', and fix what it reports";
+const CHECK_HELP: &str = "run 'cluster-host reload', which either applies the files or says why it can't";
+
+/// What the daemon can find out on its own machine.
+#[derive(Debug, Default)]
+pub(super) struct LocalFindings {
+    pub(super) risks: Vec<RestartRisk>,
+    /// Number of configured secrets. There are several during a rotation.
+    pub(super) secrets: usize,
+    /// Warnings about the config file.
+    pub(super) warnings: Vec<Diagnostic>,
+}
 
 /// Finds changes that a restart would lose.
 pub(super) fn of_state(
@@ -46,11 +56,18 @@ pub(super) fn of_state(
     })
 }
 
-/// Reads the files that a start needs. Returns the number of secrets.
-pub(super) async fn of_files(reloader: &ConfigReloader) -> Result<usize, RestartRisk> {
+/// Reads the files that a start needs.
+pub(super) async fn of_files(reloader: &ConfigReloader) -> LocalFindings {
+    match try_files(reloader).await {
+        Ok(findings) => findings,
+        Err(risk) => LocalFindings { risks: vec![risk], ..LocalFindings::default() },
+    }
+}
+
+async fn try_files(reloader: &ConfigReloader) -> Result<LocalFindings, RestartRisk> {
     let file = reloader.config.clone();
     let read = spawn_blocking(move || read_files(&file)).await;
-    let (config, secrets) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
+    let (config, findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
 
     if let (Some(next), Some(node)) = (config.node, &reloader.node)
         && next.name != *node
@@ -66,14 +83,16 @@ pub(super) async fn of_files(reloader: &ConfigReloader) -> Result<usize, Restart
             CHECK_HELP,
         ));
     }
-    Ok(secrets)
+    Ok(findings)
 }
 
-fn read_files(file: &Path) -> Result<(Config, usize), RestartRisk> {
+fn read_files(file: &Path) -> Result<(Config, LocalFindings), RestartRisk> {
     let fails =
         |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
     let loaded = Config::load(file, &|name| std::env::var(name).ok());
     let loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
+    let warnings = config::warnings(&loaded);
+
     if let Some(DerivedAddress { address, is_fallback: true, file: Some(file) }) = loaded.derived_address {
         let help = format!("restore it, or delete {} to accept the new one", file.display());
         return Err(risk(
@@ -89,7 +108,8 @@ fn read_files(file: &Path) -> Result<(Config, usize), RestartRisk> {
     let secrets = config.failure_detector.as_ref().map(|detector| detector.secrets()).transpose();
     let secrets =
         secrets.map_err(|reason| fails(&reason, "restore the secret, and let the daemon's user read it"))?;
-    Ok((config, secrets.map_or(0, |secrets| secrets.len())))
+    let secrets = secrets.map_or(0, |secrets| secrets.len());
+    Ok((config, LocalFindings { risks: Vec::new(), secrets, warnings }))
 }
 
 /// Finds daemons that still talk to this one only because their session is older than its first secret.

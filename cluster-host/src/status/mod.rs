@@ -4,12 +4,9 @@ pub(crate) mod counters;
 mod hooks;
 mod plugins;
 mod readiness;
-#[cfg(any(feature = "cli", feature = "metrics"))]
 mod services;
 mod topologies;
 
-#[cfg(any(feature = "cli", feature = "metrics"))]
-pub(crate) use self::services::by_service;
 pub use self::{
     counters::Counters,
     plugins::PluginUse,
@@ -19,5 +16,6 @@ pub(crate) use self::{
     hooks::HookStatuses,
     plugins::plugin_list,
     readiness::{ReadinessCheck, ReadinessInputs},
+    services::by_service,
     topologies::{HostStatus, TopologyStats},
 };

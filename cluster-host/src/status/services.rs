@@ -10,7 +10,9 @@ pub(crate) fn by_service<'a>(
 ) -> BTreeMap<String, Vec<&'a Member>> {
     let mut services = BTreeMap::<_, Vec<&Member>>::new();
     for member in members {
-        if let Some(name) = member.attributes.get(SERVICE_ATTRIBUTE) {
+        if let Some(name) = member.attributes.get(SERVICE_ATTRIBUTE)
+            && !name.is_empty()
+        {
             services.entry(name.to_ascii_lowercase()).or_default().push(member);
         }
     }

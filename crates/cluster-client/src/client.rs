@@ -12,9 +12,10 @@ use crate::{
     follower::Follower,
     http::{HttpClient, Response},
     json::{
-        Daemon, Forgotten, Hooks, Members, NodeUpdate, Plugins, Reload, RestartRisk, SecretHolder,
-        Topologies, UpdatedNode,
+        Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, RestartRisk, SecretHolder, Topologies,
+        UpdatedNode,
     },
+    status::Status,
     update::Message,
     url::encode,
 };
@@ -186,12 +187,12 @@ impl Client {
         self.get("/v1/hooks").await?.json()
     }
 
-    /// Returns the daemon's plugins, including the files that it has rejected.
+    /// Returns the services, and what the daemon knows about its own health and the cluster's.
     ///
     /// # Errors
     /// See [`ErrorKind`].
-    pub async fn plugins(&self) -> Result<Plugins, Error> {
-        self.get("/v1/plugins").await?.json()
+    pub async fn status(&self) -> Result<Status, Error> {
+        self.get("/v1/status").await?.json()
     }
 
     /// Returns the version and the files of the daemon.

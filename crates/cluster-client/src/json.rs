@@ -311,6 +311,17 @@ pub struct Hook {
     pub next_attempt: Option<SystemTime>,
 }
 
+impl Hook {
+    /// Returns why the hook is failing, unless it has succeeded since.
+    #[must_use]
+    pub fn current_failure(&self) -> Option<&str> {
+        match &self.last_failure {
+            Some(failure) if self.last_success < Some(failure.at) => Some(&failure.reason),
+            _ => self.save_error.as_deref(),
+        }
+    }
+}
+
 /// A failed attempt of a hook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]

@@ -12,6 +12,7 @@ mod follower;
 mod http;
 mod json;
 mod platform;
+mod status;
 mod update;
 mod url;
 
@@ -31,6 +32,7 @@ pub use self::{
         NodeUpdate, Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload,
         RestartRisk, Resync, ResyncKind, SecretHolder, Target, Topologies, Topology, UpdatedNode,
     },
+    status::{Service, Status, StatusCheck, Verdict},
     update::{Message, Update},
     url::encode,
 };

@@ -29,6 +29,7 @@ fn status_shows_the_node_the_services_and_each_warning_while_it_lasts() {
         })
     };
 
+    host.wait_up(&["db@10.0.0.2", "web@10.0.0.1"]);
     assert_eq!(
         wait_status(0, "no warnings"),
         "this node: web@10.0.0.1 is up\n\
@@ -65,7 +66,7 @@ fn status_shows_the_node_the_services_and_each_warning_while_it_lasts() {
 
     let status: Value = serde_json::from_str(&outcome(&host.cli("status --json")).1).unwrap();
     assert_eq!(status["self"]["name"], "web@10.0.0.1");
-    assert_eq!(status["services"][1]["endpoints"], json!(["10.0.0.1:80"]));
+    assert_eq!(status["services"][1]["endpoints"], 1);
     assert_eq!(status["warnings"][0]["name"], "restart");
 }
 

@@ -16,8 +16,9 @@ const RETRY_FIRST_MS = 500, RETRY_MAX_MS = 10_000;
 /** Interval of requests for data that no event contains. */
 const REFRESH_MS = 5_000;
 const COALESCE_MS = 200;
-/** Shortest pause between two rounds of requests for the endpoints. */
-const ENDPOINTS_MS = 1_000;
+/** Shortest pause between two requests for the status. */
+const STATUS_MS = 1_000;
+const SHOWN_ELSEWHERE = ['members', 'health', 'isolated', 'service', 'local node'];
 /** Longest time to process events before a frame can be drawn. */
 const SLICE_MS = 8;
 const ROW_PX = 33;
@@ -143,7 +144,7 @@ function apply(event) {
 		refreshTopologies();
 	}
 	addEvent(event);
-	refreshEndpoints();
+	refreshStatus();
 	dirty.summary = true;
 	draw();
 }
@@ -247,8 +248,8 @@ function renderSummary() {
 
 /** Number of instances of each service. */
 const services = new Map();
-/** The last response of `v1/endpoints` for each listed service. It is undefined if the daemon doesn't know the endpoints. */
-const endpoints = new Map();
+/** From `v1/status`: what proxies receive for each service, and the daemon's warnings. */
+let served = new Map(), warnings = [];
 /** Rows of the services panel. They are reused, so that an open list stays open. */
 const serviceRows = new Map();
 
@@ -272,7 +273,6 @@ function renderServices() {
 		if (listed.includes(services.get(name))) continue;
 		row.element.remove();
 		serviceRows.delete(name);
-		endpoints.delete(name);
 	}
 	const box = id('services');
 	listed.forEach((service, index) => {
@@ -288,29 +288,50 @@ function fillServiceRow(service) {
 	const { name, up, all } = service;
 	if (!serviceRows.has(name)) {
 		const row = { mark: make('i.mark'), instances: make('span'), served: make('summary'), addresses: make('pre') };
-		row.element = make('li', 0, row.mark, ' ', make('b', 0, name), row.instances, make('details', 0, row.served, row.addresses));
+		row.details = make('details', 0, row.served, row.addresses);
+		on(row.details, 'toggle', () => showEndpoints(name, row));
+		row.element = make('li', 0, row.mark, ' ', make('b', 0, name), row.instances, row.details);
 		serviceRows.set(name, row);
 	}
 	const row = serviceRows.get(name);
-	const selected = endpoints.get(name);
-	const unknown = endpoints.has(name) ? 'Endpoints unknown, so proxies keep theirs' : 'Loading the endpoints …';
 	setAttribute(row.mark, 'data-state', stateOf(service));
 	setText(row.instances, ` ${num(up)} of ${num(all)} up`);
-	setText(row.served, selected ? `Proxies receive ${count(selected.endpoints.length, selected.stale ? 'stale endpoint' : 'endpoint')}` : unknown);
-	setText(row.addresses, few(selected?.endpoints.map(({ address }) => address) ?? [], LIST_MAX).replaceAll(', ', '\n'));
+	setText(row.served, servedText(served.get(name)));
 	return row;
 }
 
-let endpointsTimer = 0;
-/** Endpoints also change without an event, such as when stale ones expire, so the daemon has to be asked. */
-function refreshEndpoints() {
-	endpointsTimer ||= setTimeout(async () => {
-		for (const name of [...serviceRows.keys()]) endpoints.set(name, await request(`v1/endpoints/${encodeURIComponent(name)}`));
-		endpointsTimer = 0;
-		if (!serviceRows.size) return;
+function servedText(service) {
+	if (!service) return 'Loading the endpoints …';
+	if (service.endpoints === null) return 'Endpoints unknown, so proxies keep theirs';
+	return `Proxies receive ${count(service.endpoints, service.stale ? 'stale endpoint' : 'endpoint')}`;
+}
+
+async function showEndpoints(name, row) {
+	if (!row.details.open) return;
+	const selected = await request(`v1/endpoints/${encodeURIComponent(name)}`);
+	setText(row.addresses, few(selected?.endpoints.map(({ address }) => address) ?? [], LIST_MAX).replaceAll(', ', '\n'));
+}
+
+let statusTimer = 0, hasStatus = false;
+/** Endpoints and warnings also change without an event, such as when stale endpoints expire, so we have to ask. */
+function refreshStatus() {
+	statusTimer ||= setTimeout(async () => {
+		const status = await request('v1/status');
+		await Promise.all([...serviceRows].map(([name, row]) => showEndpoints(name, row)));
+		statusTimer = 0;
+		if (!status) return;
+		hasStatus = true;
+		served = new Map(status.services.map((service) => [service.name, service]));
+		// The rest of the page already shows these, and sooner.
+		warnings = status.checks.filter(({ name, result }) => result !== 'pass' && !SHOWN_ELSEWHERE.includes(name));
+		id('warnings-panel').hidden = !warnings.length;
+		const items = warnings.slice(0, LIST_MAX).map(({ name, result, message, help }) => make('li', 0,
+			make('i.mark', { 'data-state': result === 'fail' ? 'down' : 'degraded' }), ' ', make('b', 0, name), `: ${message}`, make('div.note', 0, help)));
+		// An unchanged list is not replaced, so that the user can select and copy it.
+		if (items.map((item) => item.textContent).join('') !== id('warnings').textContent) id('warnings').replaceChildren(...items);
 		dirty.summary = true;
 		draw();
-	}, endpoints.size ? ENDPOINTS_MS : COALESCE_MS);
+	}, hasStatus ? STATUS_MS : 0);
 }
 
 function summaryOf(notUp, lostServices) {
@@ -331,6 +352,9 @@ function summaryOf(notUp, lostServices) {
 	}
 	const unwatched = [...new Set(topologies.flatMap((topology) => topology.unwatched ?? []))];
 	if (unwatched.length) problems.push(`not watched by the failure detector: ${few(unwatched, 3)}`);
+	// Advice about the config file doesn't make a cluster unhealthy.
+	const urgent = warnings.map(({ name }) => name).filter((name) => name !== 'config');
+	if (urgent.length) problems.push(`${count(urgent.length, 'warning')}: ${few([...new Set(urgent)], 3)}`);
 	if (problems.length) {
 		const text = problems.join(' · ');
 		const status = lostServices.length || (notUp.length * 2 >= members.size && notUp.length) ? 'broken' : 'degraded';
@@ -1192,7 +1216,7 @@ setInterval(() => isLive && !document.hidden && refreshPlugins(), 60_000);
 setInterval(() => {
 	if (document.hidden || !isLive) return;
 	refreshTopologies();
-	refreshEndpoints();
+	refreshStatus();
 	if (selected !== undefined) refreshExplanation();
 }, REFRESH_MS);
 

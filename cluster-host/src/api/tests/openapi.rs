@@ -163,6 +163,9 @@ fn paths(schemas: &mut Schemas) -> Value {
         &none,
         &content,
     );
+    let content = schemas.json::<cluster_client::Status>();
+    paths["/v1/status"]["get"] =
+        schemas.operation("status", "Show the services and every warning.", &none, &content);
     let content = schemas.json::<Daemon>();
     paths["/v1/daemon"]["get"] = schemas.operation("daemon", "Show versions and files.", &none, &content);
     let content = schemas.json::<Vec<cluster_client::RestartRisk>>();

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_client::{Client, Error as ClientError, Members, Reload, SecretHolder};
+use cluster_client::{Client, Error as ClientError, Members, Reload, SecretHolder, StatusCheck, Verdict};
 use cluster_core::{
     ConnectionDetails, ConnectionState, Explanation, Member, MemberState, NodeName, Reason, TopologyName,
 };
@@ -14,11 +14,7 @@ use super::{
     report::{Phase, Report, Subject},
 };
 use crate::{
-    cli::{
-        output::few,
-        overview::{Overview, check_health},
-        services::Service,
-    },
+    cli::output::few,
     config::{FailureDetectorConfig, LoadedConfig},
     net::{host_and_port, neighbor_table_warning},
 };
@@ -44,7 +40,9 @@ pub(super) enum Daemon {
 #[derive(Debug)]
 pub(super) struct DaemonState {
     address: String,
-    overview: Overview,
+    members: Members,
+    /// The daemon's own checks.
+    checks: Vec<StatusCheck>,
     /// Details of members, first of those that are not up.
     explanations: BTreeMap<NodeName, Explanation>,
     /// Result of a dry run of a reload.
@@ -79,12 +77,12 @@ impl Daemon {
 
     /// Returns the incarnation of the local node.
     pub(super) fn incarnation(&self) -> Option<u64> {
-        self.state()?.overview.local_node()?.incarnation
+        self.state()?.local_node()?.incarnation
     }
 
     /// Returns the members that a topology reports, without the local node.
     pub(super) fn members_of(&self, topology: &str) -> impl Iterator<Item = &Arc<Member>> {
-        let members = self.state().into_iter().flat_map(|state| &state.overview.members.members);
+        let members = self.state().into_iter().flat_map(|state| &state.members.members);
         members.filter(move |member| {
             !member.is_self && member.topologies.iter().any(|reported| reported.name.as_str() == topology)
         })
@@ -147,7 +145,7 @@ impl Daemon {
 
         let responds = Check::pass("daemon", format!("it responds at {}", state.address));
         report.add(Phase::Daemon, &Subject::default(), responds);
-        state.check_overview(|_| true, report);
+        state.add_status(|_| true, report);
 
         for node in state.explanations.keys() {
             if let Some(check) = self.check_connection(node) {
@@ -181,12 +179,12 @@ impl Daemon {
             Self::OtherNode { address, node, configured } => {
                 let details =
                     format!("the local node of the daemon at {address} is {node}, not {configured}");
-                let fix = "set --instance or --api to the daemon of this configuration, or --config to the file of that daemon";
+                let fix = "set --instance or --api to the daemon of this configuration, or --config to the file of that daemon; if the file uses environment variables, set them as they are for the daemon";
                 add(Check::fail("daemon", details, fix));
             }
             Self::Running(state) => {
                 add(state.check_config(loaded));
-                state.check_overview(|name| topologies.contains(name), report);
+                state.add_status(|name| topologies.contains(name), report);
 
                 if let Some(config) = &loaded.config.failure_detector {
                     for check in state.check_failure_detector(config, &loaded.config.cluster).await {
@@ -210,32 +208,57 @@ impl DaemonState {
             }
         }
 
+        // This makes the daemon ask the others for their secrets, so that its status is up to date.
+        client.restart_risks().await?;
+
         Ok(Self {
             address: client.address().to_string(),
-            overview: Overview::read(client, members).await?,
+            members,
+            checks: client.status().await?.checks,
             explanations,
             reload: client.reload_dry_run().await,
             secrets: client.secrets().await?,
         })
     }
 
-    /// Adds what the daemon itself reports, and the health of the selected topologies.
-    fn check_overview(&self, is_selected: impl Fn(&TopologyName) -> bool, report: &mut Report) {
-        for check in self.overview.check_daemon().into_iter().chain(self.check_secrets()) {
-            report.add(Phase::Daemon, &Subject::default(), check);
+    /// Adds the daemon's own checks, leaving out those about topologies that aren't selected.
+    fn add_status(&self, is_selected: impl Fn(&TopologyName) -> bool, report: &mut Report) {
+        if self.local_node().is_none() {
+            let skipped = Check::skipped("local node", "the daemon has no local node");
+            report.add(Phase::Daemon, &Subject::default(), skipped);
         }
-        for topology in &self.overview.topologies {
-            if is_selected(&topology.name) {
+
+        for StatusCheck { name, topology, result, message, help, .. } in &self.checks {
+            let phase = match name.as_str() {
+                // `doctor` examines these itself, in more detail.
+                "config" | "plugin" | "members" | "readiness" => continue,
+                "health" => Phase::Topologies,
+                "service" => Phase::Services,
+                _ => Phase::Daemon,
+            };
+            let help = help.clone().unwrap_or_default();
+            let check = match result {
+                Verdict::Pass => Check::pass(name, message),
+                Verdict::Warn => Check::warn(name, message, help),
+                Verdict::Fail => Check::fail(name, message, help),
+            };
+
+            if topology.as_ref().is_none_or(&is_selected) {
                 report.add(
-                    Phase::Topologies,
-                    &Subject::topology(topology.name.as_str()),
-                    check_health(topology),
+                    phase,
+                    &Subject { topology: topology.as_ref().map(ToString::to_string), node: None },
+                    check,
                 );
             }
         }
-        for check in self.overview.services.iter().filter_map(Service::check) {
-            report.add(Phase::Services, &Subject::default(), check);
+
+        if let Some(check) = self.check_secrets() {
+            report.add(Phase::Daemon, &Subject::default(), check);
         }
+    }
+
+    fn local_node(&self) -> Option<&Arc<Member>> {
+        self.members.members.iter().find(|member| member.is_self)
     }
 
     /// Checks that the daemon runs the current configuration.
@@ -265,7 +288,8 @@ impl DaemonState {
             return Check::fail("daemon", details, "run 'cluster-host reload'");
         }
         let configured = loaded.config.topologies.keys();
-        let missing = configured.filter(|name| self.overview.topologies.iter().all(|it| it.name != **name));
+        let missing =
+            configured.filter(|name| self.checks.iter().all(|it| it.topology.as_ref() != Some(name)));
         let missing: Vec<&str> = missing.map(TopologyName::as_str).collect();
         if !missing.is_empty() {
             let details = format!("the daemon at {address} has no topology {}", missing.join(", "));
@@ -277,11 +301,11 @@ impl DaemonState {
     }
 
     async fn check_failure_detector(&self, config: &FailureDetectorConfig, cluster: &str) -> Vec<Check> {
-        let local = self.overview.members.local_node.as_ref();
+        let local = self.members.local_node.as_ref();
         let checks = failure_detector::check((config, cluster), local, &self.explanations).await;
 
         // Only some members of a large cluster have an explanation, so take the addresses from the member list.
-        let addresses = self.overview.members.members.iter().filter_map(|member| {
+        let addresses = self.members.members.iter().filter_map(|member| {
             member.addresses_or_host().find_map(|address| host_and_port(address).0.parse().ok())
         });
         let crowded = neighbor_table_warning(&addresses.collect())

@@ -36,6 +36,10 @@ fn the_page_names_a_service_without_a_working_instance_and_shows_versions() {
         assert_eq!(browser.count("[aria-label=\"Members of api\"] .tile[data-self]"), 1);
         assert_eq!(browser.value("document.getElementById('plugins-panel').open"), false);
         browser.save_screenshot("services-map");
+        write_file(&web_host.host.config_file(), "not TOML");
+        browser.wait_text("#warnings", "restart: the daemon would not start");
+        browser.wait_text("#summary", "1 warning: restart");
+        browser.save_screenshot("services-warning");
         browser.press("t");
         browser.wait_text("#rows .row", env!("CARGO_PKG_VERSION"));
         browser.save_screenshot("services");

@@ -1,0 +1,245 @@
+//! `/v1/status`: everything that needs an operator's attention, as far as the daemon knows it without asking others.
+//!
+//! `status`, `doctor` and the web page all show these checks, so they can't disagree.
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
+use cluster_core::{
+    Health, Instances, MAINTENANCE_ATTRIBUTE, Member, MemberState, Obstacle, Reason, ReasonCode, Selected,
+    Snapshot, TopologyName,
+};
+use cluster_sdk::{Check, CheckResult};
+use tokio::task::{JoinError, spawn_blocking};
+
+use super::backend::Backend;
+use crate::{
+    clock,
+    controller::UNWATCHED_HELP,
+    status::{by_service, plugin_list},
+    text::{count, few},
+};
+
+/// The checks so far.
+#[derive(Default)]
+struct Checks(Vec<StatusCheck>);
+
+pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinError> {
+    let (_, snapshot) = backend.log().snapshot();
+    let mut checks = Checks::default();
+
+    if let Some(node) = snapshot.members.values().find(|member| member.is_self) {
+        checks.add(check_local_node(node));
+        let explanation = backend.explain(node.name.clone()).await;
+        if let Some(obstacles) = explanation.and_then(|it| it.disconnect_obstacles) {
+            checks.add_disconnect(&obstacles);
+        }
+    }
+    checks.add_daemon(backend).await;
+    for topology in backend.topologies() {
+        checks.add_topology(&topology);
+    }
+    checks.add_members(&snapshot);
+
+    // Each service takes a pass over all members. In a large cluster, that must not hold up the controller.
+    let services = spawn_blocking(move || services(&snapshot)).await?;
+    let has_proxies = backend.counters().serves_endpoints.load(Relaxed);
+    for service in &services {
+        checks.add_service(service, has_proxies);
+    }
+
+    if let Err(not_ready) = backend.ready() {
+        checks.add(Check::warn("readiness", not_ready.to_string(), "the conditions are in [ready]"));
+    }
+    Ok(Status { services, checks: checks.0 })
+}
+
+fn services(snapshot: &Snapshot) -> Vec<Service> {
+    let now = clock::now().instant;
+    let mut services = Vec::new();
+
+    for (name, instances) in by_service(snapshot.members.values()) {
+        let selected = Selected::new(snapshot, Instances::Service { name: &name, tag: None }, now).ok();
+        let not_up = Vec::from_iter(instances.iter().filter(|it| !it.is_up()).map(|it| it.name.clone()));
+        services.push(Service {
+            up: instances.len() - not_up.len(),
+            not_up,
+            endpoints: selected.as_ref().map(|it| it.endpoints.len()),
+            stale: selected.is_some_and(|it| it.is_stale),
+            name,
+        });
+    }
+    services
+}
+
+impl Checks {
+    fn add(&mut self, check: Check) {
+        self.add_for(None, check);
+    }
+
+    fn add_for(&mut self, topology: Option<&TopologyName>, check: Check) {
+        let result = match check.result {
+            CheckResult::Fail => Verdict::Fail,
+            CheckResult::Warn => Verdict::Warn,
+            _ => Verdict::Pass,
+        };
+        let Check { name, message, help, .. } = check;
+        self.0.push(StatusCheck { name, topology: topology.cloned(), result, message, help });
+    }
+
+    fn add_disconnect(&mut self, obstacles: &[Obstacle]) {
+        const NAME: &str = "disconnect_after";
+
+        if obstacles.is_empty() {
+            self.add(Check::pass(NAME, "it is in effect"));
+        }
+        for Obstacle { node, reason, help, .. } in obstacles {
+            self.add(Check::fail(NAME, format!("{node} prevents it: {reason}"), help));
+        }
+    }
+
+    /// Checks the daemon's files, plugins, hooks and DNS server.
+    async fn add_daemon(&mut self, backend: &Arc<dyn Backend>) {
+        for check in backend.check_files().await {
+            self.add(check);
+        }
+
+        let (registry, _) = backend.plugins().await;
+        for plugin in plugin_list(&registry, None).plugins {
+            if let Some(rejected) = plugin.rejected {
+                let details =
+                    format!("{} was rejected: {}", plugin.file.unwrap_or_default(), rejected.reason);
+                self.add(Check::warn("plugin", details, rejected.help.unwrap_or_default()));
+            }
+        }
+
+        for hook in backend.hooks() {
+            if let Some(reason) = hook.current_failure() {
+                let details = format!("{} is failing: {reason}", hook.name);
+                self.add(Check::warn("hook", details, "'cluster-host hooks' shows how far behind it is"));
+            }
+        }
+
+        if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
+            let details =
+                "some members have a host name that doesn't resolve, so DNS can't return their addresses";
+            self.add(Check::warn(
+                "dns",
+                details,
+                "the daemon's log has the names; fix them, or use IP addresses",
+            ));
+        }
+    }
+
+    fn add_topology(&mut self, topology: &Topology) {
+        let name = Some(&topology.name);
+        self.add_for(name, check_health(topology));
+
+        // Any other health has its own warning, with the reason.
+        if topology.status.health == Health::Starting {
+            let details = "the strategy hasn't answered yet, so members may be missing";
+            self.add_for(name, Check::warn("members", details, "if that lasts, run 'cluster-host doctor'"));
+        }
+        if !topology.status.missing.is_empty() {
+            let names = few(topology.status.missing.iter().map(|missing| &missing.name));
+            let fix = "'cluster-host topologies' shows why, and when they will be removed";
+            self.add_for(name, Check::warn("members", format!("missing from the source: {names}"), fix));
+        }
+    }
+
+    fn add_members(&mut self, snapshot: &Snapshot) {
+        if snapshot.is_isolated {
+            let fix = "check this machine's network, unless it is the last one running";
+            self.add(Check::warn("isolated", "no other member answers", fix));
+        }
+
+        let others = snapshot.members.values().filter(|member| !member.is_self);
+        let not_up = few(others.filter(|member| !member.is_up()).map(|member| &member.name));
+        if !not_up.is_empty() {
+            self.add(Check::warn(
+                "members",
+                format!("not up: {not_up}"),
+                "'cluster-host explain NODE' shows why",
+            ));
+        }
+        if !snapshot.unwatched.is_empty() {
+            let details = format!("not watched by the failure detector: {}", few(&snapshot.unwatched));
+            self.add(Check::warn("members", details, UNWATCHED_HELP));
+        }
+    }
+
+    fn add_service(&mut self, service: &Service, has_proxies: bool) {
+        let name = &service.name;
+        let served = match service.endpoints {
+            None => "an error, and keep the servers that they have".to_owned(),
+            Some(endpoints) => count(endpoints, if service.stale { "stale endpoint" } else { "endpoint" }),
+        };
+
+        if service.up == 0 {
+            let details = format!("no instance of {name} is up; proxies receive {served}");
+            let fix = format!("'cluster-host members --service {name}' shows the state of each instance");
+            self.add(Check::fail("service", details, fix));
+        } else if has_proxies && (service.stale || service.endpoints.is_none()) {
+            // This is normal for a few seconds after a start, so it's only news if someone is asking for endpoints.
+            let details = format!("the endpoints of {name} are uncertain; proxies receive {served}");
+            self.add(Check::warn(
+                "service",
+                details,
+                format!("'cluster-host services {name}' has the details"),
+            ));
+        }
+    }
+}
+
+fn check_local_node(node: &Member) -> Check {
+    if node.state == MemberState::Up {
+        return Check::pass("local node", format!("{} is up", node.name));
+    }
+    if node.reason_code() == Some(ReasonCode::Terminating) {
+        let details =
+            format!("{} is leaving: its source has removed it, or says that it is about to stop", node.name);
+        return Check::warn(
+            "local node",
+            details,
+            "if the node must stay, add it to the source of its topology",
+        );
+    }
+    if node.state == MemberState::Leaving {
+        let details = match node.attributes.get(MAINTENANCE_ATTRIBUTE) {
+            Some(reason) => format!("{} is held for maintenance: {reason}", node.name),
+            None => format!("{} is draining", node.name),
+        };
+        return Check::warn(
+            "local node",
+            details,
+            "when it should serve again, run 'cluster-host drain --cancel'",
+        );
+    }
+    let reason = node.reason.as_ref().map_or("no reason given", Reason::message);
+    let fix = node
+        .reason
+        .as_ref()
+        .and_then(Reason::help)
+        .map_or_else(|| format!("start {}", node.name), str::to_owned);
+    Check::fail("local node", format!("{} is {}: {reason}", node.name, node.state), fix)
+}
+
+/// Checks the health that a topology's strategy reports.
+fn check_health(topology: &Topology) -> Check {
+    let reason = topology.status.reason.as_ref();
+    let health = topology.status.health;
+    if let (Health::Running, Some(note)) = (health, reason) {
+        let fix = note.help().unwrap_or("remove the cause of this note, unless it is intended");
+        return Check::warn("health", format!("the daemon reports {health}: {}", note.message()), fix);
+    }
+    if matches!(health, Health::Running | Health::Starting) {
+        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        return Check::pass("health", format!("the daemon reports {health}{reason}"));
+    }
+    let details =
+        format!("the daemon reports {health}: {}", reason.map_or("no reason given", Reason::message));
+    let fix = reason.and_then(Reason::help);
+    let fix = fix
+        .unwrap_or("'cluster-host topologies' shows its counters, and 'cluster-host doctor' tests each step");
+    Check::fail("health", details, fix)
+}

@@ -1,0 +1,65 @@
+//! A daemon's own summary of its health and its cluster's.
+
+use cluster_core::{NodeName, TopologyName};
+#[cfg(feature = "schemars")]
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Response of `/v1/status`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct Status {
+    /// Services in the order of their names.
+    pub services: Vec<Service>,
+    /// What the daemon has checked. Causes tend to come before their effects.
+    pub checks: Vec<StatusCheck>,
+}
+
+/// A service's instances, and what proxies receive for it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct Service {
+    /// The attribute `service` of its instances, in lower case.
+    pub name: String,
+    /// Number of instances that are up.
+    pub up: usize,
+    /// The other instances.
+    pub not_up: Vec<NodeName>,
+    /// Number of endpoints; null while the daemon doesn't know them.
+    pub endpoints: Option<usize>,
+    /// Whether some endpoints are only the last known ones.
+    pub stale: bool,
+}
+
+/// One thing that the daemon has checked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[cfg_attr(not(feature = "server"), non_exhaustive)]
+pub struct StatusCheck {
+    /// Stable name of the check, such as `restart` or `service`. Several checks can have the same one.
+    pub name: String,
+    /// Topology that the check is about, if any.
+    pub topology: Option<TopologyName>,
+    /// How it went.
+    pub result: Verdict,
+    /// What the daemon found.
+    pub message: String,
+    /// Suggested fix.
+    pub help: Option<String>,
+}
+
+/// Result of a [`StatusCheck`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// All is well.
+    Pass,
+    /// Something is broken now, or will be at the next restart.
+    Fail,
+    /// Something needs attention, but may be intended.
+    #[serde(other)]
+    Warn,
+}
