@@ -183,7 +183,10 @@ fn parse(text: &str) -> Result<Vec<String>, SyntaxError> {
         while !rest.is_empty() && !rest.starts_with('%') {
             let Some((host, after)) = split_host(rest) else {
                 let shown: String = rest.chars().take(80).collect();
-                return Err(SyntaxError { line, reason: format!("expected a host, found {shown:?}") });
+                return Err(SyntaxError {
+                    line,
+                    reason: format!("expected a host followed by a dot, found {shown:?}"),
+                });
             };
             if let Some(reason) = host_error(host) {
                 return Err(SyntaxError { line, reason });

@@ -103,7 +103,7 @@ fn reads_the_file_again_in_each_round() {
     fs::write(&file, "'127.0.0.1'.\nlocalhost.\n").unwrap();
     host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1", "a@localhost"])).unwrap();
     fs::write(&file, "'127.0.0.1'.\nlocalhost\n").unwrap();
-    degraded(&format!("{shown}:3: the dot after localhost is missing"));
+    degraded(&format!("{shown}:2: expected a host followed by a dot, found \"localhost\""));
     drop(host.reports());
     fs::write(&file, "'127.0.0.1'.\n").unwrap();
     host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1"])).unwrap();

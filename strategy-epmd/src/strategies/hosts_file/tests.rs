@@ -28,7 +28,10 @@ fn parses_atoms_and_ignores_comments_and_duplicates() {
 fn reports_syntax_errors_with_their_line() {
     for entry in ["\"db2\".", "db1.example.", "db1", "my-host.", "'db1.", "10.0.0.7.", "['db1'].", "'a\\n'."]
     {
-        check(&format!("db0.\n{entry}\n"), Err(&format!("2: expected a host, found {entry:?}")));
+        check(
+            &format!("db0.\n{entry}\n"),
+            Err(&format!("2: expected a host followed by a dot, found {entry:?}")),
+        );
     }
     check("''.", Err("1: \"\" is not a valid host; write the part of the node names after the @"));
     check("\n\n'a@b'.", Err("3: \"a@b\" is not a valid host; write the part of the node names after the @"));
