@@ -9,7 +9,7 @@ use crate::{
     address::host_and_port,
     attributes::{ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
     health::Health,
-    member::Member,
+    member::{Member, MemberState},
     name::TopologyName,
     reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach},
     reason::{Reason, ReasonCode},
@@ -67,9 +67,33 @@ impl<'a> Selected<'a> {
     /// # Errors
     /// The endpoints are [`Unknown`]. Clients should keep the ones that they have.
     pub fn new(snapshot: &'a Snapshot, instances: Instances<'_>, now: Instant) -> Result<Self, Unknown> {
+        Self::among(snapshot, snapshot.members.values().map(AsRef::as_ref), instances, now)
+    }
+
+    /// Like [`new`](Self::new), for a caller that has already grouped the members by service. The `candidates` must
+    /// include the service's instances, and all members without a service.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new).
+    pub fn among(
+        snapshot: &'a Snapshot,
+        candidates: impl IntoIterator<Item = &'a Member>,
+        instances: Instances<'_>,
+        now: Instant,
+    ) -> Result<Self, Unknown> {
         let reach = &snapshot.reach;
-        let all = snapshot.members.values().map(AsRef::as_ref);
-        let members = Vec::from_iter(all.filter(|member| instances.contains(snapshot, member)));
+        let mut members = Vec::new();
+        let mut may_match = Vec::new();
+        for member in candidates {
+            if instances.contains(snapshot, member) {
+                members.push(member);
+            } else if !matches!(instances, Instances::Nodes(_))
+                && member.state == MemberState::Discovered
+                && member.attributes.get(SERVICE_ATTRIBUTE).is_none()
+            {
+                may_match.push(member);
+            }
+        }
 
         let tag = instances.tag();
         let is_role = tag.is_some_and(|tag| is_role(&members, tag));
@@ -107,10 +131,7 @@ impl<'a> Selected<'a> {
             members: &members,
             has_answer: !groups.up.is_empty() && !is_starting,
             is_source: &is_source,
-            may_match: &|member| {
-                !matches!(instances, Instances::Nodes(_))
-                    && member.attributes.get(SERVICE_ATTRIBUTE).is_none()
-            },
+            may_match: &may_match,
         };
         let unknown = scope.unknown(snapshot, now);
 

@@ -39,8 +39,8 @@ pub struct Scope<'a> {
     pub has_answer: bool,
     /// Whether the list draws on a topology.
     pub is_source: &'a dyn Fn(&TopologyName) -> bool,
-    /// Whether a member could be selected because of attributes that it hasn't sent yet.
-    pub may_match: &'a dyn Fn(&Member) -> bool,
+    /// Members that could be selected because of attributes that they haven't sent yet.
+    pub may_match: &'a [&'a Member],
 }
 
 impl Scope<'_> {
@@ -61,12 +61,11 @@ impl Scope<'_> {
         }
 
         // A node that has never answered hasn't told us its attributes, so it could still turn out to match.
-        let undescribed = reach.outages.keys().filter_map(|name| snapshot.members.get(name));
-        let undescribed = Vec::from_iter(undescribed.map(AsRef::as_ref).filter(|member| {
+        let undescribed = Vec::from_iter(self.may_match.iter().copied().filter(|member| {
             member.state == MemberState::Discovered
                 && member.incarnation.is_none()
                 && member.topologies.iter().any(|topology| (self.is_source)(&topology.name))
-                && (self.may_match)(member)
+                && reach.outage(member).is_some()
         }));
         for outage in self.members.iter().chain(&undescribed).filter_map(|member| reach.outage(member)) {
             match outage.kind {

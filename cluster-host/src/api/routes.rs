@@ -179,13 +179,15 @@ fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), 
 fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
     let mut in_any_state = filter.clone();
     in_any_state.states.clear();
-    let all = snapshot.members.values().map(AsRef::as_ref);
-    let members = &Vec::from_iter(all.filter(|member| in_any_state.matches(member)));
+    let all = || snapshot.members.values().map(AsRef::as_ref);
+    let members = &Vec::from_iter(all().filter(|member| in_any_state.matches(member)));
+    let may_match =
+        all().filter(|member| filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none()));
     let scope = Scope {
         members,
         has_answer: members.iter().any(|member| !member.is_self && filter.matches(member)),
         is_source: &|name| filter.topologies.is_empty() || filter.topologies.contains(name),
-        may_match: &|member| filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none()),
+        may_match: &Vec::from_iter(may_match),
     };
     scope.unknown(snapshot, clock::now().instant).map_or(Ok(()), |unknown| Err(unknown.into()))
 }

@@ -6,8 +6,8 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
-    Health, Instances, MAINTENANCE_ATTRIBUTE, Member, MemberState, Obstacle, Reason, ReasonCode, Selected,
-    Snapshot, TopologyName,
+    Health, Instances, MAINTENANCE_ATTRIBUTE, Member, MemberState, Obstacle, Reason, ReasonCode,
+    SERVICE_ATTRIBUTE, Selected, Snapshot, TopologyName,
 };
 use cluster_sdk::{Check, CheckResult};
 use tokio::task::{JoinError, spawn_blocking};
@@ -41,7 +41,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinErr
     }
     checks.add_members(&snapshot);
 
-    // Each service takes a pass over all members. In a large cluster, that must not hold up the controller.
+    // In a large cluster this takes a moment, which must not hold up the controller.
     let services = spawn_blocking(move || services(&snapshot)).await?;
     let has_proxies = backend.counters().serves_endpoints.load(Relaxed);
     for service in &services {
@@ -49,17 +49,26 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinErr
     }
 
     if let Err(not_ready) = backend.ready() {
-        checks.add(Check::warn("readiness", not_ready.to_string(), "the conditions are in [ready]"));
+        checks.add(Check::warn(
+            "readiness",
+            not_ready.to_string(),
+            "that is normal just after a start; otherwise, see the conditions in [ready]",
+        ));
     }
     Ok(Status { services, checks: checks.0 })
 }
 
 fn services(snapshot: &Snapshot) -> Vec<Service> {
     let now = clock::now().instant;
+    let all = snapshot.members.values().map(AsRef::as_ref);
+    let without_service =
+        Vec::from_iter(all.filter(|member: &&Member| member.attributes.get(SERVICE_ATTRIBUTE).is_none()));
     let mut services = Vec::new();
 
     for (name, instances) in by_service(snapshot.members.values()) {
-        let selected = Selected::new(snapshot, Instances::Service { name: &name, tag: None }, now).ok();
+        let candidates = instances.iter().chain(&without_service).copied();
+        let selected =
+            Selected::among(snapshot, candidates, Instances::Service { name: &name, tag: None }, now).ok();
         let not_up = Vec::from_iter(instances.iter().filter(|it| !it.is_up()).map(|it| it.name.clone()));
         services.push(Service {
             up: instances.len() - not_up.len(),

@@ -14,6 +14,8 @@ use super::{
 
 /// Number of services that fit on a screen together with the warnings.
 const SERVICES_MAX: usize = 20;
+/// Number of warnings that are printed. In an outage, every service may have one.
+const WARNINGS_MAX: usize = 20;
 
 /// Show this node, the services and every current warning
 #[derive(Debug, Args)]
@@ -85,7 +87,7 @@ fn print_warnings(out: &mut dyn Write, warnings: &[StatusCheck]) -> io::Result<(
     }
 
     let colour = Colour::of_stdout();
-    for StatusCheck { name, topology, result, message, help, .. } in warnings {
+    for StatusCheck { name, topology, result, message, help, .. } in warnings.iter().take(WARNINGS_MAX) {
         let result = colour.word(if *result == Verdict::Fail { "fail" } else { "warn" });
         let subject = match topology {
             Some(topology) => format!("topology {topology}"),
@@ -96,6 +98,9 @@ fn print_warnings(out: &mut dyn Write, warnings: &[StatusCheck]) -> io::Result<(
         for line in help.iter().flat_map(|help| help.lines()) {
             writeln!(out, "      {}", plain(line))?;
         }
+    }
+    if warnings.len() > WARNINGS_MAX {
+        writeln!(out, "--json has all {} warnings", warnings.len())?;
     }
     Ok(())
 }

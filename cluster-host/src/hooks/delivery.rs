@@ -83,7 +83,11 @@ impl fmt::Display for Action {
         match self {
             Self::Command(config) => {
                 let program = config.command.iter().flatten().next().map_or("", String::as_str);
-                write!(f, "command {program:?}")
+                // What follows a space may be arguments that were written into the same item, and they can be secret.
+                match program.split_once(char::is_whitespace) {
+                    Some((first, _)) => write!(f, "command \"{first} …\""),
+                    None => write!(f, "command {program:?}"),
+                }
             }
             Self::Post(_, url) => write!(f, "post {url}"),
         }

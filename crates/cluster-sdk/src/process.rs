@@ -9,7 +9,7 @@ use std::{
     ffi::OsStr,
     fmt, io,
     os::{fd::OwnedFd, unix::process::CommandExt as _},
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::pin,
     process::{Child, ExitStatus, Stdio},
     sync::{Arc, Mutex, PoisonError},
@@ -156,6 +156,12 @@ impl<'a> Command<'a> {
         let file = variables.get(OsStr::new("PATH")).and_then(|path| find_program(&program, path));
         let mut command = std::process::Command::new(file.unwrap_or_else(|| PathBuf::from(&program)));
         command.arg0(&program).args(words).env_clear().envs(variables).process_group(0);
+
+        // A whole command line that was written as one item may contain a secret, so errors only show its first word.
+        let program = match program.split_once(char::is_whitespace) {
+            Some((first, _)) if !Path::new(&program).exists() => format!("{first} …"),
+            _ => program,
+        };
         Self { command, program, environment, input: &[], timeout: None }
     }
 

@@ -84,3 +84,21 @@ fn node_updated_says_what_changed() {
         "node_updated      a@h  up  changed=evidence,attributes.rack,attributes.role,attributes.zone ";
     host.wait_for(expected, || outcome(&host.cli("events --since 0")).1.contains(expected).then_some(()));
 }
+
+#[test]
+fn a_command_line_in_one_item_is_not_printed() {
+    let plugins = Plugins::with(&[]);
+    let config = "node = { name = 'a@h', check.exec = ['ping -phunter2'] }\n\
+                  on_event = [{ name = 'h', command = ['curl -u me:hunter2'] }]";
+    let host =
+        Host::start(Launch { config: config.into(), plugins: plugins.path().into(), ..Launch::default() });
+
+    let printed = host.wait_for("both commands to fail", || {
+        let printed = outcome(&host.cli("status")).1;
+        (printed.contains("\"ping …\" cannot be started") && printed.contains("\"curl …\" cannot"))
+            .then_some(printed)
+    });
+
+    let all = [printed, outcome(&host.cli("hooks")).1, host.log()].concat();
+    assert!(!all.contains("hunter2"), "{all}");
+}

@@ -51,7 +51,7 @@ fn reports_that_the_configuration_was_not_reloaded() {
         fail daemon [] the configuration file has changed since the daemon at unix:SOCKET read it (changed: lan)
           fix: run 'cluster-host reload'
         fail restart [] the daemon doesn't run the configuration or the plugins on disk
-          fix: run 'cluster-host reload', and fix what it reports
+          fix: run 'cluster-host reload', which either applies the files or says why it can't
         check failed: daemon: the configuration file has changed since the daemon at unix:SOCKET read it (changed: lan); to fix it: run 'cluster-host reload'.
     "#]]);
     assert!(hosts[0].cli("reload").status.success());
@@ -73,8 +73,8 @@ fn reports_a_daemon_of_another_node() {
     let report = setup.diagnose_with(&["--api", &other.api()]);
     report.hide(&other.socket().display(), "SOCKET").check(&expect![[r#"
         fail daemon [] the local node of the daemon at unix:SOCKET is b@127.0.0.1, not a@127.0.0.1
-          fix: set --instance or --api to the daemon of this configuration, or --config to the file of that daemon
-        check failed: daemon: the local node of the daemon at unix:SOCKET is b@127.0.0.1, not a@127.0.0.1; to fix it: set --instance or --api to the daemon of this configuration, or --config to the file of that daemon.
+          fix: set --instance or --api to the daemon of this configuration, or --config to the file of that daemon; if the file uses environment variables, set them as they are for the daemon
+        check failed: daemon: the local node of the daemon at unix:SOCKET is b@127.0.0.1, not a@127.0.0.1; to fix it: set --instance or --api to the daemon of this configuration, or --config to the file of that daemon; if the file uses environment variables, set them as they are for the daemon.
     "#]]);
 }
 
