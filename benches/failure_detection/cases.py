@@ -94,7 +94,7 @@ def faketime_library():
     return next((path for directory in directories for path in directory.glob("libfaketimeMT.so.1")), None)
 
 
-@case("Datagrams take 20 to 120 ms, and change their order", size=5)
+@case("Datagrams take 20 to 120 ms, and are reordered", size=5)
 def jitter(trial):
     delay = spawn([sys.executable, Path(__file__).with_name("delay.py"), "udp", "0.02", "0.12"], stdout=subprocess.PIPE)
     trial.resources.enter_context(delay)
@@ -166,14 +166,14 @@ def pauses_with_loss(trial):
     trial.death()
 
 
-@case("A cable is out for 0.5 s, 12 times", size=3, is_test=False, is_known_limit=True)
+@case("A cable is unplugged for 0.5 s, 12 times", size=3, is_test=False, is_known_limit=True)
 def cable(trial):
     trial.form()
     interrupt(trial, trial.network.unplugged, 0.5, times=12)
     trial.death()
 
 
-@case('A cable is out for 0.5 s, 6 times, with `timeout = "2s"`', size=3)
+@case('A cable is unplugged for 0.5 s, 6 times, with `timeout = "2s"`', size=3)
 def cable_with_timeout(trial):
     trial.setup.detector_options = ['timeout = "2s"']
     trial.form()
@@ -189,7 +189,7 @@ def interrupt(trial, fault, seconds, times):
         trial.rest(steps.AFTERMATH_SECONDS)
 
 
-@case("UDP stops, and TCP works", size=6, setups=("list", "gossip"))
+@case("UDP is blocked, but TCP works", size=6, setups=("list", "gossip"))
 def no_udp(trial):
     def has_warning():
         trial.cluster.log.flush()

@@ -74,7 +74,7 @@ def proxy_link(site):
 
 
 def migration(site):
-    """A virtual machine stands still, three times."""
+    """A virtual machine freezes, three times."""
     with site.expecting({3, 4}, {3}, {4}):
         for machine, seconds in ((3, 1.5), (4, 2), (3, 3)):
             with site.network.isolated(machine):

@@ -61,7 +61,7 @@ def main():
             for process in site.processes:
                 end(process)
     rows = [
-        (f"`kill -9` until the DNS of all machines has followed: {name}", [run[machine] for run in crashes], ratio_max)
+        (f"`kill -9` until every machine's DNS reflects it: {name}", [run[machine] for run in crashes], ratio_max)
         for machine, (name, _, ratio_max) in APPLICATIONS.items()
     ]
     rows.append(("Dead machine until the last failed request through HAProxy", deaths, DEAD_MACHINE_RATIO_MAX))

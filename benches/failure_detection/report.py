@@ -42,12 +42,12 @@ ROWS = [
     Row("{restarts} restarts: CPU time per node", "roll", "cpu_ms", " ms", ratio_max=0.5, size=100),
     Row("A third is cut off, until all others report it", "zone", "seconds", " s", ratio_max=0.2, size=100),
     Row("A third is cut off: packets sent per node", "zone", "sent", ratio_max=3, size=100),
-    Row("All start together, until the cluster is complete", "cold", "seconds", " s", ratio_max=1, size=100),
-    Row("All start together: packets sent per node", "cold", "sent"),
-    Row("All start together: CPU time per node", "cold", "cpu_ms", " ms"),
-    Row("Sent packets per node and second", "rest", "sent", value_max=5),
-    Row("All received packets per node and second", "rest", "received", ratio_max=2, setups=GOSSIP),
-    Row("CPU time per node and second", "rest", "cpu_ms", " ms", ratio_max=0.7),
+    Row("Cold start, until the cluster is complete", "cold", "seconds", " s", ratio_max=1, size=100),
+    Row("Cold start: packets sent per node", "cold", "sent"),
+    Row("Cold start: CPU time per node", "cold", "cpu_ms", " ms"),
+    Row("Packets sent per node per second", "rest", "sent", value_max=5),
+    Row("Packets received per node per second", "rest", "received", ratio_max=2, setups=GOSSIP),
+    Row("CPU time per node per second", "rest", "cpu_ms", " ms", ratio_max=0.7),
     Row("Resident memory per node", "rest", "resident_mib", " MiB", ratio_max=1),
     Row("Memory per node that the kernel can't reclaim (`RssAnon`)", "rest", "anonymous_mib", " MiB"),
     Row("False `down`: 30 % packet loss for {duration:g} s", "loss", "false_downs", value_max=0),
@@ -114,7 +114,7 @@ def cases_table(results):
     if is_compared:
         count = f"{len(worse_cases)} {MISSED}" if worse_cases else "0"
         lines.append(["Cases with a worse result than Serf's, without known limits (goal: 0)", "", "", "", count])
-    return table(["Case: false `down` / missing pairs / report of a death", "Set-up", "Result", "Serf", "Worse"], lines)
+    return table(["Case: false `down` / missing pairs / report of a death", "Setup", "Result", "Serf", "Worse"], lines)
 
 
 def is_worse(ours, theirs):
