@@ -83,7 +83,12 @@ defmodule InstallTest do
     files = ["#{source}/examples/strategy-c/machines.c", "-o", "priv/plugins/libstrategy_c.so"]
 
     assert {_, 0} =
-             run(root, "shop", ~w(cc -fPIC -shared -pthread -I#{source}/crates/cluster-sdk/include) ++ files, [])
+             run(
+               root,
+               "shop",
+               ~w(cc -fPIC -shared -pthread -I#{source}/crates/cluster-sdk/include) ++ files,
+               []
+             )
 
     env = [CLUSTER_HOST_MIRROR: "#{root}/assets", CLUSTER_HOST_LINKING: "dynamic"]
     assert {_, 0} = run(root, "shop", ~w(mix release --quiet), env)
