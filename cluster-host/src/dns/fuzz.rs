@@ -1,9 +1,6 @@
 //! Entry point of `make fuzz`.
 
-use std::{
-    sync::{Arc, LazyLock},
-    time::SystemTime,
-};
+use std::sync::{Arc, LazyLock};
 
 use cluster_core::{Member, Snapshot};
 use hickory_proto::op::Message;
@@ -33,7 +30,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
 /// Answers a query in the domain `consul`. The response must be valid, and fit the size that the client accepts.
 pub fn query(input: &[u8]) {
     let query = &input[..input.len().min(QUERY_BYTES_MAX)];
-    let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: SystemTime::UNIX_EPOCH };
+    let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: crate::clock::now() };
     let (_, response) =
         Responder::new("consul", 1_232).unwrap().respond(query, Transport::LocalUdp, directory);
     if let Some(response) = response {
