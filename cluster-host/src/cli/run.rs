@@ -287,33 +287,33 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let mut moved = pin!(address_change(args.config.as_deref(), derived_address).fuse());
     let (cause, leaves, exit) = loop {
         tokio::select! {
-                    // When the system shuts down, SIGTERM follows SIGQUIT immediately.
-                    biased;
-                    _ = quit.recv() => break ("SIGQUIT", true, Exit::Success),
-                    _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
-                    _ = interrupt.recv() => break ("SIGINT", false, Exit::Success),
-                    Some(()) = &mut moved => break ("another address", true, Exit::Negative),
-                    _ = hangup.recv() => {
-                        let (handle, notifier) = (host.handle().clone(), Arc::clone(&notifier));
-                        reloads.spawn(async move {
-                            notifier.reloading().await;
-                            // The result is logged.
-                            drop(handle.reload().await);
-                            notifier.ready(&handle).await;
-                        });
-                    }
-                    Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
-                        // If the application has ended, so have its connections. Otherwise it only restarts the
-                        // daemon.
-                        Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
-                            host.stop_for_restart().await;
-        return Ok(Exit::Success);
-                        }
-                        _ => break ("the local node leaves", false, Exit::Success),
-                    },
-                    // Removes finished reloads from the set, which would otherwise grow.
-                    Some(_ended) = reloads.join_next() => {}
+            // When the system shuts down, SIGTERM follows SIGQUIT immediately.
+            biased;
+            _ = quit.recv() => break ("SIGQUIT", true, Exit::Success),
+            _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
+            _ = interrupt.recv() => break ("SIGINT", false, Exit::Success),
+            Some(()) = &mut moved => break ("another address", true, Exit::Negative),
+            _ = hangup.recv() => {
+                let handle = host.handle().clone();
+                let notifier = Arc::clone(&notifier);
+                reloads.spawn(async move {
+                    notifier.reloading().await;
+                    // The result is logged.
+                    drop(handle.reload().await);
+                    notifier.ready(&handle).await;
+                });
+            }
+            Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
+                // If the application has ended, so have its connections. Otherwise it only restarts the daemon.
+                Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
+                    host.stop_for_restart().await;
+                    return Ok(Exit::Success);
                 }
+                _ => break ("the local node leaves", false, Exit::Success),
+            },
+            // Removes finished reloads from the set, which would otherwise grow.
+            Some(_ended) = reloads.join_next() => {}
+        }
     };
     info!(cause, "stopping");
     reloads.abort_all();

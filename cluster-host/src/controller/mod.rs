@@ -204,20 +204,20 @@ impl Controller {
 
             let due = self.next_due();
             tokio::select! {
-                            stop = &mut end => return stop,
-                            () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
-                            Some(command) = commands.recv() => self.on_command(command),
-            () = clock::sleep_until(due) => self.on_timeout(),
-                            Some(input) = operations::roles_or_detector(&mut self.role_checker, &mut self.detector) => match input {
-                                Either::Left(event) => self.on_role_event(event),
-                                Either::Right(results) => self.on_detector_results(results),
-                            },
-                            Some(event) = async { self.checker.as_mut()?.next().await } => {
-                                let is_configured = self.checker.as_ref().is_some_and(|it| it.config != CheckConfig::default());
-                                self.ctx.local_node.handle_check(event, is_configured);
-                                self.publish_local_node(clock::now());
-                            }
-                        }
+                stop = &mut end => return stop,
+                () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
+                Some(command) = commands.recv() => self.on_command(command),
+                () = clock::sleep_until(due) => self.on_timeout(),
+                Some(input) = operations::roles_or_detector(&mut self.role_checker, &mut self.detector) => match input {
+                    Either::Left(event) => self.on_role_event(event),
+                    Either::Right(results) => self.on_detector_results(results),
+                },
+                Some(event) = async { self.checker.as_mut()?.next().await } => {
+                    let is_configured = self.checker.as_ref().is_some_and(|it| it.config != CheckConfig::default());
+                    self.ctx.local_node.handle_check(event, is_configured);
+                    self.publish_local_node(clock::now());
+                }
+            }
         }
     }
 
@@ -571,9 +571,9 @@ impl Controller {
         let mailbox = Arc::clone(&self.ctx.mailbox);
         while self.instances.iter().any(|(id, instance)| which(id) && instance.is_running()) {
             tokio::select! {
-                            () = mailbox.notified() => self.drain_on_shutdown(mailbox.drain()),
-            () = clock::sleep_until(Some(deadline)) => break,
-                        }
+                () = mailbox.notified() => self.drain_on_shutdown(mailbox.drain()),
+                () = clock::sleep_until(Some(deadline)) => break,
+            }
             self.flush_outputs();
         }
 

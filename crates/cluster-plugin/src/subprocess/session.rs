@@ -128,17 +128,17 @@ impl RunningProcess {
 
         let deadline = self.dispatcher.deadlines.next();
         tokio::select! {
-                    ready = self.socket.ready(interest) => {
-                        let ready = ready.map_err(|_error| ExitCause::Closed)?;
-                        if ready.is_readable() && accepts_more {
-                            self.read()?;
-                        }
-                    }
-                    message = messages.recv(), if accepts_more => self.accept(message.ok_or(ExitCause::Abandoned)?),
-        // If waiting for output fails, the read runs into the same error.
-        Some(_) = async { Some(self.output.as_ref()?.readable().await) } => self.read_output(),
-        () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => self.check_deadlines()?,
+            ready = self.socket.ready(interest) => {
+                let ready = ready.map_err(|_error| ExitCause::Closed)?;
+                if ready.is_readable() && accepts_more {
+                    self.read()?;
                 }
+            }
+            message = messages.recv(), if accepts_more => self.accept(message.ok_or(ExitCause::Abandoned)?),
+            // If waiting for output fails, the read runs into the same error.
+            Some(_) = async { Some(self.output.as_ref()?.readable().await) } => self.read_output(),
+            () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => self.check_deadlines()?,
+        }
         Ok(())
     }
 
