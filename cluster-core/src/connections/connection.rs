@@ -258,10 +258,9 @@ impl Connection {
             self.state = State::Unknown { until, is_restored: saved.connection == ConnectionState::Up };
             self.since = saved.since;
 
-            // A doubt is only saved as its reason, so we no longer know which incarnation had the connection.
-            let doubt = Doubt::new(None, context.now);
-            if saved.reason.as_ref() == Some(&doubt.reason) {
-                self.doubt = Some(doubt);
+            // Only a doubt gives a connection that is up this reason. Which incarnation had the connection isn't saved.
+            if saved.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectionLost) {
+                self.doubt = Some(Doubt::new(None, context.now));
             }
         } else {
             self.reason =
