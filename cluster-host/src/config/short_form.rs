@@ -161,10 +161,19 @@ impl Expansion {
                 ("check", check) => checks.push((key.clone(), check)),
                 ("roles", Value::Object(roles)) => {
                     for (role, check) in roles {
+                        let path = key_path("roles", role);
                         if check.is_string() {
                             *check = json!({ "http": check });
+                        } else if check.is_array() {
+                            // The parser would assign the items to the check's fields by position.
+                            self.refuse(
+                                &path,
+                                "expected a URL or a table, found a list",
+                                "write a command as { exec = [...] }",
+                            );
+                            *check = json!({});
                         }
-                        checks.push((key_path("roles", role), check));
+                        checks.push((path, check));
                     }
                 }
                 _ => {}

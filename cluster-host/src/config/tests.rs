@@ -121,6 +121,7 @@ fn explains_each_invalid_option() {
         "node.name = 'app@'",
         "node.atributes = {}",
         "node = { name = 'a@h', addresses = ['10.0.0.1:9000', 'two words'] }",
+        "secret = 'long enough for a test'\nnode = { name = 'a@h', port = 80, addresses = ['h'], roles.p = ['/bin/leads'] }",
         "api.listen = '0.0.0.0:80'",
         "api.probe_listen = ':4445'",
         "ready.min_members = -1",
@@ -146,6 +147,7 @@ fn explains_each_invalid_option() {
         host.toml:1: node.name: node name "app@" is not of the form name@host
         host.toml:1: node.atributes: unknown key; did you mean `attributes`? possible: `addresses`, `attributes`, `check`, `interface`, `name`, `port`, `roles`, `service`
         host.toml:1: node.addresses[1]: "two words" is not a valid address; write ip:port, host:port or a host
+        host.toml:2: node.roles.p: expected a URL or a table, found a list; write a command as { exec = [...] }
         host.toml:1: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
         host.toml:1: api.probe_listen: ":4445" is not a valid address; use unix:PATH or ADDR:PORT, such as unix:/run/cluster-host.sock or 127.0.0.1:4444
         host.toml:1: ready.min_members: expected a whole number from 0 to 4294967295, found -1
