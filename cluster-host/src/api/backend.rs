@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, Topology, UpdatedNode};
+use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::Check;
@@ -72,11 +72,6 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the version and the files of the daemon.
     fn daemon(&self) -> BoxFuture<'_, Daemon> {
         Box::pin(async { Daemon::default() })
-    }
-
-    /// Returns why a restart of the daemon would not give back the same cluster.
-    fn restart_risks(&self) -> BoxFuture<'_, Vec<RestartRisk>> {
-        Box::pin(async { Vec::new() })
     }
 
     /// Returns the restart risks and the warnings about the config file, without asking other daemons.

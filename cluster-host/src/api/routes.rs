@@ -59,7 +59,7 @@ pub(super) struct AppState {
 }
 
 /// Returns the paths with their methods. A test compares them with the description of the API.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 16] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
     [
         ("/v1/status", get(status)),
         ("/v1/members", get(members)),
@@ -70,7 +70,6 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 16] {
         ("/v1/events", get(events)),
         ("/v1/topologies", get(topologies)),
         ("/v1/daemon", get(daemon)),
-        ("/v1/restart-risks", get(restart_risks)),
         ("/v1/secrets", get(secrets)),
         ("/v1/hooks", get(hooks)),
         ("/v1/plugins", get(plugins)),
@@ -231,13 +230,6 @@ async fn daemon(
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     respond_json(&state.backend.daemon().await)
-}
-
-async fn restart_risks(
-    State(state): State<Arc<AppState>>,
-    _: Parameters<NoParameters>,
-) -> Result<Response, Problem> {
-    respond_json(&state.backend.restart_risks().await)
 }
 
 async fn secrets(

@@ -61,12 +61,14 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     };
     let member = update(&client, &change).await?.member;
 
-    if args.hold {
-        for risk in client.restart_risks().await? {
-            print_error(&format!("warning: {}; {}", risk.reason, risk.help));
+    // The drain has succeeded, so a stop hook must not fail because of the two requests that follow.
+    if args.hold
+        && let Ok(status) = client.status().await
+    {
+        for risk in status.checks.into_iter().filter(|check| check.name == "restart") {
+            print_error(&format!("warning: {}; {}", risk.message, risk.help.unwrap_or_default()));
         }
     }
-    // The drain has succeeded, so a stop hook must not fail because of this request.
     if let (false, Some(service)) = (args.cancel, member.attributes.get(SERVICE_ATTRIBUTE))
         && let Ok(all) = client.members().await
         && !all.members.iter().any(|other| other.is_up() && other.has_same_service(&member))

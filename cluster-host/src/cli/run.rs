@@ -45,8 +45,6 @@ const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
 /// Time that the interface of the last start gets to receive its address, before another interface is used. It is well
 /// below the 90 s that systemd allows for a start.
 const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// Time between two searches for restart risks.
-const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until it receives a signal to stop.
@@ -282,7 +280,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     }
     // With `--stdio`, the parent process has everything that a restart needs.
     if !args.stdio {
-        reloads.spawn(watch_restart_risks(host.handle().clone()));
+        reloads.spawn(host.handle().clone().watch_restart_risks());
     }
     let mut moved = pin!(address_change(args.config.as_deref(), derived_address).fuse());
     let (cause, leaves, exit) = loop {
@@ -326,13 +324,6 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     }
     info!("stopped");
     Ok(exit)
-}
-
-async fn watch_restart_risks(handle: HostHandle) {
-    loop {
-        tokio::time::sleep(RESTART_RISKS_INTERVAL).await;
-        handle.restart_risks().await;
-    }
 }
 
 async fn reload_on_changes(handle: HostHandle) {

@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, Topology, UpdatedNode};
+use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
@@ -64,20 +64,15 @@ impl Backend for HostHandle {
         })
     }
 
-    fn restart_risks(&self) -> BoxFuture<'_, Vec<RestartRisk>> {
-        Box::pin(self.restart_risks())
-    }
-
     fn check_files(&self) -> BoxFuture<'_, Vec<Check>> {
-        Box::pin(self.check_files())
+        Box::pin(async {
+            let findings = self.inspect().await;
+            [findings.risks, findings.warnings].concat()
+        })
     }
 
     fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {
-        Box::pin(async {
-            // A second survey would discard the answers to the first.
-            let _turn = self.restart_risks.lock().await;
-            self.secrets().await
-        })
+        Box::pin(self.secrets())
     }
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {

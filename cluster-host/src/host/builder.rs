@@ -203,6 +203,7 @@ impl HostBuilder {
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
             rotation_risk: watch::Sender::default(),
+            survey_turn: Arc::default(),
         };
 
         let mut controller = Controller::new(membership, events, ctx, detector, random);

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_client::{
-    Endpoints, Forgotten, Hook, NodeUpdate, RestartRisk, SecretHolder, ServiceQuery, Topology, UpdatedNode,
+    Endpoints, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
 #[cfg(test)]
 use cluster_core::{Epoch, LogOptions};
@@ -22,7 +22,7 @@ use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
-use super::restart_risks::{self, LocalFindings};
+use super::restart_risks::{self, Findings};
 use crate::{
     api::ApiCounters,
     clock,
@@ -43,6 +43,8 @@ const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// Number of times that a daemon is asked for its secrets.
 const SURVEY_ROUNDS: u32 = 10;
 const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
+/// Time between two searches for restart risks.
+const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last
 /// state.
@@ -89,9 +91,11 @@ pub struct HostHandle {
     pub(super) registry: Arc<PluginRegistry>,
     pub(super) api_counters: Arc<ApiCounters>,
     /// Result of the last search for restart risks.
-    pub(super) restart_risks: Arc<Mutex<Vec<RestartRisk>>>,
-    /// The one among them that came from asking other daemons. It can be read while the next search is running.
-    pub(super) rotation_risk: watch::Sender<Option<RestartRisk>>,
+    pub(super) restart_risks: Arc<Mutex<Vec<Check>>>,
+    /// The risk that the last survey of secrets found. It can be read while the next survey is running.
+    pub(super) rotation_risk: watch::Sender<Option<Check>>,
+    /// Held during a survey of secrets.
+    pub(super) survey_turn: Arc<Mutex<()>>,
 }
 
 impl HostHandle {
@@ -343,11 +347,14 @@ impl HostHandle {
 
     /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers.
     pub(super) async fn secrets(&self) -> Vec<SecretHolder> {
+        // A second survey would discard the answers to the first.
+        let _turn = self.survey_turn.lock().await;
         let mut round = 0;
         loop {
             let survey = self.request(|answer| Command::Secrets { is_new: round == 0, answer }).await;
             let (holders, is_waiting) = survey.unwrap_or_default();
             if !is_waiting || round == SURVEY_ROUNDS {
+                self.rotation_risk.send_replace(restart_risks::of_rotation(&holders));
                 return holders;
             }
             tokio::time::sleep(SURVEY_INTERVAL).await;
@@ -355,46 +362,46 @@ impl HostHandle {
         }
     }
 
-    /// Finds out why a restart would not give back the same cluster. It also logs new risks, and updates the metric.
-    pub(crate) async fn restart_risks(&self) -> Vec<RestartRisk> {
-        let mut known = self.restart_risks.lock().await;
-        let LocalFindings { mut risks, secrets, .. } = self.inspect_files().await;
+    /// Looks for restart risks periodically, so that the log and the metric show them even if nobody asks.
+    pub(crate) async fn watch_restart_risks(self) {
+        loop {
+            tokio::time::sleep(RESTART_RISKS_INTERVAL).await;
 
-        // The survey costs two datagrams for each daemon, so it only runs during a rotation.
-        let rotation = if secrets > 1 { restart_risks::of_rotation(&self.secrets().await) } else { None };
-        self.rotation_risk.send_replace(rotation.clone());
-        risks.extend(rotation);
+            // The survey costs two datagrams for each daemon, so it only runs during a rotation.
+            if self.inspect().await.is_rotating {
+                self.secrets().await;
+                self.inspect().await;
+            }
+        }
+    }
+
+    /// Finds out why a restart would not give back the same cluster. It also logs new risks, and updates the metric.
+    pub(super) async fn inspect(&self) -> Findings {
+        let mut known = self.restart_risks.lock().await;
+        let mut findings = match &self.reloader {
+            Some(reloader) => restart_risks::of_files(reloader).await,
+            None => Findings::default(),
+        };
+        let risks = &mut findings.risks;
+        risks.extend(restart_risks::of_state(
+            &self.state.get(),
+            self.state_directory.as_deref(),
+            &self.members(),
+        ));
+
+        // A survey can take a second, so the last one has to do.
+        if findings.is_rotating {
+            risks.extend(self.rotation_risk.borrow().clone());
+        }
 
         for risk in risks.iter().filter(|risk| !known.contains(risk)) {
-            warn!(err = risk.reason, help = risk.help, "a restart would not give back this cluster");
+            warn!(err = risk.message, help = risk.help, "a restart would not give back this cluster");
         }
         if risks.is_empty() && !known.is_empty() {
             info!("a restart is safe again");
         }
         self.counters.is_restart_at_risk.store(!risks.is_empty(), Relaxed);
-        known.clone_from(&risks);
-        risks
-    }
-
-    /// Checks the files now. A survey of the other daemons' secrets can take a second, so the last one has to do.
-    pub(crate) async fn check_files(&self) -> Vec<Check> {
-        let LocalFindings { mut risks, secrets, warnings } = self.inspect_files().await;
-        if secrets > 1 {
-            risks.extend(self.rotation_risk.borrow().clone());
-        }
-
-        let risks = risks.into_iter().map(|risk| Check::fail("restart", risk.reason, risk.help));
-        let help = "'cluster-host check --config FILE' shows the line";
-        risks.chain(warnings.iter().map(|warning| Check::warn("config", warning.to_string(), help))).collect()
-    }
-
-    async fn inspect_files(&self) -> LocalFindings {
-        let mut findings = match &self.reloader {
-            Some(reloader) => restart_risks::of_files(reloader).await,
-            None => LocalFindings::default(),
-        };
-        let directory = self.state_directory.as_deref();
-        findings.risks.extend(restart_risks::of_state(&self.state.get(), directory, &self.members()));
+        known.clone_from(risks);
         findings
     }
 
@@ -434,6 +441,7 @@ impl HostHandle {
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
             rotation_risk: watch::Sender::default(),
+            survey_turn: Arc::default(),
         }
     }
 }

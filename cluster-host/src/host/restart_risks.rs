@@ -4,38 +4,36 @@
 
 use std::path::Path;
 
-use cluster_client::{RestartRisk, SecretHolder};
+use cluster_client::SecretHolder;
 use cluster_core::{Readiness, Snapshot};
+use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
 
 use crate::{
-    config::{self, Config, ConfigErrors, Diagnostic, address::DerivedAddress},
+    config::{self, Config, ConfigErrors, address::DerivedAddress},
     controller::ConfigReloader,
     state::StateHealth,
 };
 
 const CHECK_HELP: &str = "run 'cluster-host reload', which either applies the files or says why it can't";
+const WARNING_HELP: &str = "'cluster-host check --config FILE' shows the line";
 
-/// What the daemon can find out on its own machine.
+/// What an inspection of the daemon has found.
 #[derive(Debug, Default)]
-pub(super) struct LocalFindings {
-    pub(super) risks: Vec<RestartRisk>,
-    /// Number of configured secrets. There are several during a rotation.
-    pub(super) secrets: usize,
+pub(super) struct Findings {
+    pub(super) risks: Vec<Check>,
+    /// Whether several secrets are configured, as they are during a rotation.
+    pub(super) is_rotating: bool,
     /// Warnings about the config file.
-    pub(super) warnings: Vec<Diagnostic>,
+    pub(super) warnings: Vec<Check>,
 }
 
 /// Finds changes that a restart would lose.
-pub(super) fn of_state(
-    health: &StateHealth,
-    directory: Option<&Path>,
-    snapshot: &Snapshot,
-) -> Option<RestartRisk> {
+pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot: &Snapshot) -> Option<Check> {
     // Writes to its open files still succeed, so the health of the state doesn't show this.
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
-            "the state directory was deleted, so a restart would lose all that it held".to_owned(),
+            "the state directory was deleted, so a restart would lose all that it held",
             "restart the daemon, and then repeat any `drain` and `attributes`",
         ));
     }
@@ -50,21 +48,21 @@ pub(super) fn of_state(
     let has_changes = local.readiness == Readiness::Leaving || !local.runtime_attributes.is_empty();
     (*health == StateHealth::Off && has_changes).then(|| {
         risk(
-            "no state is saved, so a restart would undo the node's drain and runtime attributes".to_owned(),
+            "no state is saved, so a restart would undo the node's drain and runtime attributes",
             "set `directory` in [state], and don't disable it",
         )
     })
 }
 
 /// Reads the files that a start needs.
-pub(super) async fn of_files(reloader: &ConfigReloader) -> LocalFindings {
+pub(super) async fn of_files(reloader: &ConfigReloader) -> Findings {
     match try_files(reloader).await {
         Ok(findings) => findings,
-        Err(risk) => LocalFindings { risks: vec![risk], ..LocalFindings::default() },
+        Err(risk) => Findings { risks: vec![risk], ..Findings::default() },
     }
 }
 
-async fn try_files(reloader: &ConfigReloader) -> Result<LocalFindings, RestartRisk> {
+async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     let file = reloader.config.clone();
     let read = spawn_blocking(move || read_files(&file)).await;
     let (config, findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
@@ -78,20 +76,20 @@ async fn try_files(reloader: &ConfigReloader) -> Result<LocalFindings, RestartRi
     }
     // Plugins are expensive to check, and the last reload has done that.
     if *reloader.refused().borrow() || (!config.reload.watch && reloader.is_outdated().await) {
-        return Err(risk(
-            "the daemon doesn't run the configuration or the plugins on disk".to_owned(),
-            CHECK_HELP,
-        ));
+        return Err(risk("the daemon doesn't run the configuration or the plugins on disk", CHECK_HELP));
     }
     Ok(findings)
 }
 
-fn read_files(file: &Path) -> Result<(Config, LocalFindings), RestartRisk> {
+fn read_files(file: &Path) -> Result<(Config, Findings), Check> {
     let fails =
         |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
     let loaded = Config::load(file, &|name| std::env::var(name).ok());
     let loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
-    let warnings = config::warnings(&loaded);
+    let warnings = config::warnings(&loaded)
+        .into_iter()
+        .map(|warning| Check::warn("config", warning.to_string(), WARNING_HELP))
+        .collect();
 
     if let Some(DerivedAddress { address, is_fallback: true, file: Some(file) }) = loaded.derived_address {
         let help = format!("restore it, or delete {} to accept the new one", file.display());
@@ -108,12 +106,12 @@ fn read_files(file: &Path) -> Result<(Config, LocalFindings), RestartRisk> {
     let secrets = config.failure_detector.as_ref().map(|detector| detector.secrets()).transpose();
     let secrets =
         secrets.map_err(|reason| fails(&reason, "restore the secret, and let the daemon's user read it"))?;
-    let secrets = secrets.map_or(0, |secrets| secrets.len());
-    Ok((config, LocalFindings { risks: Vec::new(), secrets, warnings }))
+    let is_rotating = secrets.is_some_and(|secrets| secrets.len() > 1);
+    Ok((config, Findings { risks: Vec::new(), is_rotating, warnings }))
 }
 
 /// Finds daemons that still talk to this one only because their session is older than its first secret.
-pub(super) fn of_rotation(holders: &[SecretHolder]) -> Option<RestartRisk> {
+pub(super) fn of_rotation(holders: &[SecretHolder]) -> Option<Check> {
     // Secret number 1 is the one that this daemon sends with. An empty list means that there was no answer.
     let behind = holders.iter().find(|it| !it.secrets.is_empty() && !it.secrets.contains(&1))?;
     Some(risk(
@@ -122,6 +120,6 @@ pub(super) fn of_rotation(holders: &[SecretHolder]) -> Option<RestartRisk> {
     ))
 }
 
-fn risk(reason: String, help: &str) -> RestartRisk {
-    RestartRisk { reason, help: help.to_owned() }
+fn risk(reason: impl Into<String>, help: &str) -> Check {
+    Check::fail("restart", reason, help)
 }

@@ -11,10 +11,7 @@ use crate::{
     filter::MemberFilter,
     follower::Follower,
     http::{HttpClient, Response},
-    json::{
-        Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, RestartRisk, SecretHolder, Topologies,
-        UpdatedNode,
-    },
+    json::{Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, SecretHolder, Topologies, UpdatedNode},
     status::Status,
     update::Message,
     url::encode,
@@ -201,14 +198,6 @@ impl Client {
     /// The daemon cannot be reached, or refuses the request.
     pub async fn daemon(&self) -> Result<Daemon, Error> {
         self.get("/v1/daemon").await?.json()
-    }
-
-    /// Returns why restarting the daemon would not give back the same cluster. Normally, the list is empty.
-    ///
-    /// # Errors
-    /// See [`ErrorKind`].
-    pub async fn restart_risks(&self) -> Result<Vec<RestartRisk>, Error> {
-        self.get("/v1/restart-risks").await?.json()
     }
 
     /// Asks all members and watchers which secrets they hold. Without a failure detector, the list is empty.

@@ -107,17 +107,6 @@ pub struct Daemon {
     pub member_versions: BTreeMap<NodeName, String>,
 }
 
-/// An element of `/v1/restart-risks`: a reason why restarting the daemon would not give back the same cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
-pub struct RestartRisk {
-    /// What would go wrong.
-    pub reason: String,
-    /// Suggested fix.
-    pub help: String,
-}
-
 /// An element of `/v1/secrets`: the secrets of one daemon. The local daemon comes first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]

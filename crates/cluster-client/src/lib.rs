@@ -30,7 +30,7 @@ pub use self::{
     json::{
         Daemon, DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members,
         NodeUpdate, Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload,
-        RestartRisk, Resync, ResyncKind, SecretHolder, Target, Topologies, Topology, UpdatedNode,
+        Resync, ResyncKind, SecretHolder, Target, Topologies, Topology, UpdatedNode,
     },
     status::{Service, Status, StatusCheck, Verdict},
     update::{Message, Update},

@@ -215,7 +215,7 @@ fn deleted_secret<'a>(site: &mut Site<'a>) -> Fault<'a> {
         fs::remove_file(file).unwrap();
 
         // Without a request, the daemon would take up to 30 s to look.
-        daemon.client().get("/v1/restart-risks").unwrap();
+        daemon.client().get("/v1/status").unwrap();
     })
 }
 

@@ -67,6 +67,13 @@ fn wait_state(host: &Host, node: &str, state: &str) {
     host.wait(&format!("{node} to be {state}"), |view| view.state(node) == Some(state));
 }
 
+#[track_caller]
+fn assert_restart_is_safe(host: &Host) {
+    let status = host.get("/v1/status");
+    let checks = status["checks"].as_array().unwrap();
+    assert!(checks.iter().all(|check| check["name"] != "restart"), "{checks:#?}");
+}
+
 /// Drains a node, and waits until its daemon has saved the application's sockets.
 fn drain(host: &Host, node: &str) {
     assert!(host.cli("drain").status.success());
@@ -82,7 +89,7 @@ fn a_new_interface_changes_neither_a_reload_nor_a_restart() {
         host.wait_up(&[web(1)]);
         ip(1, "link add vpn0 up type bridge\naddress add 100.64.0.1/32 dev vpn0\n");
         assert!(host.cli("reload").status.success());
-        assert_eq!(host.get("/v1/restart-risks"), json!([]));
+        assert_restart_is_safe(&host);
 
         host.terminate();
         host.restart_with_state();
@@ -345,7 +352,7 @@ fn a_watcher_that_has_missed_a_rotation_is_found() {
 
         rotate(2);
         hosts[0].wait_for("agreement", || hosts[0].cli("secrets").status.success().then_some(()));
-        assert_eq!(hosts[0].get("/v1/restart-risks"), json!([]));
+        assert_restart_is_safe(&hosts[0]);
         hosts[1].wait_for("agreement", || hosts[1].cli("secrets").status.success().then_some(()));
     });
 }
@@ -373,7 +380,7 @@ fn doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
         fs::rename(&secret, disk.path().join("moved")).unwrap();
         check("the daemon would not start");
         fs::rename(disk.path().join("moved"), &secret).unwrap();
-        assert_eq!(host.get("/v1/restart-risks"), json!([]));
+        assert_restart_is_safe(&host);
         assert_eq!(metric(&host, "cluster_restart_at_risk"), 0);
 
         fs::write(disk.path().join("filler"), vec![0; 1 << 20]).unwrap_err();
@@ -381,6 +388,11 @@ fn doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
             assert!(host.cli(&format!("attributes version={version}")).status.success());
         }
         check("the state directory can't be written");
+
+        // A hold is meant to outlast restarts, so the operator has to hear that this one wouldn't.
+        let (code, _, warnings) = outcome(&host.cli("drain --hold"));
+        assert!(code == Some(0) && warnings.contains("the state directory can't be written"), "{warnings}");
+
         fs::remove_dir_all(disk.path().join("state")).unwrap();
         check("the state directory was deleted");
         drop(host);

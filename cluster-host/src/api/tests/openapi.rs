@@ -168,13 +168,6 @@ fn paths(schemas: &mut Schemas) -> Value {
         schemas.operation("status", "Show the services and every warning.", &none, &content);
     let content = schemas.json::<Daemon>();
     paths["/v1/daemon"]["get"] = schemas.operation("daemon", "Show versions and files.", &none, &content);
-    let content = schemas.json::<Vec<cluster_client::RestartRisk>>();
-    paths["/v1/restart-risks"]["get"] = schemas.operation(
-        "restart_risks",
-        "List the reasons why a restart would not give back the same cluster.",
-        &none,
-        &content,
-    );
     let content = schemas.json::<Vec<cluster_client::SecretHolder>>();
     paths["/v1/secrets"]["get"] = schemas.operation(
         "secrets",

@@ -208,8 +208,8 @@ impl DaemonState {
             }
         }
 
-        // This makes the daemon ask the others for their secrets, so that its status is up to date.
-        client.restart_risks().await?;
+        // The daemon's status reflects its last survey of secrets, so ask for a new one first.
+        let secrets = client.secrets().await?;
 
         Ok(Self {
             address: client.address().to_string(),
@@ -217,7 +217,7 @@ impl DaemonState {
             checks: client.status().await?.checks,
             explanations,
             reload: client.reload_dry_run().await,
-            secrets: client.secrets().await?,
+            secrets,
         })
     }
 
