@@ -7,9 +7,10 @@ SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
 SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
 SMOKE_ELIXIR := test/cluster_host_test.exs
 # The same for `make test-real`.
-REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_ authoring::release::
+REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
+PLUGIN_RELEASE := authoring::release::
 # `make test-long` runs all other tests, so each test is in a set.
-NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(REAL) as_root_ soak_ sim_ reliability::
+NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability::
 
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
@@ -128,17 +129,22 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-forming test-elixir-real test-netsplits test-pods ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-forming test-elixir-real test-netsplits test-pods test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
 test-servers: RUST_TEST_THREADS = 4
 test-servers: debug setup-real
-	$(CARGO) fetch --locked
-	scripts/setup/cross.sh
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
 	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+
+# This compiles the SDK for two processors, which takes longer than all of `test-servers`.
+.PHONY: test-plugin-release
+test-plugin-release: debug setup-tests ## Release a new plugin, and upgrade a running cluster with it. Needs micromamba or rustup
+	$(CARGO) fetch --locked
+	scripts/setup/cross.sh
+	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(PLUGIN_RELEASE)
 
 .PHONY: test-forming
 test-forming: debug setup-real ## Form clusters of etcd and NATS with the guide's recipes. Needs micromamba. Options: FORMING, such as --help
