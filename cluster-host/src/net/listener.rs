@@ -1,8 +1,8 @@
-//! Addresses and listening sockets of the API.
+//! The API's addresses and listening sockets.
 
 use std::{
     fmt,
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
     os::unix::{
@@ -22,8 +22,7 @@ use super::{
 };
 use crate::io::retry::retry_while_busy;
 
-/// Address of the API: `unix:PATH` or `ADDR:PORT`. A port that other machines can reach needs an
-/// [`AccessConfig`].
+/// Where the API listens: `unix:PATH` or `ADDR:PORT`. A port that other machines can reach needs an [`AccessConfig`].
 ///
 /// # Examples
 ///
@@ -42,11 +41,11 @@ use crate::io::retry::retry_while_busy;
 pub enum ListenAddress {
     /// A Unix socket.
     Unix(PathBuf),
-    /// A port. Port 0 selects a free one. The address `[::]` stands for all addresses of IPv6 and IPv4.
+    /// A TCP port. Port 0 picks a free one, and `[::]` covers all IPv6 and IPv4 addresses.
     Tcp(SocketAddr),
 }
 
-/// The API cannot listen at an address.
+/// Why the API cannot listen on an address.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ListenError {
@@ -62,16 +61,16 @@ pub enum ListenError {
     /// The token file, the certificate or the key cannot be used.
     #[error("cannot listen on {0}: {1}")]
     Access(ListenAddress, #[source] CredentialFileError),
-    /// Another process listens at the address.
+    /// Another process is listening on the address.
     #[error("cannot listen on {0}: another process listens there")]
     InUse(ListenAddress),
     /// The path is not a socket.
     #[error("cannot listen on {0}: the file is not a socket; remove it, or choose another path")]
     NotSocket(ListenAddress),
-    /// The directory of the path does not exist.
+    /// The socket's parent directory does not exist.
     #[error("cannot listen on {0}: the directory does not exist; create it, or choose another path")]
     NoDirectory(ListenAddress),
-    /// Another error of the system.
+    /// Any other I/O error.
     #[error("cannot listen on {address}: {source}")]
     Io {
         /// The address.
@@ -82,7 +81,7 @@ pub enum ListenError {
     },
 }
 
-/// A listening socket. Dropping it removes the file of a Unix socket.
+/// A listening socket. Dropping it removes a Unix socket's file.
 ///
 /// # Examples
 ///
@@ -121,11 +120,11 @@ pub(crate) enum ListeningSocket {
     Tcp(TcpListener),
 }
 
-/// Removes the socket file when it is dropped, unless another process replaced it.
+/// Removes the socket file on drop, unless another process has replaced it.
 #[derive(Debug)]
 pub(crate) struct SocketFileGuard {
     pub(crate) address: ListenAddress,
-    /// Device and inode of the socket file.
+    /// The socket file's device and inode.
     file: Option<(u64, u64)>,
 }
 
@@ -154,7 +153,7 @@ impl ListenAddress {
 }
 
 impl Default for ListenAddress {
-    /// Returns the address where the commands look for the daemon: [`cluster_client::default_socket`].
+    /// Returns the address where CLI commands look for the daemon: [`cluster_client::default_socket`].
     fn default() -> Self {
         Self::Unix(cluster_client::default_socket(None))
     }
@@ -209,8 +208,7 @@ impl Listener {
         }
     }
 
-    /// Listens at an address that only this machine can reach. The socket file of a process that has ended is
-    /// replaced.
+    /// Listens on an address that only this machine can reach. Replaces a stale socket file left by a dead process.
     ///
     /// # Errors
     /// [`ListenError`].
@@ -218,8 +216,7 @@ impl Listener {
         Self::bind_with_access(address, &AccessConfig::default())
     }
 
-    /// Listens at an address with access rules. They apply only to ports: only its owner can use a Unix
-    /// socket.
+    /// Listens on an address with access rules. They only apply to ports, since only its owner can use a Unix socket.
     ///
     /// # Errors
     /// [`ListenError`].
@@ -238,7 +235,7 @@ impl Listener {
         }
     }
 
-    /// Listens at an address for probes, which other machines may reach.
+    /// Listens for probes, on an address that other machines may reach.
     ///
     /// # Errors
     /// [`ListenError`].
@@ -260,14 +257,14 @@ impl Listener {
                 .gid
                 .as_raw(),
         };
-        // The systemd service may not call `chown`.
+        // Skip `chown` if possible, because the systemd service isn't allowed to call it.
         if fs::metadata(path)?.gid() != id {
             std::os::unix::fs::chown(path, None, Some(id))?;
         }
         fs::set_permissions(path, fs::Permissions::from_mode(0o660))
     }
 
-    /// Returns the address, with the selected port.
+    /// Returns the address, including the port that was actually bound.
     #[must_use]
     pub fn address(&self) -> &ListenAddress {
         &self.file.address
@@ -296,7 +293,7 @@ fn bind_tcp(address: &ListenAddress, tcp: SocketAddr) -> Result<Listener, Listen
     Ok(Listener { socket: ListeningSocket::Tcp(listener), file, access: Access::default() })
 }
 
-/// Listens at a port. `[::]` includes IPv4, whatever `net.ipv6.bindv6only` is, and also if the kernel has no IPv6.
+/// Listens on a port. `[::]` includes IPv4 regardless of `net.ipv6.bindv6only`, even if the kernel has no IPv6.
 fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = match bind_socket(address, Type::STREAM) {
         Err(error)
@@ -312,16 +309,19 @@ fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenError> {
-    // Without a lock, two daemons that start at the same time could both replace the socket file of an
-    // earlier one. If the directory cannot be locked, the daemon starts anyway.
+    // Without a lock, two daemons that start at the same time could both replace an earlier one's socket file. If the
+    // directory cannot be locked, the daemon starts anyway.
     let directory =
         path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
     let directory = File::open(directory).ok();
-    if let Some(directory) = &directory
-        && let Err(error) = directory.try_lock()
-    {
-        tracing::debug!(err = %error, "cannot lock the directory of the socket");
+    if let Some(directory) = &directory {
+        let locked =
+            retry_while_busy(|| directory.try_lock(), |error| matches!(error, TryLockError::WouldBlock));
+        if let Err(error) = locked {
+            tracing::debug!(err = %error, "cannot lock the socket's directory");
+        }
     }
+
     let listener = match listen(path) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
             remove_dead(address, path)?;
@@ -335,8 +335,7 @@ fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenErr
     Ok(Listener { socket: ListeningSocket::Unix(listener), file, access: Access::default() })
 }
 
-/// Creates a socket that only its owner can use. No client can connect before `listen`, when the mode is
-/// already set.
+/// Creates a socket that only its owner can use. The mode is set before `listen`, so no client can connect earlier.
 fn listen(path: &Path) -> io::Result<UnixListener> {
     let address = SockAddr::unix(path)?;
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
@@ -350,7 +349,7 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(socket.into())
 }
 
-/// Removes the socket file of a process that has ended.
+/// Removes a stale socket file left by a dead process.
 fn remove_dead(address: &ListenAddress, path: &Path) -> Result<(), ListenError> {
     let is_socket =
         fs::symlink_metadata(path).map_err(|error| listen_error(address, error))?.file_type().is_socket();
@@ -441,6 +440,18 @@ mod tests {
         });
         Listener::bind(&ListenAddress::Unix(path)).unwrap();
         child.join().unwrap();
+    }
+
+    /// The lock may belong to another daemon that is creating its socket, or to a program that never lets go.
+    #[test]
+    fn waits_for_the_directory_lock_but_not_forever() {
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = File::open(scratch.path()).unwrap();
+        directory.lock().unwrap();
+
+        let started = crate::clock::now().instant;
+        Listener::bind(&ListenAddress::Unix(scratch.path().join("api.sock"))).unwrap();
+        assert!(crate::clock::now().instant - started >= std::time::Duration::from_secs(1));
     }
 
     #[test]
