@@ -5,7 +5,7 @@ use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration
 use cluster_core::Reason;
 use tokio::{
     sync::mpsc,
-    task::{AbortHandle, spawn_local},
+    task::{AbortHandle, spawn_local, yield_now},
     time::{Instant, timeout_at},
 };
 
@@ -17,14 +17,14 @@ use crate::{
     lifecycle::{Ended, stop_requested, until_stopped},
 };
 
-/// Request to a connector.
+/// A request to a connector.
 #[derive(Debug)]
 pub(crate) enum ConnectorRequest {
     Submit { op: u64, operation: Operation, allowed: Duration, deadline: Instant },
     Cancel { op: u64 },
 }
 
-/// Operations in flight, by their IDs.
+/// The operations in flight, by ID.
 type InFlight = Rc<RefCell<HashMap<u64, AbortHandle>>>;
 
 /// Runs a connector until it is stopped.
@@ -66,6 +66,11 @@ pub(crate) async fn serve<C: Connector>(
     for task in in_flight.borrow().values() {
         task.abort();
     }
+    // An aborted task is only dropped when the runtime gets to it. Until then, it may hold something that `stop` needs.
+    while Rc::strong_count(&connector) > 1 {
+        yield_now().await;
+    }
+
     let stopped = timeout_at(stop.deadline, connector.stop()).await;
     Ended::Stopped(stopped.is_err().then(|| "not done at the deadline".into()))
 }
@@ -85,7 +90,7 @@ fn begin<C: Connector>(connector: &Rc<C>, ctx: &ConnectorContext, in_flight: &In
     let ended = Rc::clone(in_flight);
     let task = spawn_local(async move {
         let (outcome, reason) = operate(&*connector, &ctx, &work).await;
-        // Remove it before sending the result, because the daemon may then use the number again.
+        // Remove it before sending the result, after which the daemon may reuse the ID.
         ended.borrow_mut().remove(&op);
         ctx.host().completed(op, outcome, reason.as_ref());
     });

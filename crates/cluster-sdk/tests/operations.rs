@@ -7,7 +7,7 @@
     reason = "a test's helpers may fail the test"
 )]
 
-use std::{cell::RefCell, future::pending, time::Duration};
+use std::{cell::RefCell, future::pending, rc::Rc, time::Duration};
 
 use cluster_sdk::{
     Connector, ConnectorContext, LocalIdentity, LocalReport, Node, NodeName, Operation, Outcome, Result,
@@ -24,6 +24,8 @@ use serde_json::json;
 struct Scripted {
     ctx: ConnectorContext,
     old: RefCell<Option<ConnectorContext>>,
+    /// Each hanging operation holds a clone.
+    hanging: Rc<()>,
 }
 
 /// Config of the connector.
@@ -49,14 +51,17 @@ impl Connector for Scripted {
         if let Some(names) = config.lists {
             ctx.set_connections(&names.iter().map(|name| name.parse()).collect::<Result<Vec<_>, _>>()?);
         }
-        Ok(Self { ctx, old: RefCell::new(None) })
+        Ok(Self { ctx, old: RefCell::new(None), hanging: Rc::default() })
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
         let name = node.name();
         match name.as_str().split('@').next().unwrap() {
             "panics" => panic!("at {}", node.addresses().next().unwrap()),
-            "hangs" => pending().await,
+            "hangs" => {
+                let _held = Rc::clone(&self.hanging);
+                pending::<()>().await;
+            }
             "unreachable" => return Outcome::Unreachable("connection refused".into()),
             "alone" => return Outcome::NotPartOfNetwork("not alive".into()),
             "unavailable" => self.ctx.unavailable("no local node"),
@@ -89,6 +94,7 @@ impl Connector for Scripted {
     }
 
     async fn stop(&self) {
+        assert_eq!(Rc::strong_count(&self.hanging), 1, "an operation is still running");
         tracing::info!(reason = ?self.ctx.stop_reason(), "stopping");
     }
 }
@@ -147,6 +153,16 @@ fn cancelled_operation_returns_no_result() {
     let exit = host.stop().unwrap();
     assert_eq!(exit.to_string(), "stopped");
     assert!(host.outcome(hanging).is_err());
+}
+
+#[test]
+fn operations_in_flight_are_dropped_before_the_connector_stops() {
+    let host = start();
+    host.submit(&connect("hangs"), Duration::from_secs(3_600)).unwrap();
+    // Operations start in order, so the first one is running once this one has finished.
+    host.perform(&connect("a")).unwrap();
+
+    assert_eq!(host.stop().unwrap().to_string(), "stopped");
 }
 
 #[test]
