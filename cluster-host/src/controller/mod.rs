@@ -45,7 +45,7 @@ use tracing::{debug, info, warn};
 pub(crate) use self::diff::RESTART_KEYS;
 pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, test_paths};
 use self::{
-    check::{Checker, RoleChecker, RoleEvent, passes_last_check},
+    check::{CheckEvent, Checker, RoleChecker, RoleEvent, passes_last_check},
     diff::ActiveState,
     instance::{SupervisedInstance, health_for_exit},
     mailbox::{Drained, InstanceEvent},
@@ -186,6 +186,7 @@ impl Controller {
         }
 
         self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
+        // For a connector, `Restart` means that a successor follows in this daemon, which is no longer the case.
         self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
         self.events.close().await;
         self.hooks.stop().await;
@@ -212,30 +213,38 @@ impl Controller {
                     Either::Left(event) => self.on_role_event(event),
                     Either::Right(results) => self.on_detector_results(results),
                 },
-                Some(event) = async { self.checker.as_mut()?.next().await } => {
-                    let is_configured = self.checker.as_ref().is_some_and(|it| it.config != CheckConfig::default());
-                    self.ctx.local_node.handle_check(event, is_configured);
-                    self.publish_local_node(clock::now());
-                }
+                Some(event) = async { self.checker.as_mut()?.next().await } => self.on_check_event(event),
             }
         }
     }
 
+    fn on_check_event(&mut self, event: CheckEvent) {
+        // A node without a check still has a checker, with the default config, to watch its sockets.
+        let is_configured = self.checker.as_ref().is_some_and(|it| it.config != CheckConfig::default());
+        self.ctx.local_node.handle_check(event, is_configured);
+        self.publish_local_node(clock::now());
+    }
+
     /// Decides whether the node leaves with the daemon. If nothing else settles that, a final check does.
     async fn stop_reason(&mut self, commands: &mut mpsc::Receiver<Command>) -> StopReason {
-        let leaves = |it: &Self| {
-            it.membership.is_terminating() || it.ctx.local_node.stop_reason() == StopReason::Leave
-        };
-        let mut stop = Stop::Restart;
-        if !leaves(self)
-            && let Some(config) = self.checker.take().map(|checker| checker.config)
-        {
-            // Keep serving while the check runs, so that the daemon still answers pings and commands.
-            let check = async { if passes_last_check(&config).await { Stop::Restart } else { Stop::Leave } };
-            stop = self.run_until(commands, pin!(check)).await;
+        if self.is_node_leaving() {
+            return StopReason::Leave;
         }
+        // Dropping the checker stops the periodic checks.
+        let Some(config) = self.checker.take().map(|checker| checker.config) else {
+            return StopReason::Restart;
+        };
 
-        if stop == Stop::Leave || leaves(self) { StopReason::Leave } else { StopReason::Restart }
+        // Keep serving while the check runs, so that the daemon still answers pings and commands.
+        let check = async { if passes_last_check(&config).await { Stop::Restart } else { Stop::Leave } };
+        let has_failed = self.run_until(commands, pin!(check)).await == Stop::Leave;
+
+        // The node may also have started to leave in the meantime.
+        if has_failed || self.is_node_leaving() { StopReason::Leave } else { StopReason::Restart }
+    }
+
+    fn is_node_leaving(&self) -> bool {
+        self.membership.is_terminating() || self.ctx.local_node.stop_reason() == StopReason::Leave
     }
 
     /// Restores the members from before the restart. Call this after applying the configuration, and before
@@ -266,7 +275,7 @@ impl Controller {
     }
 
     fn update_local_hosts(&mut self, now: Now) {
-        if self.local_hosts_due <= Some(now.instant) {
+        if self.local_hosts_due.is_none_or(|due| due <= now.instant) {
             self.local_hosts_due = Some(now.instant + LOCAL_HOSTS_INTERVAL);
             self.membership.set_local_hosts(local_hosts(), now);
         }
@@ -335,7 +344,8 @@ impl Controller {
                     }
                     // The topology's status explains why any nodes were refused.
                     let refused = self.membership.handle_report(&topology, report, clock::now());
-                    self.ctx.status.record_view(&topology, refused == Ok(0));
+                    let has_accepted_all = refused == Ok(0);
+                    self.ctx.status.record_view(&topology, has_accepted_all);
                 }
             }
         }
@@ -381,9 +391,11 @@ impl Controller {
                 self.membership.set_health(topology, health, reason, now);
             }
             (InstanceId::Connector(connector), InstanceEvent::Health(health, reason)) => {
-                let is_problem = matches!(health, Health::Degraded | Health::Denied);
-                let reason = || reason.unwrap_or_else(|| "the connector gave no reason".into());
-                let problem = is_problem.then(|| (health, reason()));
+                let problem = if matches!(health, Health::Degraded | Health::Denied) {
+                    Some((health, reason.unwrap_or_else(|| "the connector gave no reason".into())))
+                } else {
+                    None
+                };
                 self.membership.handle_connector(*connector, ConnectorInput::Health(problem), now);
             }
             (InstanceId::Connector(connector), InstanceEvent::Local(report)) => {
@@ -393,6 +405,7 @@ impl Controller {
                 if let (Some(detector), ConnectorInput::Changed { node, state: Ok(()), .. }) =
                     (&mut self.detector, &input)
                 {
+                    // The node has connected, so cancel any dial that `disconnect_after` is holding back.
                     detector.end_wait(node);
                 }
                 self.membership.handle_connector(*connector, input, now);

@@ -1,18 +1,24 @@
 //! The vote on closing the connections to unreachable nodes.
 //!
+//! When an Erlang node closes a connection, it reports the loss to its peers, and such reports can split healthy nodes.
+//! So the survivors must close together or not at all, which is rule 1 of the [guard](super). One daemon, the *leader*,
+//! polls the others. Each answers with its group, and if all groups match, the leader orders them to close.
+//!
 //! A node's *group* is the node itself plus the visible nodes that it would stay connected to. If every node in a group
 //! has that same group, then after the closing no connection leads out of it, and so no report of a loss can get in. A
 //! node that is frozen or has no guard doesn't answer, and thereby blocks the closing.
 //!
-//! The order to close crosses the network once, while a reset that comes back as a report has to cross it twice. The
-//! Erlang package adds a margin for busy nodes.
+//! If the unreachable node returns at that very moment, it sees the leader's TCP reset, and reports that loss to the
+//! others. The order to close still arrives first, because it crosses the network once, while the reset and the report
+//! cross it twice. The Erlang package adds a margin for busy nodes.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
 use cluster_core::{Liveness, NodeName, Reason};
+use tracing::debug;
 
 use super::{
     output::GuardOutput,
@@ -29,20 +35,21 @@ const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, and start oth
 /// If votes go on for longer than this, another node must disagree. Until then, two votes may simply have overlapped.
 const AGREEMENT_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// This daemon's part in the votes, whether it leads them or answers another daemon.
 #[derive(Debug)]
 pub(super) struct Vote {
     disconnect_after: Duration,
     unreachable: BTreeMap<NodeId, Unreachable>,
-    /// End of the last vote of any daemon.
+    /// We start no vote before this time, so that votes don't overlap.
     postponed_until: Option<Instant>,
-    /// Last ballot that closes something. It stays valid if a node returns, because others may have closed.
+    /// Our last ballot in favor of closing. It stays valid if a node returns, because others may have closed.
     cast: Option<Ballot>,
 }
 
 #[derive(Debug)]
 struct Unreachable {
     name: NodeName,
-    /// Time from which the connection may be closed.
+    /// When the connection may be closed.
     due: Instant,
     connection: Connection,
 }
@@ -50,12 +57,13 @@ struct Unreachable {
 /// The connection to an unreachable node. The last two states only end when the node answers.
 #[derive(Debug, PartialEq, Eq)]
 enum Connection {
-    /// The first vote leads to one of the other states.
+    /// No vote has been held yet.
     Open,
-    /// This daemon has agreed in all votes since this time.
+    /// This daemon has agreed in every vote since this time, but no order to close has arrived.
     Voted(Instant),
     /// The last vote has failed, for this reason.
     Kept(Reason),
+    /// A vote has passed, and we have closed the connection.
     Closed,
     /// A test found no visible connection.
     Absent,
@@ -73,10 +81,12 @@ impl Vote {
         let is_lost =
             |id: &NodeId| is_cut_off && peers.alive().contains(id) && !detector.has_reached_machine(*id);
         let unreachable = |id: &NodeId| peers.get(*id).filter(|peer| peer.is_unreachable() || is_lost(id));
-        let alive = is_cut_off.then(|| peers.alive()).into_iter().flatten();
-        let candidates = peers.dead().iter().chain(alive);
-        for (id, peer) in candidates.filter_map(|id| Some((*id, unreachable(id)?))) {
-            self.unreachable.entry(id).or_insert_with(|| Unreachable {
+
+        // This runs after every input, so it skips the living peers unless they can matter.
+        let alive = if is_cut_off { peers.alive() } else { &BTreeSet::new() };
+        for id in peers.dead().iter().chain(alive) {
+            let Some(peer) = unreachable(id) else { continue };
+            self.unreachable.entry(*id).or_insert_with(|| Unreachable {
                 name: peer.name.clone(),
                 due: now + self.disconnect_after,
                 connection: Connection::Open,
@@ -114,7 +124,8 @@ impl Vote {
             }
         }
 
-        // No dial of ours waits while an outsider is connected. So we object, even if the leader knows that node.
+        // While a node without a guard is connected, our gate lets every dial through, so rule 3 wouldn't hold after
+        // the closing. We therefore veto it, even if the leader believes that this node has a guard.
         let has_veto = self.outsider(&detector.peers, test, now).is_some();
         let is_closing = |name: &NodeName| {
             !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()
@@ -125,11 +136,12 @@ impl Vote {
         let others = if has_veto { &[] } else { voters.as_slice() };
         let group = Group::of(others.iter().map(NodeId::of).chain([detector.id]));
         let ballot = Ballot { closing, voters, group };
-        if ballot.closing.is_empty() {
-            // We've changed our mind, so an order for this group must no longer close anything.
-            self.cast.take_if(|earlier| earlier.group == group);
-        } else {
+
+        if !ballot.closing.is_empty() {
             self.cast = Some(ballot.clone());
+        } else if self.cast.as_ref().is_some_and(|earlier| earlier.group == group) {
+            // We've changed our mind, so an order for this group must no longer close anything.
+            self.cast = None;
         }
         ballot
     }
@@ -144,10 +156,16 @@ impl Vote {
     /// Returns the ballot of the local node, if all its voters agree.
     pub(super) fn count<'a>(&self, peers: &Peers, poll: &'a Poll, now: Instant) -> Option<&'a Ballot> {
         let (_, ballot) = poll.local.as_ref()?;
+
+        // A node may have returned since we cast the ballot. And while a voter can assume that a node it has never
+        // heard from has a guard, the leader must know it, or that node could reconnect without waiting.
+        let may_close = |name| self.is_overdue(name, now) && peers.is_guarded(name);
+        if ballot.closing.is_empty() || !ballot.closing.iter().all(may_close) {
+            return None;
+        }
+
         let agrees = |voter| poll.answer(voter).is_some_and(|summary| summary.group == ballot.group);
-        let is_current = !ballot.closing.is_empty()
-            && ballot.closing.iter().all(|it| self.is_overdue(it, now) && peers.is_guarded(it));
-        (is_current && ballot.voters.iter().all(agrees)).then_some(ballot)
+        ballot.voters.iter().all(agrees).then_some(ballot)
     }
 
     /// Closes the connections on our own ballot, provided that it was for this group.
@@ -156,6 +174,7 @@ impl Vote {
         for node in self.unreachable.values_mut().filter(|node| closing.contains(&node.name)) {
             node.connection = Connection::Closed;
         }
+        debug!(nodes = ?closing, "closing connections after a vote");
         Some(GuardOutput::Close(closing))
     }
 
@@ -167,7 +186,8 @@ impl Vote {
         now: Instant,
     ) -> Vec<GuardOutput> {
         let Some((test, ballot)) = &poll.local else {
-            return self.keep(now, |_| Some("the local node did not test its connections in time".into()));
+            return self
+                .record_vote(now, |_| Some("the local node did not test its connections in time".into()));
         };
 
         let dissent = ballot.voters.iter().find_map(|voter| match poll.answer(voter) {
@@ -177,10 +197,9 @@ impl Vote {
         });
 
         let cause = self.doubt(&detector.peers, test, now).or_else(|| dissent.map(Reason::new));
-        self.keep(now, |node| {
-            let is_known = detector.peers.is_guarded(&node.name);
+        self.record_vote(now, |node| {
             let cause = objection(detector, &node.name, test).or_else(|| cause.clone());
-            if cause.is_none() && !is_known {
+            if cause.is_none() && !detector.peers.is_guarded(&node.name) {
                 return Some(
                     "no connected daemon is old enough to know that it has `disconnect_after`".into(),
                 );
@@ -200,16 +219,18 @@ impl Vote {
         let doubt = self.doubt(&detector.peers, test, now);
         let leader = detector.peers.get(leader).map_or("another node", |peer| peer.name.as_str());
         let dissent = Reason::new(format!("the connected nodes do not agree; {leader}'s log says why"));
-        self.keep(now, |node| {
-            let known = objection(detector, &node.name, test).or_else(|| doubt.clone());
+        self.record_vote(now, |node| {
+            let own_reason = objection(detector, &node.name, test).or_else(|| doubt.clone());
             let has_failed = match &node.connection {
                 Connection::Voted(since) => now >= *since + AGREEMENT_TIME_MAX,
+                // Once we've inferred a failure, further polls only confirm it.
                 connection => *connection == Connection::Kept(dissent.clone()),
             };
-            known.or_else(|| has_failed.then(|| dissent.clone()))
+            own_reason.or_else(|| has_failed.then(|| dissent.clone()))
         })
     }
 
+    /// Returns what will happen to the connection of a node that doesn't answer, as a sentence.
     pub(super) fn explain(&self, peers: &Peers, id: NodeId, now: Instant) -> Option<String> {
         let Some(Unreachable { due, connection, .. }) = self.unreachable.get(&id) else {
             let peer = peers.get(id)?;
@@ -234,7 +255,7 @@ impl Vote {
         })
     }
 
-    /// Returns a connected node that cannot vote, as far as the local test shows.
+    /// Returns why no vote can pass, if our own test shows a connected node that can't take part.
     fn doubt(&self, peers: &Peers, test: &ConnectionTest, now: Instant) -> Option<Reason> {
         let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
         if let Some(name) = self.outsider(peers, test, now) {
@@ -251,8 +272,13 @@ impl Vote {
         test.connected.iter().find(|name| !self.is_overdue(name, now) && !peers.is_guarded(name))
     }
 
-    /// Records why overdue connections stay open. Returns the reasons that are new.
-    fn keep(&mut self, now: Instant, reason: impl Fn(&Unreachable) -> Option<Reason>) -> Vec<GuardOutput> {
+    /// Records a vote that has closed nothing so far. An overdue connection is `Kept` if there is a `reason`, and
+    /// `Voted` otherwise. Returns the reasons that are new.
+    fn record_vote(
+        &mut self,
+        now: Instant,
+        reason: impl Fn(&Unreachable) -> Option<Reason>,
+    ) -> Vec<GuardOutput> {
         let mut changes = Vec::new();
         for node in self.unreachable.values_mut().filter(|node| node.is_overdue(now)) {
             let since = if let Connection::Voted(since) = node.connection { since } else { now };
