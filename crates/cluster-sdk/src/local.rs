@@ -1,4 +1,4 @@
-//! Local node: its state for strategies and connectors, and reports about it.
+//! The local node's state as strategies and connectors see it, and their reports about it.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::builders::builders;
 
-/// The local node: the node that the daemon runs next to.
+/// The local node, which is the one that the daemon runs alongside.
 ///
 /// # Examples
 ///
@@ -23,56 +23,55 @@ use crate::builders::builders;
 #[serde(default)]
 #[non_exhaustive]
 pub struct LocalNode {
-    /// Name of the cluster.
+    /// The cluster's name.
     pub cluster: String,
-    /// Name of the node, if it is known.
-    #[serde(with = "name", skip_serializing_if = "Option::is_none")]
+    /// The node's name, if known.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<NodeName>,
-    /// Number that grows with each restart of the node.
+    /// A number that grows each time the node restarts.
     pub incarnation: u64,
-    /// Addresses of the node.
+    /// The node's addresses.
     pub addresses: Vec<String>,
-    /// Attributes of the node.
+    /// The node's attributes.
     pub attributes: BTreeMap<String, String>,
-    /// Whether the node is part of the cluster now. If not, do not announce it. Announce that it leaves
-    /// only for [`StopReason::Leave`](crate::StopReason::Leave), because it may return at any time.
+    /// Whether the node is currently part of the cluster. If it isn't, don't announce it.
+    ///
+    /// It may come back at any time, so only announce that it is leaving on
+    /// [`StopReason::Leave`](crate::StopReason::Leave).
     pub present: bool,
-    /// Whether the node is draining. Announce it [as leaving](Node::with_leaving), until this is `false`
-    /// again.
+    /// Whether the node is draining. While it is, announce it [as leaving](Node::with_leaving).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub leaving: bool,
-    /// Why the check of the application fails. Announce the node [with this failure](Node::with_failure).
+    /// Why the application's health check is failing. Announce the node [with this failure](Node::with_failure).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
-    /// Whether the failure detector watches all members. Then heartbeats only have to discover nodes, and can
-    /// be rare.
+    /// Whether the failure detector is watching all members. If so, heartbeats are only needed for
+    /// discovery, and can be infrequent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub monitored: bool,
-    /// Port at which other daemons reach the failure detector, if the daemon runs one. Heartbeats can carry it: see
-    /// [`Node::with_daemon`].
+    /// The port on which other daemons can reach the failure detector, if this daemon runs one. Heartbeats can carry
+    /// it; see [`Node::with_daemon`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detector_port: Option<u16>,
 }
 
-/// Identity of the local node, reported by a connector with
+/// The local node's identity, as reported by a connector that sets
 /// [`TRACKS_LOCAL_NODE`](crate::Connector::TRACKS_LOCAL_NODE).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LocalIdentity {
-    /// Name of the node.
+    /// The node's name.
     pub name: NodeName,
-    /// Number that changes with each restart of the node, such as the creation of a BEAM node. 0 if it is
-    /// unknown.
+    /// A number that changes each time the node restarts, such as a BEAM node's `creation`, or 0 if unknown.
     pub incarnation: u64,
-    /// Whether the node continues to run after the daemon stops. If so, strategies do not announce that it
-    /// leaves.
+    /// Whether the node keeps running after the daemon stops. If so, strategies don't announce that it is leaving.
     pub outlives_host: bool,
-    /// Whether the node has not answered for some seconds, but may continue. With the failure detector, the other
-    /// nodes show it as `down`, and keep their connections.
+    /// Whether the node has been unresponsive for a few seconds but may resume. With the failure detector enabled,
+    /// other nodes show it as `down` but keep their connections to it.
     pub is_frozen: bool,
 }
 
-/// State of the local node, reported by a connector.
+/// The local node's state, as reported by a connector.
 ///
 /// # Examples
 ///
@@ -117,12 +116,12 @@ pub enum LocalReport {
     Down(Reason),
 }
 
-/// JSON form of a [`LocalReport`].
+/// The JSON form of a [`LocalReport`].
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct LocalReportJson {
     up: bool,
-    #[serde(with = "name", skip_serializing_if = "Option::is_none")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<NodeName>,
     incarnation: u64,
     outlives_host: bool,
@@ -135,7 +134,7 @@ struct LocalReportJson {
 }
 
 impl Default for LocalNode {
-    /// Returns a present node without further information.
+    /// Returns a node that is present, but about which nothing else is known.
     fn default() -> Self {
         Self {
             cluster: String::new(),
@@ -166,8 +165,10 @@ impl LocalNode {
         with_detector_port(detector_port: Option<u16>),
     }
 
-    /// Returns the node that a strategy must announce now, with its incarnation. Returns `None` while it must
-    /// announce nothing, because the node has no name or is not [present](Self::present).
+    /// Returns the node that a strategy should announce right now, including its incarnation.
+    ///
+    /// Returns `None` if the node has no name or isn't [present](Self::present), in which case nothing
+    /// should be announced.
     #[must_use]
     pub fn announcement(&self) -> Option<Node> {
         if !self.present {
@@ -176,8 +177,7 @@ impl LocalNode {
         Some(self.description()?.with_incarnation(self.incarnation))
     }
 
-    /// Returns the node as other nodes must receive it, without its incarnation. Returns `None` if it has no
-    /// name.
+    /// Returns the node as other nodes should see it, without its incarnation. Returns `None` if it has no name.
     #[must_use]
     pub fn description(&self) -> Option<Node> {
         let node =
@@ -193,7 +193,7 @@ impl LocalNode {
 }
 
 impl LocalIdentity {
-    /// Creates the identity of a node that ends with the daemon.
+    /// Creates the identity of a node that exits along with the daemon.
     #[must_use]
     pub fn new(name: NodeName, incarnation: u64) -> Self {
         Self { name, incarnation, outlives_host: false, is_frozen: false }
@@ -240,26 +240,5 @@ impl LocalReport {
                 None => reason,
             }))
         }
-    }
-}
-
-mod name {
-    //! `cluster_core` does not depend on serde.
-
-    use cluster_core::NodeName;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
-
-    pub(super) fn serialize<S: Serializer>(
-        name: &Option<NodeName>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        name.as_ref().map(NodeName::as_str).serialize(serializer)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Option<NodeName>, D::Error> {
-        let name = Option::<String>::deserialize(deserializer)?;
-        name.map(|name| NodeName::try_new(&name).map_err(D::Error::custom)).transpose()
     }
 }
