@@ -1,4 +1,4 @@
-//! Plugin ABI, version 2: the handshake, the function tables, and the codes in them.
+//! Version 2 of the plugin ABI: the handshake, the function tables, and their codes.
 //!
 //! ```text
 //! strategy → Context → HostClient → HostTable → HostFunctions → CallDecoder → HostCallbacks → daemon
@@ -8,13 +8,13 @@
 //! Only borrowed bytes, integers and tables of `extern "C"` functions cross the boundary. Reports are flat
 //! records (see [`cluster_core::Node`]) in chunks. All other structured data is JSON.
 //!
-//! **Compatibility.** [`table::Bytes`], [`table::RawReason`], [`table::Sink`], [`table::StartArgs`] and the
-//! handshake never change within a major version. A new [`handshake::ABI_MINOR`] may add functions at the end
-//! of a table, codes, attributes and JSON keys. A plugin and a host with different minor versions work
-//! together: see [`layout`]. `tests/golden/abi-v2.txt` contains the complete ABI.
+//! **Compatibility.** [`table::Bytes`], [`table::RawReason`], [`table::Sink`], [`table::StartArgs`] and the handshake
+//! never change within a major version. A new [`handshake::ABI_MINOR`] may add codes, attributes and JSON keys, and
+//! append functions to a table. Plugins and hosts with different minor versions work together; see [`layout`]. The
+//! complete ABI is recorded in `tests/golden/abi-v2.txt`.
 //!
-//! **Lifetimes.** The host context that `start` receives is valid until `destroy` returns OK. If the thread
-//! of an instance does not end, `destroy` returns BUSY, and the host leaks the context.
+//! **Lifetimes.** The host context passed to `start` is valid until `destroy` returns OK. If an instance's thread never
+//! exits, `destroy` returns BUSY and the host leaks the context.
 
 #[cfg(feature = "host")]
 mod c_table;

@@ -1,6 +1,6 @@
-//! Macro for builder methods.
+//! A macro for builder methods.
 
-/// Defines methods that set one field each, for a type that may grow.
+/// Defines one `with_*` setter per field, for types that may gain more fields.
 macro_rules! builders {
     ($($method:ident($field:ident: $type:ty)),+ $(,)?) => {$(
         #[doc = concat!("Sets [`", stringify!($field), "`](Self#structfield.", stringify!($field), ").")]

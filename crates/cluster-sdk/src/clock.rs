@@ -1,4 +1,4 @@
-//! Clock of an instance: the system clock, or a fake clock in tests.
+//! An instance's clock: the system clock, or a fake one in tests.
 
 #[cfg(feature = "testing")]
 mod fake;
@@ -14,10 +14,10 @@ use tokio::{
 #[cfg(feature = "testing")]
 pub(crate) use self::fake::{AdvanceResult, ClockControl, FakeClock};
 
-/// Distance of a deadline that cannot be calculated.
+/// How far away to put a deadline that would otherwise overflow.
 const FAR: Duration = Duration::from_secs(86_400 * 365);
 
-/// Clock of an instance, for the threads that call it.
+/// An instance's clock, shared with the threads that call into it.
 #[derive(Debug, Clone)]
 pub(crate) enum Clock {
     System,
@@ -35,7 +35,7 @@ impl Clock {
         Self::System
     }
 
-    /// Returns the time after this duration.
+    /// Returns the instant that is `within` from now.
     pub(crate) fn deadline(&self, within: Duration) -> Instant {
         let now = match self {
             Self::System => Instant::now(),
@@ -60,7 +60,7 @@ impl Clock {
         }
     }
 
-    /// Runs an instance to its end. Returns `None` if the test has ended first.
+    /// Runs an instance to completion. Returns `None` if the test finishes first.
     pub(crate) fn run<T>(
         &self,
         runtime: &Runtime,

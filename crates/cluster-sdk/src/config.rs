@@ -51,14 +51,13 @@ use self::{
     serde_error::SerdeError,
 };
 
-/// Maximum number of errors that [`parse`] returns. Only unknown keys can reach this limit.
+/// The most errors that [`parse`] returns. Only unknown keys can reach this limit.
 pub const ERRORS_MAX: usize = 32;
 
 /// Parses a config.
 ///
-/// Unknown keys are errors, even if `T` does not have `#[serde(deny_unknown_fields)]`: otherwise, a
-/// misspelled option would have no effect. To accept a key without effect, use a field of type
-/// [`serde_json::Value`].
+/// Unknown keys are errors even without `#[serde(deny_unknown_fields)]`, because a misspelled option would otherwise be
+/// silently ignored. To accept a key and ignore it, declare a field of type [`serde_json::Value`].
 ///
 /// # Examples
 ///
@@ -75,7 +74,7 @@ pub const ERRORS_MAX: usize = 32;
 /// ```
 ///
 /// # Errors
-/// The unknown keys that serde skipped, followed by the first error that it raised.
+/// Returns the unknown keys that serde skipped, followed by the first error that it raised.
 pub fn parse<T: DeserializeOwned + JsonSchema>(value: Value) -> Result<T, Vec<ConfigError>> {
     let schema = LazyCell::new(|| Value::from(SchemaGenerator::default().into_root_schema_for::<T>()));
     if let Some(place) =

@@ -1,4 +1,4 @@
-//! Trait for connectors, and their context.
+//! The connector trait and its context.
 
 use std::{
     fmt,
@@ -22,13 +22,11 @@ use crate::{
     local::{LocalIdentity, LocalNode, LocalReport},
 };
 
-/// Plugin that connects and disconnects nodes. The methods are those of libcluster: `connect`, `disconnect`
-/// and `list_nodes`.
+/// Connects and disconnects nodes. The methods mirror libcluster's `connect`, `disconnect` and `list_nodes`.
 ///
-/// Operations run concurrently on one thread, so `Cell` and `RefCell` are sufficient for shared state. If an
-/// operation exceeds its deadline (`opts.deadline`, by default 5 s) or panics, its future is dropped, and it
-/// fails. Report connections that open or close without a
-/// request through the [`ConnectorContext`].
+/// Operations run concurrently on a single thread, so `Cell` and `RefCell` are enough for shared state. If an operation
+/// panics or misses its deadline (`opts.deadline`, 5 s by default), its future is dropped and the operation fails. When
+/// a connection opens or closes without the daemon asking, report it through the [`ConnectorContext`].
 ///
 /// ```
 /// use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Outcome, Result, schemars, serde};
@@ -59,22 +57,23 @@ use crate::{
 /// cluster_sdk::plugin!(connectors: [LogConnector]);
 /// ```
 pub trait Connector: Sized + 'static {
-    /// Name in the configuration: `connect = { NAME = { … } }`. Allowed are lower case letters, digits, `-`
-    /// and `_`.
+    /// The name that selects this connector in the configuration: `connect = { NAME = { … } }`. It may contain
+    /// lowercase letters, digits, `-` and `_`.
     const NAME: &'static str;
-    /// Options of the connector. Users see the doc comments of the type and its fields.
+    /// The connector's options. The doc comments on this type and its fields are shown to users.
     type Config: DeserializeOwned + JsonSchema;
-    /// Whether connections stay open after the connector ends, such as connections between BEAM nodes.
-    /// The daemon trusts such connections: a member is up immediately, even if its last connection was short.
+    /// Whether connections stay open after the connector exits, as those between BEAM nodes do.
+    ///
+    /// The daemon trusts such connections: a member counts as up immediately, even if its last connection
+    /// was short-lived.
     const CONNECTIONS_PERSIST: bool = false;
-    /// Whether the connector connects by address. If so, a change of a node's addresses causes a new
-    /// connection.
+    /// Whether the connector connects by address. If so, a node is reconnected when its addresses change.
     const USES_ADDRESSES: bool = false;
-    /// Whether the connector reports the state of the local node with [`ConnectorContext::local_up`]. Until
-    /// then, the local node is not announced.
+    /// Whether the connector reports the local node's state with [`ConnectorContext::local_up`]. If so, the local node
+    /// isn't announced until that call.
     const TRACKS_LOCAL_NODE: bool = false;
 
-    /// Returns errors of a config that its types cannot express.
+    /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
         let _: (&Self::Config, &LocalNode) = (config, local);
@@ -84,30 +83,32 @@ pub trait Connector: Sized + 'static {
     /// Starts the connector.
     ///
     /// # Errors
-    /// An error ends this instance. The daemon restarts it with exponential backoff.
+    /// Returning an error ends this instance, and the daemon restarts it with exponential backoff.
     fn start(config: Self::Config, ctx: ConnectorContext) -> impl Future<Output = Result<Self>>;
 
-    /// Connects to a node. If the connection exists, the result is [`Outcome::Done`].
+    /// Connects to a node. Return [`Outcome::Done`] if it is already connected.
     fn connect(&self, node: &Node) -> impl Future<Output = Outcome>;
 
-    /// Disconnects from a node. If there is no connection, the result is [`Outcome::Done`]. Return
-    /// [`Outcome::Retained`] if the connection must stay: the daemon then does not repeat the request.
+    /// Disconnects from a node. Return [`Outcome::Done`] if it isn't connected.
+    ///
+    /// If the connection has to stay open, return [`Outcome::Retained`] and the daemon won't ask again.
     fn disconnect(&self, node: &NodeName) -> impl Future<Output = Outcome>;
 
     /// Returns the names of all connected nodes, or `None` if the connector cannot list them.
     ///
     /// # Errors
-    /// The connections cannot be read completely. Do not return a part of them: the daemon would treat the
-    /// others as closed.
+    /// Return an error if you can't read the whole list. Don't return part of it, or the daemon will treat the missing
+    /// connections as closed.
     fn list(&self) -> impl Future<Output = Result<Option<Vec<NodeName>>>> {
         std::future::ready(Ok(None))
     }
 
-    /// Returns checks for `cluster-host doctor` that explain why a node is not connected. Without a node, the
-    /// checks are about the requirements of all connections. Return the basic checks first.
+    /// Returns checks that help `cluster-host doctor` explain why a node isn't connected.
     ///
-    /// This function runs instead of [`Connector::start`], for a few seconds. Another instance may be
-    /// running: do not use its port or its node name, and close all connections.
+    /// If `node` is `None`, check what every connection needs. Put the most basic checks first.
+    ///
+    /// This runs instead of [`Connector::start`], and has a few seconds to finish. Another instance may be running at
+    /// the same time, so don't use its port or node name, and close any connections that you open.
     ///
     /// ```
     /// # use cluster_sdk::{Node, Check};
@@ -130,14 +131,14 @@ pub trait Connector: Sized + 'static {
         std::future::ready(Vec::new())
     }
 
-    /// Stops the connector. Before this call, all operations have ended. Return before the deadline of the
-    /// stop.
+    /// Stops the connector. By this point, every operation has finished or been cancelled. Return before the grace
+    /// period runs out.
     fn stop(&self) -> impl Future<Output = ()> {
         std::future::ready(())
     }
 }
 
-/// Result of an operation. The reasons are shown to users.
+/// The result of a connector operation. Any reason is shown to users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
@@ -145,14 +146,13 @@ pub enum Outcome {
     Done,
     /// The operation failed. The daemon retries it with exponential backoff.
     Unreachable(Reason),
-    /// The local node cannot make connections at the moment, as when `Node.connect/1` of Elixir returns
-    /// `:ignored`.
+    /// The local node can't make connections right now, like when Elixir's `Node.connect/1` returns `:ignored`.
     NotPartOfNetwork(Reason),
-    /// Only for a disconnect: the connector does not close the connection. It stays until it ends on its own.
+    /// The connector is keeping the connection open until it closes on its own. Only valid for a disconnect.
     Retained(Reason),
 }
 
-/// Operation of a connector.
+/// An operation for a connector to perform.
 ///
 /// # Examples
 ///
@@ -176,7 +176,7 @@ pub enum Operation {
     List,
 }
 
-/// Handle to the daemon for a [`Connector`]. Clones are cheap.
+/// A [`Connector`]'s handle to the daemon. It is cheap to clone.
 ///
 /// ```
 /// use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Outcome, Result, testing::TestHost};
@@ -219,13 +219,13 @@ pub enum Operation {
 #[derive(Clone)]
 pub struct ConnectorContext {
     context: Context,
-    /// Generation of the connections that this context reports.
+    /// The generation of connections that this context reports on.
     generation: u64,
     newest: Arc<AtomicU64>,
 }
 
 impl Operation {
-    /// Returns the arguments of `submit` in the ABI: the code, and the node as [`Node::encode`] writes it.
+    /// Encodes the operation for the ABI's `submit`: its code, and the node in the format of [`Node::encode`].
     #[must_use]
     pub fn encode(&self) -> (OperationCode, Vec<u8>) {
         let mut record = Vec::new();
@@ -242,7 +242,7 @@ impl Operation {
         }
     }
 
-    /// Returns the operation for a code and a record of the ABI, if they are valid.
+    /// Decodes an operation from its ABI code and record. Returns `None` if they are invalid.
     #[must_use]
     pub fn decode(kind: OperationCode, record: &[u8]) -> Option<Self> {
         if kind == OperationCode::LIST {
@@ -271,7 +271,7 @@ impl ConnectorContext {
         self.newest.load(Ordering::SeqCst)
     }
 
-    /// Returns the name of the topology. If several topologies share the connector, it is the first one.
+    /// Returns the topology's name. If several topologies share the connector, returns the first.
     #[must_use]
     pub fn topology(&self) -> &str {
         self.context.topology()
@@ -288,7 +288,7 @@ impl ConnectorContext {
         self.context.local_changed().await;
     }
 
-    /// Reports that a connection was opened without a request.
+    /// Reports a connection that opened without the daemon asking for it.
     pub fn connection_up(&self, node: &NodeName) {
         self.host().connection(self.generation, node, Ok(()));
     }
@@ -298,14 +298,15 @@ impl ConnectorContext {
         self.host().connection(self.generation, node, Err(&reason.into()));
     }
 
-    /// Reports the complete list of connections. All other nodes are disconnected.
+    /// Reports the complete list of connections. Any node that isn't listed counts as disconnected.
     pub fn set_connections(&self, nodes: &[NodeName]) {
         self.host().connections(self.generation, nodes);
     }
 
-    /// Discards all connections, for example after a restart of the node that owned them. Returns the context
-    /// for new connections. Reports through older contexts are ignored from now on, so a late report about an
-    /// old connection has no effect.
+    /// Discards all connections and returns the context for reporting new ones.
+    ///
+    /// Call this when the node that owned the connections restarts, for example. From then on, reports made through
+    /// older contexts are ignored, so late news about an old connection does no harm.
     ///
     /// # Examples
     ///
@@ -347,7 +348,7 @@ impl ConnectorContext {
         new
     }
 
-    /// Reports that the connector cannot connect to any node. The daemon waits for
+    /// Reports that the connector can't connect to any node. The daemon holds off until you call
     /// [`ConnectorContext::available`].
     pub fn unavailable(&self, reason: impl Into<Reason>) {
         self.host().availability(Err(&reason.into()));
@@ -358,14 +359,13 @@ impl ConnectorContext {
         self.host().availability(Ok(()));
     }
 
-    /// Reports that the local node is part of the cluster, and its identity. For connectors with
+    /// Reports that the local node is part of the cluster, along with its identity. For connectors that set
     /// [`Connector::TRACKS_LOCAL_NODE`].
     pub fn local_up(&self, node: &LocalIdentity) {
         self.host().local(LocalReport::Up(node.clone()));
     }
 
-    /// Reports that the local node is down. It is not announced as leaving, because it may return at any
-    /// time.
+    /// Reports that the local node is down. It isn't announced as leaving, since it may come back at any time.
     pub fn local_down(&self, reason: impl Into<Reason>) {
         self.host().local(LocalReport::Down(reason.into()));
     }
@@ -390,7 +390,10 @@ impl ConnectorContext {
         self.context.count(counter, add);
     }
 
-    /// Returns the reason for the stop, for [`Connector::stop`]. Before the stop, returns `None`.
+    /// Returns why the connector is stopping, or `None` if it isn't. Useful in [`Connector::stop`].
+    ///
+    /// For a connector, `Restart` means that another instance replaces it in the same daemon. When the daemon exits,
+    /// the reason is always `Leave`, even if the local node stays.
     #[must_use]
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.context.shared().stop.borrow().map(|stop| stop.reason)

@@ -1,4 +1,4 @@
-//! Handle through which strategies report to the daemon.
+//! The handle that strategies use to report to the daemon.
 
 use std::{
     collections::BTreeMap,
@@ -24,11 +24,12 @@ use crate::{
     report_error::ReportError,
 };
 
-/// Maximum number of different counters of one instance. Further counters are ignored.
+/// The most counters that one instance can have. Any further ones are ignored.
 pub const COUNTERS_MAX: usize = 64;
 
-/// Handle to the daemon for a [`Strategy`](crate::Strategy) or a [`Discover`](crate::Discover). Clones are
-/// cheap, and other threads may use them. After the end of the instance, all methods do nothing.
+/// The handle through which a [`Strategy`](crate::Strategy) or [`Discover`](crate::Discover) talks to the daemon.
+///
+/// It is cheap to clone and can be used from other threads. Once the instance has exited, its methods have no effect.
 ///
 /// ```
 /// use cluster_sdk::{Changes, Context, Node, Result, Strategy, View, testing::TestHost};
@@ -45,12 +46,12 @@ pub const COUNTERS_MAX: usize = 64;
 ///     type Config = Config;
 ///
 ///     async fn run(_: Config, ctx: Context) -> Result<()> {
-///         // First the complete list, then changes.
+///         // Report the complete list first, then changes.
 ///         ctx.report(View::complete([Node::try_new("a@h")?, Node::try_new("b@h")?]))?;
 ///         ctx.apply(Changes::default().with_removals([Node::try_new("a@h")?]))?;
 ///         ctx.count("changes", 1);
 ///         ctx.degraded("the source has ended its stream");
-///         // Waits for the stop, to clean up.
+///         // Wait to be stopped, which leaves time to clean up.
 ///         ctx.stopping().await;
 ///         Ok(())
 ///     }
@@ -65,26 +66,26 @@ pub const COUNTERS_MAX: usize = 64;
 /// ```
 pub struct Context {
     shared: Arc<SharedState>,
-    /// Version of the local node that this clone has returned.
+    /// The version of the local node that this clone last returned.
     seen: AtomicU64,
 }
 
-/// Reason why an instance is stopped.
+/// Why an instance is being stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum StopReason {
-    /// The local node leaves the cluster. Announce this to other nodes, if possible.
+    /// The local node is leaving the cluster. Tell the other nodes if you can.
     Leave,
-    /// Another instance follows, or the daemon restarts. The local node stays in the cluster.
+    /// Another instance will take over, or the daemon is restarting. The local node stays in the cluster.
     Restart,
 }
 
-/// State that all clones of a context share.
+/// The state shared by all clones of a context.
 #[derive(Debug)]
 pub(crate) struct SharedState {
     pub(crate) topology: String,
     pub(crate) host: HostClient,
     pub(crate) stop: watch::Sender<Option<Stop>>,
-    /// Whether `Context::stopping` was called, so that `run` has time to clean up.
+    /// Whether `Context::stopping` has been called, which gives `run` time to clean up.
     pub(crate) awaits_stop: AtomicBool,
     /// Wakes the task that sends the counters.
     pub(crate) counted: Notify,
@@ -92,7 +93,7 @@ pub(crate) struct SharedState {
     status: Mutex<Status>,
 }
 
-/// Request to stop.
+/// A request to stop.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Stop {
     pub(crate) reason: StopReason,
@@ -103,7 +104,7 @@ pub(crate) struct Stop {
 struct Status {
     health: HealthCode,
     reason: Option<Reason>,
-    /// Whether a lookup of a `Discover` is in flight. The health is then stored in `deferred`, and not sent.
+    /// Whether a `Discover` lookup is in flight. While it is, health changes go to `deferred` instead of being sent.
     is_deferring: bool,
     deferred: Option<(HealthCode, Option<Reason>)>,
     counters: BTreeMap<&'static str, u64>,
@@ -119,7 +120,7 @@ impl Context {
         &self.shared
     }
 
-    /// Returns the name of the topology.
+    /// Returns the topology's name.
     #[must_use]
     pub fn topology(&self) -> &str {
         &self.shared.topology
@@ -133,8 +134,7 @@ impl Context {
         local.1.clone()
     }
 
-    /// Waits until the local node differs from the last result of [`Context::local`], or from its state at
-    /// the start.
+    /// Waits until the local node has changed since the last call to [`Context::local`], or since the instance started.
     pub async fn local_changed(&self) {
         let mut local = self.shared.local.subscribe();
         let seen = self.seen.load(Ordering::Relaxed);
@@ -145,22 +145,22 @@ impl Context {
         }
     }
 
-    /// Reports a list of nodes that replaces all earlier reports. Does not block.
+    /// Reports a list of nodes, replacing all earlier reports. This doesn't block.
     ///
-    /// If a lookup fails, do not report an empty view, because it removes all members. Call
-    /// [`Context::degraded`], or return an error from `run`.
+    /// If a lookup fails, don't report an empty view, as that removes every member. Call [`Context::degraded`] or
+    /// return an error from `run` instead.
     ///
-    /// List each node once. If several ready nodes have one name, the last one is the member, and the daemon
-    /// shows the topology as degraded.
+    /// List each node once. If several ready nodes share a name, the last one becomes the member and the daemon marks
+    /// the topology as degraded.
     ///
     /// # Errors
-    /// [`ReportError`] if the view exceeds a limit or has an invalid node, or the instance is stopping. The
-    /// earlier reports stay valid, and the daemon shows the reason at the topology.
+    /// Returns a [`ReportError`] if the view exceeds a limit or contains an invalid node, or if the instance is
+    /// stopping. Earlier reports stay in effect, and the daemon shows the reason in the topology's status.
     pub fn report(&self, view: View) -> Result<(), ReportError> {
         self.shared.host.report(&Report::Reset(view))
     }
 
-    /// Reports added, changed and removed nodes. Does not block.
+    /// Reports nodes that were added, changed or removed. This doesn't block.
     ///
     /// # Errors
     /// Same as [`Context::report`].
@@ -168,32 +168,34 @@ impl Context {
         self.shared.host.report(&Report::Apply(changes))
     }
 
-    /// Reports that there is no problem, and that the nodes of the source are known. A first list with nodes,
-    /// or a complete one, does the same. A strategy that waits for messages of the nodes calls this method
-    /// when each node had the time to send one.
+    /// Reports that the strategy is healthy and knows which nodes its source has.
+    ///
+    /// A first list that is complete or non-empty has the same effect. If your strategy waits to hear from nodes, call
+    /// this once every node has had time to send a message.
     pub fn healthy(&self) {
         self.shared.set_health(HealthCode::RUNNING, None);
     }
 
-    /// Reports that there is no problem, with a note that is shown at the topology.
+    /// Reports that the strategy is healthy, with a note to show in the topology's status.
     pub fn healthy_with_note(&self, note: impl Into<Reason>) {
         self.shared.set_health(HealthCode::RUNNING, Some(note.into()));
     }
 
-    /// Reports a problem. The reported nodes stay members. Repeated calls with the same reason have no
-    /// effect.
+    /// Reports a problem. Nodes that were already reported remain members. Repeating the same reason has no effect.
     pub fn degraded(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
     }
 
-    /// Reports that the source denies access, as with the HTTP status 401 or 403. The reported nodes stay
-    /// members.
+    /// Reports that the source denied access, for example with HTTP status 401 or 403. Nodes that were
+    /// already reported remain members.
     pub fn denied(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DENIED, Some(reason.into()));
     }
 
-    /// Returns the view for a lookup in several steps. Without an error, the view is complete. With an
-    /// error, the view is partial, and the error is reported with [`Context::degraded`].
+    /// Builds the view for a multi-step lookup that may have partly failed.
+    ///
+    /// If `error` is `None`, the view is complete. Otherwise it is partial, and the error is reported with
+    /// [`Context::degraded`].
     ///
     /// # Examples
     ///
@@ -221,7 +223,7 @@ impl Context {
     ///     }
     /// }
     ///
-    /// // The nodes of the other zone stay members.
+    /// // The nodes in the other half remain members.
     /// let host = TestHost::discover::<Halves>(serde_json::json!({}))?;
     /// assert_eq!(host.next_view()?.completeness, Completeness::Partial);
     /// host.wait_for_status(|status| status.reason == Some("the other half does not answer".into()))?;
@@ -229,7 +231,7 @@ impl Context {
     /// ```
     ///
     /// # Errors
-    /// The error, if there are no nodes.
+    /// Returns `error` if there is one and `nodes` is empty.
     pub fn view_unless_failed(&self, nodes: Vec<Node>, error: Option<Error>) -> Result<View> {
         match error {
             None => Ok(View::complete(nodes)),
@@ -241,9 +243,10 @@ impl Context {
         }
     }
 
-    /// Adds to a monotonic counter, which starts at 0 with each instance. Use a name in snake case. The
-    /// daemon receives the counters at most once a second, and exports them as `cluster_plugin_counts_total`.
-    /// The call is cheap enough for each received datagram.
+    /// Adds to a monotonic counter, which starts at 0 in each instance. Give it a `snake_case` name.
+    ///
+    /// Counters are sent to the daemon at most once a second, and exported as `cluster_plugin_counts_total`. This is
+    /// cheap enough to call for every incoming datagram.
     pub fn count(&self, counter: &'static str, add: u64) {
         let mut status = self.shared.status();
         if let Some(count) = status.counters.get_mut(counter) {
@@ -258,8 +261,10 @@ impl Context {
         }
     }
 
-    /// Waits until the instance is stopped. If this method was called, `run` has a grace period of 2 s to
-    /// finish. Otherwise, its future is dropped immediately.
+    /// Waits until the instance is asked to stop.
+    ///
+    /// Calling this method gives `run` a 2 s grace period to finish. Without it, the `run` future is
+    /// dropped immediately.
     pub fn stopping(&self) -> impl Future<Output = StopReason> + Send + use<> {
         self.shared.awaits_stop.store(true, Ordering::SeqCst);
         let mut stop = self.shared.stop.subscribe();
@@ -310,7 +315,7 @@ impl SharedState {
         self.local.send_modify(|current| *current = (current.0.wrapping_add(1), local));
     }
 
-    /// Sends the counters that changed.
+    /// Sends the counters if any have changed.
     pub(crate) fn send_counters(&self) {
         let mut status = self.status();
         if !status.counters_sent {
@@ -326,7 +331,7 @@ impl SharedState {
         self.status().is_deferring = true;
     }
 
-    /// Ends [`Self::defer_health`], and returns the last health since that call.
+    /// Undoes [`Self::defer_health`], and returns the latest health that was set in the meantime.
     pub(crate) fn take_deferred_health(&self) -> Option<(HealthCode, Option<Reason>)> {
         let mut status = self.status();
         status.is_deferring = false;
@@ -344,7 +349,7 @@ impl SharedState {
         }
     }
 
-    /// Requires the lock, so that changes arrive in order.
+    /// Takes the locked status, so that changes arrive in order.
     fn send_status(&self, status: &mut Status) {
         status.counters_sent = true;
         let counters = serde_json::to_string(&status.counters).unwrap_or_default();

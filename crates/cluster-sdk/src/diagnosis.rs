@@ -1,7 +1,7 @@
 //! Checks that a strategy or a connector runs for `cluster-host doctor`.
 //!
-//! For a diagnosis, an instance calls `diagnose` instead of `run` or `start`, so it does not announce or
-//! connect anything. The reason of its exit is the list of checks, as JSON.
+//! During a diagnosis, an instance calls `diagnose` instead of `run` or `start`, so it doesn't announce or connect
+//! anything. It returns the checks as JSON in its exit reason.
 
 use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
 
@@ -14,13 +14,13 @@ use crate::{
     lifecycle::{Ended, until_stopped},
 };
 
-/// Maximum number of checks in one diagnosis. Further checks are left out.
+/// The most checks that one diagnosis can return. Any further ones are dropped.
 pub const CHECKS_MAX: usize = 64;
 
-/// Result of one check, with a suggested fix.
+/// The result of one check, with a suggested fix.
 ///
-/// The message contains addresses, files and responses. The suggested fix is a command or an edit. Neither
-/// contains a secret.
+/// Name the addresses, files and responses involved in the message, and suggest a command or an edit as the fix. Keep
+/// secrets out of both.
 ///
 /// # Examples
 ///
@@ -40,18 +40,18 @@ pub const CHECKS_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Check {
-    /// Name of the check, in one or two words: `epmd`, `multicast`, `cookie`.
+    /// A one- or two-word name, such as `epmd`, `multicast` or `cookie`.
     pub name: String,
-    /// Result of the check.
+    /// How the check turned out.
     pub result: CheckResult,
-    /// Result in one sentence.
+    /// What the check found, in one sentence.
     pub message: String,
     /// How to fix the problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
 }
 
-/// Result of a [`Check`], ordered from harmless to severe.
+/// The verdict of a [`Check`], ordered from least to most severe.
 ///
 /// # Examples
 ///
@@ -64,7 +64,7 @@ pub struct Check {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CheckResult {
-    /// The check did not run, or cannot decide.
+    /// The check didn't run, or was inconclusive.
     Skipped,
     /// The check found no problem.
     Pass,
@@ -74,7 +74,7 @@ pub enum CheckResult {
     Fail,
 }
 
-/// Subject of a diagnosis: one node, or the requirements of all nodes.
+/// What to diagnose: one node, or the requirements common to all nodes.
 ///
 /// # Examples
 ///
@@ -91,12 +91,12 @@ pub enum CheckResult {
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiagnosisContext {
-    /// Node that cannot be connected.
+    /// The node that can't be connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     node: Option<NodeFields>,
 }
 
-/// JSON form of a node.
+/// The JSON form of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct NodeFields {
     name: String,
@@ -113,7 +113,7 @@ impl Check {
         Self { name: name.to_owned(), result: CheckResult::Pass, message: message.into(), help: None }
     }
 
-    /// Creates a check that did not run, or cannot decide. The message contains the reason.
+    /// Creates a check that didn't run or was inconclusive. Say why in the message.
     #[must_use]
     pub fn skipped(name: &str, message: impl Into<String>) -> Self {
         Self { result: CheckResult::Skipped, ..Self::pass(name, message) }
@@ -125,7 +125,7 @@ impl Check {
         Self { result: CheckResult::Warn, help: Some(help.into()), ..Self::pass(name, message) }
     }
 
-    /// Creates a check that found the problem.
+    /// Creates a check that found a problem.
     #[must_use]
     pub fn fail(name: &str, message: impl Into<String>, help: impl Into<String>) -> Self {
         Self { result: CheckResult::Fail, help: Some(help.into()), ..Self::pass(name, message) }
@@ -133,7 +133,7 @@ impl Check {
 }
 
 impl CheckResult {
-    /// Returns the name of the result in JSON and tables: `skipped`, `pass`, `warn` or `fail`.
+    /// Returns the name used in JSON and tables: `skipped`, `pass`, `warn` or `fail`.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -152,7 +152,7 @@ impl fmt::Display for CheckResult {
 }
 
 impl DiagnosisContext {
-    /// Creates the context for a node, or for the requirements of all nodes.
+    /// Creates the context for diagnosing `node`, or with `None`, the requirements common to all nodes.
     #[must_use]
     pub fn about(node: Option<&Node>) -> Self {
         let node = node.map(|node| NodeFields {

@@ -1,4 +1,4 @@
-//! Trait for strategies that poll their source, and the polling loop.
+//! The trait for strategies that poll their source, and the polling loop.
 
 use std::{future::Future, time::Duration};
 
@@ -13,11 +13,11 @@ use crate::{
     error_reason::error_reason, local::LocalNode,
 };
 
-/// Strategy that polls its source. The value of the type is the state between two lookups, such as a client.
+/// A strategy that polls its source. The implementing type holds any state between lookups, such as a client.
 ///
-/// The SDK repeats the lookup at an [interval](Discover::interval) with a jitter of 10 %, and immediately if
-/// the local node gets another name. After an error, it retries with exponential backoff, and the known nodes
-/// stay members. The topology shows the counters `rounds` and `failed_rounds`.
+/// The SDK repeats the lookup at an [interval](Discover::interval) with 10% jitter, and right away if the local node's
+/// name changes. After an error, it retries with exponential backoff, and known nodes remain members. The topology's
+/// status includes the counters `rounds` and `failed_rounds`.
 ///
 /// ```
 /// use cluster_sdk::{Context, Discover, Node, Result, View, anyhow::Context as _, schemars, serde};
@@ -48,49 +48,50 @@ use crate::{
 /// cluster_sdk::plugin!(discover: [File]);
 /// ```
 pub trait Discover: Sized + 'static {
-    /// Name in the configuration: `strategy = "NAME"`. Allowed are lower case letters, digits, `-` and `_`.
+    /// The name that selects this strategy in the configuration: `strategy = "NAME"`. It may contain lowercase letters,
+    /// digits, `-` and `_`.
     const NAME: &'static str;
-    /// Options of the strategy. Users see the doc comments of the type and its fields.
+    /// The strategy's options. The doc comments on this type and its fields are shown to users.
     type Config: DeserializeOwned + JsonSchema;
-    /// Default time between the end of a lookup and the next one: the `polling_interval` of libcluster.
+    /// The default time from the end of one lookup to the start of the next, like libcluster's `polling_interval`.
     const INTERVAL: Duration = Duration::from_secs(5);
 
-    /// Returns the time between two lookups, for strategies with an option for it.
+    /// Returns the time between lookups. Override this to make it configurable.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {
         let _: &Self::Config = config;
         Self::INTERVAL
     }
 
-    /// Returns errors of a config that its types cannot express.
+    /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
         let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
-    /// Creates the state, once for each start of the strategy. Do not contact the source here.
+    /// Creates the strategy's state each time it starts. Don't contact the source here.
     ///
     /// # Errors
-    /// An error ends this instance. The daemon restarts it with exponential backoff.
+    /// Returning an error ends this instance, and the daemon restarts it with exponential backoff.
     fn new(config: &Self::Config) -> Result<Self>;
 
-    /// Looks up the nodes once. A view means that the strategy is healthy, and an error that it is degraded.
+    /// Looks up the nodes once. Returning a view marks the strategy as healthy, and an error marks it as degraded.
     ///
-    /// To report another health, call [`Context::degraded`], [`Context::denied`] or
-    /// [`Context::healthy_with_note`]. The last call takes effect when the lookup returns, after its view.
-    /// To report further [parts](View::of_part), or the nodes that were found before an error, call
-    /// [`Context::report`].
+    /// To override that, call [`Context::degraded`], [`Context::denied`] or [`Context::healthy_with_note`]. The last
+    /// such call takes effect when the lookup returns, after its view has been reported. To report additional
+    /// [parts](View::of_part), or the nodes that you found before an error, call [`Context::report`].
     ///
     /// # Errors
-    /// The source cannot be reached, refuses the request, or sends an invalid response. Do not return an
-    /// empty view instead: it would remove the members.
+    /// Return an error if the source is unreachable, refuses the request or sends an invalid response. Don't return an
+    /// empty view instead, as that would remove the members.
     fn discover(&mut self, config: &Self::Config, ctx: &Context) -> impl Future<Output = Result<View>>;
 
-    /// Returns the time until the next lookup, for sources that set it, as with a TTL or `Retry-After`.
+    /// Returns how long to wait before the next lookup. Override this if the source decides, as with a TTL
+    /// or `Retry-After`.
     ///
-    /// `failures` is the number of consecutive errors, and 0 after a success. `default` is then the interval
-    /// with its jitter. After an error, it is a [`Backoff`] from 500 ms to 30 s, or to a longer interval.
+    /// `failures` counts consecutive errors. After a success, it is 0 and `default` is the interval with jitter. After
+    /// an error, `default` follows a [`Backoff`] from 500 ms up to 30 s, or up to the interval if that is longer.
     #[must_use]
     fn next_delay(&self, failures: u32, default: Duration) -> Duration {
         let _: u32 = failures;
@@ -113,7 +114,7 @@ pub(crate) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
     let mut failures: u32 = 0;
     loop {
         let name = ctx.local().name;
-        // A strategy that is healthy before its view arrives would appear to have no nodes.
+        // Hold back the health until the view is in, or the strategy would briefly look healthy with no nodes.
         ctx.shared().defer_health();
         let found = strategy.discover(&config, &ctx).await;
         failures = if found.is_ok() { 0 } else { failures.saturating_add(1) };
@@ -128,10 +129,10 @@ pub(crate) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
     }
 }
 
-/// Returns the time between two lookups: `interval` with a jitter of 10 %, so that nodes do not poll together.
+/// Returns `interval` with 10% jitter, so that nodes don't all poll at once.
 ///
-/// The SDK applies it to each [`Discover`]. Call it in [`Discover::next_delay`] to retry without a backoff, or in a
-/// [`Strategy`](crate::Strategy) that polls only while it cannot watch its source.
+/// The SDK already does this for every [`Discover`]. Call it from [`Discover::next_delay`] to retry without backoff, or
+/// from a [`Strategy`](crate::Strategy) that falls back to polling when it can't watch its source.
 ///
 /// ```
 /// let delay = cluster_sdk::poll_delay(std::time::Duration::from_secs(10));
@@ -142,7 +143,7 @@ pub fn poll_delay(interval: Duration) -> Duration {
     interval.mul_f64(0.9 + 0.2 * fastrand::f64())
 }
 
-/// Reports the view of a lookup, and then its health.
+/// Reports a lookup's view, followed by its health.
 fn report(ctx: &Context, found: Result<View>) {
     let deferred = ctx.shared().take_deferred_health();
     let (health, reason) = match found.map(|view| ctx.report(view)) {
@@ -159,7 +160,7 @@ fn report(ctx: &Context, found: Result<View>) {
     ctx.shared().set_health(health, reason);
 }
 
-/// Waits until the local node has another name. Strategies derive the names of other nodes from it.
+/// Waits until the local node's name changes, since strategies derive other nodes' names from it.
 async fn renamed(ctx: &Context, name: Option<NodeName>) {
     while ctx.local().name == name {
         ctx.local_changed().await;

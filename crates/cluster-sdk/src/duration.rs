@@ -20,12 +20,12 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct ConfigDuration(Duration);
 
-/// Error: the string is not a valid duration.
+/// The error returned when a string isn't a valid duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a duration: write \"500ms\", \"30s\", \"1m30s\", \"1h\" or a number of milliseconds")]
 pub struct ConfigDurationError(String);
 
-/// Maximum number of digits in a string with units. It keeps each sum within the range of [`Duration`].
+/// The most digits allowed in a string with units, which keeps the total from overflowing a [`Duration`].
 const DIGITS_MAX: usize = 11;
 
 impl ConfigDuration {
@@ -67,7 +67,7 @@ impl FromStr for ConfigDuration {
     fn from_str(text: &str) -> Result<Self, ConfigDurationError> {
         let with_units = || {
             let is_in_range = text.bytes().filter(u8::is_ascii_digit).count() <= DIGITS_MAX;
-            // In humantime, `M` means months. In a configuration, it is a typing error for minutes.
+            // humantime reads `M` as months, but in a config it's a typo for minutes.
             let duration =
                 (is_in_range && !text.contains('M')).then(|| humantime::parse_duration(text))?.ok()?;
             u64::try_from(duration.as_millis()).ok()
@@ -78,7 +78,7 @@ impl FromStr for ConfigDuration {
 }
 
 impl fmt::Display for ConfigDuration {
-    /// Writes a string that can be parsed again, such as `1m30s`.
+    /// Formats the duration so that it can be parsed back, such as `1m30s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let whole = Duration::from_millis(u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX));
         f.write_str(&humantime::format_duration(whole).to_string().replace(' ', ""))

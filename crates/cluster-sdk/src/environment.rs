@@ -1,5 +1,5 @@
-//! Environment variables for commands and plugin processes. Only allowed variables of the daemon are passed
-//! on, because others may be secrets.
+//! Environment variables for commands and plugin processes. Only an allowlist of the daemon's variables is passed on,
+//! since the others may hold secrets.
 
 use std::{
     collections::BTreeMap,
@@ -8,7 +8,7 @@ use std::{
 
 use crate::config::{ConfigError, key_path};
 
-/// Variables that are always passed on. A trailing `*` matches any end.
+/// Variables that are always passed on. A trailing `*` matches any suffix.
 const PASSED_ON: [&str; 14] = [
     "PATH",
     "HOME",
@@ -25,12 +25,12 @@ const PASSED_ON: [&str; 14] = [
     "NO_PROXY",
     "no_proxy",
 ];
-/// Prefix of variables that make the dynamic loader run other code. They are never passed on.
+/// The prefix of variables that can make the dynamic loader run other code. They are never passed on.
 const NEVER: &str = "LD_";
-/// Minimum length of a value that is hidden in texts.
+/// The shortest value that gets redacted.
 const HIDDEN_BYTES_MIN: usize = 4;
 
-/// Environment of a command or a plugin process, from the options `env` and `pass_env`.
+/// The environment for a command or plugin process, built from the `env` and `pass_env` options.
 ///
 /// # Examples
 ///
@@ -40,7 +40,7 @@ const HIDDEN_BYTES_MIN: usize = 4;
 /// let env =
 ///     [("TOKEN".to_owned(), "hunter2".to_owned()), ("LD_PRELOAD".to_owned(), "evil.so".to_owned())].into();
 /// let environment = Environment { env: &env, pass_env: &["AWS_*".to_owned()] };
-/// // Variables of the dynamic loader are not allowed.
+/// // Dynamic loader variables aren't allowed.
 /// assert_eq!(environment.validate()[0].to_string(), "env.LD_PRELOAD: LD_* is never set");
 /// let variables = environment.variables();
 /// assert!(variables.contains_key("TOKEN".as_ref() as &std::ffi::OsStr));
@@ -51,20 +51,22 @@ const HIDDEN_BYTES_MIN: usize = 4;
 pub struct Environment<'a> {
     /// Variables to set.
     pub env: &'a BTreeMap<String, String>,
-    /// Names of variables to pass on from the daemon. `AWS_*` matches all names with this prefix.
+    /// The names of variables to pass on from the daemon. A trailing `*`, as in `AWS_*`, matches any suffix.
     pub pass_env: &'a [String],
 }
 
 impl Environment<'_> {
-    /// Returns the variables of the new process: `env`, those in `pass_env`, and `PATH`, `HOME`, `LANG`,
-    /// `LC_*`, `TZ`, `TMPDIR` and the variables for proxies and CA certificates. Variables of the daemon that
-    /// begin with `LD_` are left out, because they make the dynamic loader run other code.
+    /// Returns the variables for the new process.
+    ///
+    /// These are `env`, the variables named in `pass_env`, `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`, and the
+    /// proxy and CA certificate variables. The daemon's `LD_*` variables are left out, because they can make the
+    /// dynamic loader run other code.
     #[must_use]
     pub fn variables(&self) -> BTreeMap<OsString, OsString> {
         self.of(std::env::vars_os())
     }
 
-    /// Returns the errors of the options `env` and `pass_env`.
+    /// Checks the `env` and `pass_env` options for errors.
     #[must_use]
     pub fn validate(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
@@ -83,8 +85,9 @@ impl Environment<'_> {
         errors
     }
 
-    /// Replaces the values of `env` in a text by `***`: a command may print them in its errors. Values of
-    /// less than 4 bytes stay, because they occur in any text.
+    /// Replaces the values of `env` in `text` with `***`, since a command may print them in its errors.
+    ///
+    /// Values shorter than 4 bytes are left alone, because they would match almost anywhere.
     #[must_use]
     pub fn hide(&self, text: &str) -> String {
         let long = self.env.values().filter(|value| value.len() >= HIDDEN_BYTES_MIN);
@@ -101,7 +104,7 @@ impl Environment<'_> {
 }
 
 impl std::fmt::Debug for Environment<'_> {
-    /// Values may be secrets.
+    /// Omits the values, which may be secrets.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let (env, pass_env) = (self.env.keys(), self.pass_env);
         f.debug_struct("Environment").field("env", &env).field("pass_env", &pass_env).finish()

@@ -1,9 +1,9 @@
-//! Converts errors of plugins to reasons for users.
+//! Converts plugin errors to user-facing reasons.
 
 use anyhow::Error;
 use cluster_core::Reason;
 
-/// Returns the reason for an error, with the suggested fix of the first cause that has one.
+/// Returns the reason for an error, taking the suggested fix from the first cause that has one.
 pub(crate) fn error_reason(error: &Error) -> Reason {
     let reason = Reason::from_error(&**error);
     #[cfg(feature = "http")]

@@ -1,4 +1,4 @@
-//! Strategies and connectors that a plugin exports, without their types.
+//! The strategies and connectors that a plugin exports, with their types erased.
 
 use std::{fmt, future::Future, pin::Pin};
 
@@ -22,8 +22,8 @@ use crate::{
     strategy::Strategy,
 };
 
-/// Strategy or connector that a plugin exports. [`export_plugin!`](crate::export_plugin) and
-/// [`plugin!`](crate::plugin) create it.
+/// A strategy or connector that a plugin exports. Created by [`export_plugin!`](crate::export_plugin) and
+/// [`plugin!`](crate::plugin).
 ///
 /// # Examples
 ///
@@ -57,10 +57,10 @@ pub struct ExportDef {
     pub(crate) diagnose: fn(Value, Context, DiagnosisContext) -> Work,
 }
 
-/// Strategies and connectors of a plugin. [`export_plugin!`](crate::export_plugin) and
-/// [`plugin!`](crate::plugin) implement this trait.
+/// Lists a plugin's strategies and connectors. [`export_plugin!`](crate::export_plugin) and [`plugin!`](crate::plugin)
+/// implement this for you.
 pub trait Plugin: 'static {
-    /// Strategies and connectors.
+    /// The plugin's strategies and connectors.
     const EXPORTS: &'static [ExportDef];
 }
 
@@ -212,8 +212,8 @@ fn validate<C: DeserializeOwned + JsonSchema>(
     }
 }
 
-/// The host thread has validated the config. It is parsed again on this thread, because configs need not be
-/// `Send`.
+/// Parses the config again on the instance's thread. The host's thread has already validated it, but configs don't have
+/// to be `Send`.
 fn parse<C: DeserializeOwned + JsonSchema>(config: Value) -> anyhow::Result<C> {
     config::parse(config).map_err(|errors| match errors.first() {
         Some(err) => anyhow!("config: {err}"),
@@ -221,7 +221,7 @@ fn parse<C: DeserializeOwned + JsonSchema>(config: Value) -> anyhow::Result<C> {
     })
 }
 
-/// Returns the exports for the handshake: `s:NAME c:NAME`. For the macros.
+/// Formats the exports for the handshake, as `s:NAME c:NAME`. Used by the macros.
 pub(crate) const fn exports_text<const N: usize>(exports: &[ExportDef]) -> [u8; N] {
     let mut text = [0_u8; N];
     let mut end = 0;

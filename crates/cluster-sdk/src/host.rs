@@ -1,5 +1,5 @@
-//! API for hosts: loads plugins, and runs strategies and connectors. Authors of plugins do not need this
-//! module.
+//! The API for hosts, which load plugins and run their strategies and connectors. Plugin authors don't need
+//! this module.
 
 mod callbacks;
 mod calls;

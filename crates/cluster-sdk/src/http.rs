@@ -1,8 +1,8 @@
-//! HTTP client for JSON APIs (feature `http`).
+//! An HTTP client for JSON APIs (feature `http`).
 //!
-//! The client is [`reqwest`](https://docs.rs/reqwest) with what most discovery APIs need: retries with
-//! exponential backoff and `Retry-After`, pages, size limits, `ETag`, secrets in headers, client
-//! certificates, and errors with a suggested fix.
+//! The client wraps [`reqwest`](https://docs.rs/reqwest) and adds what most discovery APIs need: retries with
+//! exponential backoff and `Retry-After`, pagination, size limits, `ETag` caching, secret headers, client certificates,
+//! and errors that suggest a fix.
 //!
 //! ```standalone_crate
 //! use cluster_sdk::{Context, Discover, Node, Result, Secret, View, schemars, serde};
@@ -41,7 +41,7 @@
 //! #       let api = config.api.as_str();
 //!         let pages = Pagination::Token { pointer: "/meta/next_page".into(), query: "page".into() };
 //!         let request = config.http.get(api).query("status", "running").bearer(&config.token);
-//!         // All pages, or an error.
+//!         // Returns every page, or an error.
 //!         let servers: Vec<Server> = request.list("/servers", pages).await?;
 //!         let nodes = servers.iter().map(|server| Node::try_new(&format!("app@{}", server.private_ip)));
 //!         Ok(View::complete(nodes.collect::<Result<Vec<_>, _>>()?))
@@ -70,14 +70,15 @@
 //! # }
 //! ```
 //!
-//! - A client is cheap to clone and keeps connections open. It can be a field of a configuration.
-//! - [`Request::lines`] reads a response while it arrives, for a watch.
+//! - A client is cheap to clone and keeps its connections open. You can use it directly as a config field.
+//! - To watch for changes, [`Request::lines`] reads a response as it arrives.
 //! - Proxies are taken from `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
-//! - Redirects and next pages are followed on the same server only, because headers may contain secrets.
-//!   Redirects are followed for GET and HEAD only.
-//! - HTTP/1.1; TLS 1.2 and 1.3 by rustls with ring. No compression and no cookies.
-//! - With the feature `testing`, a paused clock does not advance during a request. Delays between retries
-//!   take no time in a test. A test with a server that never answers needs the real clock.
+//! - Redirects and next-page links are only followed on the same server, because headers may contain secrets. Only safe
+//!   methods, such as GET, follow redirects.
+//! - The client speaks HTTP/1.1, and TLS 1.2 and 1.3 through rustls with ring. It doesn't support
+//!   compression or cookies.
+//! - With the `testing` feature, a paused clock stands still during a request, while delays between retries pass
+//!   instantly. To test against a server that never answers, use the real clock.
 
 mod cache;
 mod error;
@@ -148,7 +149,7 @@ impl HttpClient {
         self.request(Method::GET, url)
     }
 
-    /// Creates a POST request. It is not retried, unless it is [`Request::repeatable`].
+    /// Creates a POST request. It won't be retried unless you mark it with [`Request::repeatable`].
     pub fn post(&self, url: impl TryInto<Url, Error: fmt::Display>) -> Request {
         self.request(Method::POST, url)
     }
@@ -158,7 +159,7 @@ impl HttpClient {
         Request::new(Arc::clone(&self.0), method, url.try_into().map_err(|err| err.to_string()))
     }
 
-    /// Returns the options of the client.
+    /// Returns the client's options.
     #[must_use]
     pub fn options(&self) -> &HttpOptions {
         self.0.options()

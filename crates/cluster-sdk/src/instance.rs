@@ -1,4 +1,4 @@
-//! Thread of a strategy or connector. All methods may be called from any thread, and do not block.
+//! The thread that runs a strategy or connector. Its methods never block, and can be called from any thread.
 
 use std::{
     io,
@@ -23,22 +23,23 @@ use crate::{
     runtime::{self, Settings},
 };
 
-/// Context of a start, which the ABI passes as JSON.
+/// The context for starting an instance, which crosses the ABI as JSON.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StartContext {
-    /// Interval of keep-alives. The daemon sets it for plugin processes. The C header reads it as the first key.
+    /// The keep-alive interval, which the daemon sets for plugin processes. The C header expects it to be
+    /// the first key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) heartbeat_ms: Option<u64>,
     pub(crate) topology: String,
     pub(crate) local: LocalNode,
     #[serde(default = "info")]
     pub(crate) log_level: String,
-    /// Run only a diagnosis with this subject.
+    /// If set, only run a diagnosis of this subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) diagnose: Option<DiagnosisContext>,
 }
 
-/// Handle of the thread.
+/// A handle to an instance's thread.
 #[derive(Debug)]
 pub(crate) struct Thread {
     kind: ExportKind,
@@ -77,7 +78,7 @@ impl Thread {
         self.shared.update(local);
     }
 
-    /// Only the first request has an effect.
+    /// Asks the instance to stop. Only the first request has any effect.
     pub(crate) fn stop(&self, reason: StopReason, within: Duration) {
         let deadline = self.clock.deadline(within);
         self.shared.stop.send_if_modified(|stop| {
@@ -99,11 +100,11 @@ impl Thread {
     }
 
     pub(crate) fn cancel(&self, op: u64) {
-        // If the connector has ended, there is no operation to cancel.
+        // If the connector has exited, there is nothing to cancel.
         self.requests.send(ConnectorRequest::Cancel { op }).unwrap_or_default();
     }
 
-    /// Whether the thread has ended, and no call to the host is in progress.
+    /// Whether the thread has exited and no call to the host is in flight.
     pub(crate) fn has_ended(&self) -> bool {
         self.handle.is_finished() && self.shared.host.is_idle()
     }

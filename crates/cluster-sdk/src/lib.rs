@@ -1,8 +1,8 @@
-//! SDK for strategies and connectors of `cluster-host`: one trait and one macro per plugin.
+//! Write strategy and connector plugins for `cluster-host`. All it takes is one trait and one macro.
 //!
-//! A *strategy* discovers the nodes of a topology. Implement [`Discover`] to look them up at an interval, or
-//! [`Strategy`] to watch a source, or [`Registry`] if the nodes announce themselves in a store. A *connector*
-//! connects and disconnects nodes: implement [`Connector`]. This is a complete plugin:
+//! A *strategy* discovers a topology's nodes. Implement [`Discover`] to poll for them, [`Strategy`] to watch a source,
+//! or [`Registry`] if the nodes announce themselves in a store. A *connector* connects and disconnects nodes, and
+//! implements [`Connector`]. Here is a complete plugin:
 //!
 //! ```standalone_crate
 //! use cluster_sdk::{Context, Discover, Node, Result, View, anyhow::Context as _, schemars, serde};
@@ -38,28 +38,28 @@
 //! # fn main() {}
 //! ```
 //!
-//! Set `crate-type = ["cdylib"]` in `Cargo.toml`, and `strategy = "dns-poll"` in the configuration of
-//! `cluster-host`. If your crate depends on `serde` and `schemars`, the two `crate = …` lines are not
-//! necessary.
+//! To use it, set `crate-type = ["cdylib"]` in `Cargo.toml` and `strategy = "dns-poll"` in the `cluster-host` config.
+//! You can drop the two `crate = …` lines if your crate depends on `serde` and `schemars` directly.
 //!
-//! `cluster-host plugins new NAME` creates such a crate with tests, for each of these traits.
-//! `docs/plugins/writing-a-strategy.md` is the guide. `cluster-host discover NAME` runs a single strategy.
+//! `cluster-host plugins new NAME` generates a crate like this, tests included, for any of these traits, and
+//! `cluster-host discover NAME` runs a single strategy. For a walkthrough, see `docs/plugins/writing-a-strategy.md`.
 //!
-//! - Return an error if a lookup fails, **never an empty view**: a complete view without nodes removes all
-//!   members.
-//! - Each instance has its own thread and its own current-thread runtime of tokio. Types need not be `Send`.
-//! - A panic ends the instance, not the daemon. Log with `tracing`.
+//! # Things to know
+//!
+//! - If a lookup fails, return an error, **never an empty view**. A complete view with no nodes removes every member.
+//! - Each instance gets its own thread and current-thread tokio runtime, so your types don't need to be `Send`.
+//! - A panic takes down the instance, not the daemon. Use `tracing` for logging.
 //! - Configs are typed, and [`config::parse`] explains what is wrong with them. A [`Secret`] is never printed.
-//! - With a [`NameTemplate`], the configuration can set the names of nodes: `"{basename}@{ip}"`.
-//! - `cluster_sdk::http` (feature `http`) requests JSON APIs, with retries, pagination, limits, secrets and
-//!   proxies.
-//! - Do not block the thread for seconds: the daemon ends a plugin process that sends no keep-alives. Move
-//!   such work to `tokio::task::spawn_blocking`.
-//! - Do not install signal handlers.
+//! - A [`NameTemplate`] lets users choose how nodes are named, as in `"{basename}@{ip}"`.
+//! - `cluster_sdk::http` (feature `http`) is a client for JSON APIs that handles retries, pagination,
+//!   limits, secrets and proxies.
+//! - Don't block the thread for seconds at a time, because the daemon kills a plugin process that stops sending
+//!   keep-alives. Move such work to `tokio::task::spawn_blocking`.
+//! - Don't install signal handlers.
 //! - `testing::TestHost` (feature `testing`) runs strategies and connectors in tests, optionally with a fake
 //!   clock.
 //!
-//! The module `host` (feature `host`) is for programs that load plugins. The module [`abi`] describes the binary interface.
+//! The `host` module (feature `host`) is for programs that load plugins, and [`abi`] describes the binary interface.
 
 #![cfg_attr(
     not(feature = "host"),
@@ -127,7 +127,7 @@ pub use environment::Environment;
 pub use export::ExportDef;
 pub use local::{LocalIdentity, LocalNode, LocalReport};
 pub use registry::Registry;
-// For the simulation of clusters.
+// Used by the cluster simulation.
 #[doc(hidden)]
 pub use registry::protocol::{Protocol as RegistryProtocol, StoreOperation};
 pub use report_error::ReportError;
@@ -137,7 +137,7 @@ pub use template::{
     AnyPlaceholder, NameTemplate, NameTemplateError, Placeholders, Suggestion, TemplateValues, UnnamedError,
 };
 
-/// Compiles and runs the examples of these pages.
+/// Compiles and runs the examples in these pages.
 #[cfg(doctest)]
 mod pages {
     #[doc = include_str!("../README.md")]

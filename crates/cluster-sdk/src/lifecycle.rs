@@ -1,4 +1,4 @@
-//! Runs the work of an instance until it ends or is stopped.
+//! Runs an instance's work until it finishes or is stopped.
 
 use std::{future::Future, pin::pin, sync::atomic::Ordering};
 
@@ -11,10 +11,10 @@ use crate::{
     error_reason::error_reason,
 };
 
-/// Result of an instance.
+/// How an instance ended.
 #[derive(Debug)]
 pub(crate) enum Ended {
-    /// It ended on its own.
+    /// It returned on its own.
     Returned(Result<()>),
     /// It finished a diagnosis, with the checks as JSON.
     Diagnosed(String),
@@ -22,8 +22,8 @@ pub(crate) enum Ended {
     Stopped(Option<Reason>),
 }
 
-/// Runs until the end or the stop. After [`Context::stopping`] was called, the work may continue until the
-/// deadline.
+/// Runs `work` until it finishes or a stop is requested. If it has called
+/// [`Context::stopping`](crate::Context::stopping), it may keep running until the deadline.
 pub(crate) async fn until_stopped(shared: &SharedState, work: impl Future<Output = Result<()>>) -> Ended {
     let mut work = pin!(work);
     let stopped = |result: Result<()>| Ended::Stopped(result.err().map(|err| error_reason(&err)));

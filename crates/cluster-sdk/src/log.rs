@@ -1,7 +1,7 @@
-//! Forwards the `tracing` events of an instance to its host.
+//! Forwards an instance's `tracing` events to its host.
 //!
-//! A shared library has its own copy of `tracing`, without a subscriber. A statically linked plugin shares
-//! `tracing` with the host. A subscriber for the thread of the instance works in both cases.
+//! A shared library has its own copy of `tracing` with no subscriber, while a statically linked plugin shares the
+//! host's. Setting a subscriber on the instance's thread works in both cases.
 
 use std::{
     fmt::{self, Write as _},
@@ -18,10 +18,10 @@ use tracing::{
 
 use crate::{abi::table::LevelCode, context::SharedState};
 
-/// Maximum length of a message. The rest is cut off.
+/// The maximum length of a message. Longer ones are truncated.
 const MESSAGE_BYTES_MAX: usize = 8 * 1024;
 
-/// Forwards the events of this thread until the guard is dropped.
+/// Forwards this thread's events until the guard is dropped.
 pub(crate) fn forward(shared: Arc<SharedState>, level: &str) -> DefaultGuard {
     let level = level.parse().unwrap_or(LevelFilter::INFO);
     tracing::subscriber::set_default(Forwarder { shared, level })
@@ -61,7 +61,7 @@ impl Subscriber for Forwarder {
     fn exit(&self, _: &span::Id) {}
 }
 
-/// Formats an event in one line: the message, and the fields as `key=value`.
+/// Formats an event on one line: the message, followed by its fields as `key=value`.
 struct LogMessage {
     text: String,
     fields: String,

@@ -1,7 +1,7 @@
-//! Macros that define the exports and the options of a plugin.
+//! Macros for defining a plugin's exports and options.
 
-/// Exports strategies and connectors from a shared library. It also defines `pub fn plugin()`, for programs
-/// that link the crate.
+/// Exports strategies and connectors from a shared library. Also defines `pub fn plugin()` for programs
+/// that link the crate directly.
 ///
 /// ```standalone_crate
 /// # mod example {
@@ -22,8 +22,8 @@
 /// assert_eq!(example::plugin().handshake().exports().collect::<Vec<_>>().len(), 1);
 /// ```
 ///
-/// The lists are `strategies`, `discover`, `registries` and `connectors`, in any order. Duplicate or invalid
-/// names are compiler errors. Set `crate-type = ["cdylib", "rlib"]` to build a library for both uses.
+/// The macro takes the lists `strategies`, `discover`, `registries` and `connectors`, in any order. Duplicate or
+/// invalid names fail to compile. To support both loading and linking, set `crate-type = ["cdylib", "rlib"]`.
 #[macro_export]
 macro_rules! export_plugin {
     ($($lists:tt)*) => {
@@ -38,8 +38,8 @@ macro_rules! export_plugin {
     };
 }
 
-/// Same as [`export_plugin!`](crate::export_plugin), without an exported symbol: for strategies and
-/// connectors that are part of a program.
+/// Like [`export_plugin!`](crate::export_plugin), but doesn't export a symbol. Use it for strategies and connectors
+/// that are built into a program.
 ///
 /// # Examples
 ///
@@ -118,11 +118,10 @@ macro_rules! __plugin_entry {
     };
 }
 
-/// Makes a type an option that is written as a string: implements `Deserialize` through `FromStr`, and
-/// `JsonSchema`.
+/// Lets a type be written as a string in a config, by implementing `Deserialize` (through `FromStr`) and `JsonSchema`.
 ///
-/// The message of the parse error appears with the place of the option. Further keys of the
-/// [JSON Schema](https://json-schema.org/understanding-json-schema/reference/string) may follow the type.
+/// Parse errors are shown along with the option's location. You can list extra
+/// [JSON Schema](https://json-schema.org/understanding-json-schema/reference/string) keys after the type.
 ///
 /// ```
 /// struct Zone(String);

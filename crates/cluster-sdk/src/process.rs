@@ -1,8 +1,7 @@
-//! Runs commands, with limits for their time and their output.
+//! Runs commands with time and output limits.
 //!
-//! A command has a clean [`Environment`] and its own process group. When the future is dropped, the command
-//! is killed, together with all processes that it started. If the system has `/bin/sh`, the same happens when the
-//! calling process is killed.
+//! Each command gets a clean [`Environment`] and its own process group. Dropping the future kills the command and every
+//! process that it started. On systems with `/bin/sh`, they are also killed if the calling process is.
 
 use std::{
     env,
@@ -31,15 +30,14 @@ use tokio::{
 
 use crate::{Environment, Reason};
 
-/// Bytes at the end of an output that are kept for the reason of a failure.
+/// How many bytes to keep from the end of the output, to explain a failure.
 const TAIL_BYTES_MAX: usize = 4 * 1024;
-/// Lines of a reason, and characters of each line.
+/// How many lines a reason shows, and how many characters of each.
 const REASON_LINES_MAX: usize = 5;
 const REASON_LINE_CHARS_MAX: usize = 300;
-/// Time to read the output after the end of a command. A background process can keep the pipe open
-/// indefinitely.
+/// How long to keep reading output after a command exits. A background process could hold the pipe open forever.
 const OUTPUT_GRACE: Duration = Duration::from_millis(250);
-/// Stack of the thread that waits for the end of a command.
+/// The stack size for the thread that waits for a command to exit.
 const STACK_BYTES: usize = 64 * 1024;
 
 /// A command to run.
@@ -72,39 +70,39 @@ pub struct Command<'a> {
     timeout: Option<Duration>,
 }
 
-/// Error: a command failed.
+/// The error returned when a command fails.
 #[derive(Debug, thiserror::Error)]
 #[error("{program:?} {cause}")]
 #[non_exhaustive]
 pub struct CommandError {
-    /// The program, without its arguments, which can be secret.
+    /// The program, without its arguments, which may be secret.
     pub program: String,
-    /// Cause of the failure.
+    /// Why it failed.
     pub cause: CommandFailure,
 }
 
-/// Cause of a [`CommandError`].
+/// The cause of a [`CommandError`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandFailure {
-    /// The program cannot be started.
+    /// The program couldn't be started.
     #[error("cannot be started: {0}")]
     Start(io::Error),
-    /// The command did not end in time.
+    /// The command didn't finish in time.
     #[error("did not end within {0:?} and was killed")]
     TimedOut(Duration),
-    /// The standard output has more than this number of bytes.
+    /// The command wrote more than this many bytes to standard output.
     #[error("printed more than {0} bytes and was killed")]
     TooMuchOutput(usize),
-    /// A background process keeps the output open, so the output may be incomplete.
+    /// A background process is holding the output open, so it may be incomplete.
     #[error("started a background process that keeps its output open")]
     OutputHeldOpen,
-    /// The exit status is not 0, or a signal ended the command.
+    /// The command exited with a nonzero status, or was killed by a signal.
     #[error("failed with {status}{}", failure_output(output))]
     Failed {
-        /// How the command ended.
+        /// How the command exited.
         status: ExitStatus,
-        /// Last lines of the output, without the values of environment variables.
+        /// The last lines of output, with the values of environment variables redacted.
         output: String,
     },
     /// The system returned an error.
@@ -113,7 +111,7 @@ pub enum CommandFailure {
 }
 
 impl CommandError {
-    /// Returns how to fix the problem, if there is a suggestion.
+    /// Returns a suggested fix, if there is one.
     #[must_use]
     pub fn help(&self) -> Option<&'static str> {
         match &self.cause {
@@ -146,8 +144,9 @@ fn failure_output(output: &str) -> String {
 }
 
 impl<'a> Command<'a> {
-    /// Creates a command from a program with its first arguments, and an environment. It does not use a
-    /// shell. The `PATH` of this environment is searched for the program.
+    /// Creates a command from `words`, which holds the program and its first arguments.
+    ///
+    /// No shell is involved. The program is looked up in the `PATH` of `environment`.
     #[must_use]
     pub fn new(words: &[String], environment: Environment<'a>) -> Self {
         let mut words = words.iter();
@@ -172,7 +171,7 @@ impl<'a> Command<'a> {
         self
     }
 
-    /// Sets an environment variable. Unlike those of the [`Environment`], its value can be part of an error.
+    /// Sets an environment variable. Unlike the values in the [`Environment`], this one isn't redacted from errors.
     #[must_use]
     pub fn env(mut self, name: impl AsRef<OsStr>, value: impl AsRef<OsStr>) -> Self {
         self.command.env(name, value);
@@ -186,26 +185,27 @@ impl<'a> Command<'a> {
         self
     }
 
-    /// Sets the time after which the process group is killed. Default: no limit.
+    /// Sets a timeout, after which the process group is killed. By default, there is none.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
     }
 
-    /// Runs the command, and discards its output. Background processes that it started continue to run.
+    /// Runs the command and discards its output. Any background processes that it started keep running.
     ///
     /// # Errors
-    /// [`CommandError`] if the command fails or is killed.
+    /// Returns a [`CommandError`] if the command fails or is killed.
     pub async fn run(self) -> Result<(), CommandError> {
         self.execute(Purpose::Effect).await.map(drop)
     }
 
-    /// Runs the command, returns its standard output of at most `bytes_max` bytes, and kills all processes
-    /// that it started. An incomplete output is an error.
+    /// Runs the command and returns its standard output, which may be up to `bytes_max` bytes long.
+    ///
+    /// Any processes that it started are killed. Incomplete output is an error.
     ///
     /// # Errors
-    /// [`CommandError`] if the command fails or is killed.
+    /// Returns a [`CommandError`] if the command fails or is killed.
     pub async fn output(self, bytes_max: usize) -> Result<Vec<u8>, CommandError> {
         self.execute(Purpose::Output { bytes_max }).await
     }
@@ -260,9 +260,9 @@ impl<'a> Command<'a> {
         Err(CommandFailure::Failed { status, output: reason })
     }
 
-    /// Returns the last lines of an output, without the values of environment variables.
+    /// Returns the last lines of output, with the values of environment variables redacted.
     fn last_lines(&self, output: &[u8]) -> String {
-        // The values are replaced before lines are cut, because a part of a secret would not be found.
+        // Redact before truncating, or a secret that was cut in half would slip through.
         let text = self.environment.hide(&String::from_utf8_lossy(output));
         let lines = text.lines().rev().map(str::trim).filter(|line| !line.is_empty());
         let printable = |line: &str| -> String {
@@ -275,7 +275,7 @@ impl<'a> Command<'a> {
 }
 
 impl fmt::Debug for Command<'_> {
-    /// Hides the arguments, because they can be secret.
+    /// Omits the arguments, which may be secret.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Command").field("program", &self.program).finish_non_exhaustive()
     }
@@ -287,8 +287,8 @@ enum Purpose {
     Output { bytes_max: usize },
 }
 
-/// Returns the file of a program in the directories of `path`. With a file, the standard library uses
-/// `posix_spawn`. With only a name, it uses `fork`, which takes longer the more memory the daemon has.
+/// Looks up a program in the directories in `path`. Given a file, the standard library uses `posix_spawn`. Given a bare
+/// name, it uses `fork`, which gets slower as the daemon's memory grows.
 fn find_program(name: &str, path: &OsStr) -> Option<PathBuf> {
     if name.contains('/') {
         return None;
@@ -297,16 +297,16 @@ fn find_program(name: &str, path: &OsStr) -> Option<PathBuf> {
     files.find(|file| file.is_file() && access(file, Access::EXEC_OK).is_ok())
 }
 
-/// Writes the standard input of a command.
+/// Writes to a command's standard input.
 async fn write(pipe: Option<OwnedFd>, input: &[u8]) -> Result<(), CommandFailure> {
     if let Some(pipe) = pipe {
-        // An error means that the command does not read all of its input.
+        // An error only means that the command didn't read all of its input.
         Sender::from_owned_fd(pipe)?.write_all(input).await.unwrap_or_default();
     }
     Ok(())
 }
 
-/// The output of a command: all of it, or its end.
+/// A command's output: either all of it, or just the tail.
 struct Capture {
     bytes: Vec<u8>,
     purpose: Purpose,
@@ -335,16 +335,16 @@ impl Capture {
     }
 }
 
-/// The processes of a command. They are killed if this is dropped before the command has ended.
+/// A command's processes, which are killed if this is dropped before the command exits.
 struct ProcessGroup {
     leader: Pid,
-    /// Whether the command was reaped. Then its ID can belong to another process.
+    /// Whether the command has been reaped, after which its PID may be reused.
     is_reaped: Arc<Mutex<bool>>,
 }
 
 impl ProcessGroup {
-    /// Waits for the end of a command in a thread. The command is therefore reaped even if the runtime ends
-    /// first, and no signal handler is necessary, which plugins must not install.
+    /// Waits for a command to exit, on a separate thread. That way it is reaped even if the runtime shuts down first,
+    /// and we don't need a signal handler, which plugins must not install.
     fn wait_in_thread(
         mut child: Child,
         purpose: Purpose,
@@ -362,7 +362,7 @@ impl ProcessGroup {
             if purpose != Purpose::Effect {
                 kill(leader);
             }
-            // The guard must not see the end of its input, because background processes may continue.
+            // Kill the guard before it sees EOF, since background processes may be allowed to keep running.
             drop(guard.and_then(|mut guard| guard.kill().and_then(|()| guard.wait())));
             let status = exited.map_err(io::Error::from).and_then(|_| child.wait());
             *is_reaped = true;
@@ -383,8 +383,8 @@ impl Drop for ProcessGroup {
     }
 }
 
-/// Starts a process that kills a group when its own input ends, which is the end of this process. Unlike
-/// `PR_SET_PDEATHSIG`, it also reaches the children of a script, and works on macOS.
+/// Starts a guard process that kills the group when its stdin closes, which happens when this process exits. Unlike
+/// `PR_SET_PDEATHSIG`, this also reaches a script's children, and works on macOS.
 fn start_guard(group: Pid) -> io::Result<Child> {
     let mut guard = std::process::Command::new("/bin/sh");
     guard.args(["-c", "read line; kill -s KILL 0"]).env_clear().process_group(group.as_raw_pid());
@@ -392,7 +392,7 @@ fn start_guard(group: Pid) -> io::Result<Child> {
 }
 
 fn kill(group: Pid) {
-    // The only possible error is that all processes of the group have ended.
+    // This can only fail if every process in the group has already exited.
     kill_process_group(group, Signal::KILL).unwrap_or_default();
 }
 

@@ -1,4 +1,4 @@
-//! Trait for strategies whose nodes meet in a store, such as a database.
+//! The trait for strategies whose nodes find each other through a store, such as a database.
 
 pub(crate) mod protocol;
 mod runtime;
@@ -13,24 +13,23 @@ use serde::de::DeserializeOwned;
 pub(crate) use self::runtime::{diagnose, run};
 use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
 
-/// Strategy whose nodes meet in a store: each node writes an entry, and reads the entries of the others.
+/// A strategy whose nodes find each other through a store: each writes its own entry and reads everyone else's.
 ///
-/// The value of the type is a connection to the store. The SDK decides when to use it:
+/// The implementing type represents a connection to the store, and the SDK decides when to use it:
 ///
 /// - After each [`connect`](Registry::connect), it calls [`list`](Registry::list) **before**
-///   [`announce`](Registry::announce). The first node of a cluster therefore lists a store that no node has written to.
-/// - It announces the local node at an [interval](Registry::interval) that varies, and when the node changes.
-///   This is the *renewal* of its entry. The counter `heartbeats` shows the number of attempts.
-/// - If an operation fails, or takes longer than 5 s, it drops the connection. It connects again with growing
-///   delays of at most one interval. A single error, such as the end of an idle connection, is no outage.
-/// - An outage of the store changes no member. After an outage, all nodes have time to renew their entries.
-/// - A node whose entry expires is silent. A node that leaves is removed immediately.
-/// - A lost node is connected again when it answers the failure detector, or when its entry has outlasted two
-///   intervals. So a node of another cluster cannot take the place of a crashed one.
-/// - An invalid entry is skipped. The topology shows the reason.
-/// - If two processes use one name, the later one is the member. The topology of the other shows the
-///   conflict.
-/// - `cluster-host discover` and `doctor` only read.
+///   [`announce`](Registry::announce). A cluster's first node therefore lists a store that nobody has written to.
+/// - It announces the local node at a jittered [interval](Registry::interval), and whenever the node changes. This
+///   *renews* the node's entry. The `heartbeats` counter tracks the attempts.
+/// - If an operation fails or takes longer than 5 s, it drops the connection and reconnects, with backoff capped at one
+///   interval. A single error, such as an idle connection being closed, doesn't count as an outage.
+/// - A store outage doesn't affect any member, and afterwards every node gets time to renew its entry.
+/// - A node whose entry expires counts as silent. A node that leaves is removed immediately.
+/// - A lost node is reconnected once it answers the failure detector, or once its entry has outlasted three intervals.
+///   This keeps a node from another cluster from taking a crashed node's place.
+/// - Invalid entries are skipped, and the topology's status says why.
+/// - If two processes use the same name, the newer one becomes the member, and the other's topology shows the conflict.
+/// - `cluster-host discover` and `doctor` never write to the store.
 ///
 /// Test your registry against its real store with `cluster_sdk::testing::check_registry`.
 ///
@@ -78,83 +77,84 @@ use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait Registry: Sized + 'static {
-    /// Name in the configuration: `strategy = "NAME"`. Allowed are lower case letters, digits, `-` and `_`.
+    /// The name that selects this strategy in the configuration: `strategy = "NAME"`. It may contain lowercase letters,
+    /// digits, `-` and `_`.
     const NAME: &'static str;
-    /// Options of the strategy. Users see the doc comments of the type and its fields.
+    /// The strategy's options. The doc comments on this type and its fields are shown to users.
     type Config: DeserializeOwned + JsonSchema;
-    /// Default time between two renewals, and between two lists.
+    /// The default time between renewals, and between lists.
     const INTERVAL: Duration = Duration::from_secs(3);
 
-    /// Returns the time between two renewals, for strategies with an option for it. All nodes need the
-    /// same.
+    /// Returns the time between renewals. Override this to make it configurable. All nodes must use the same value.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {
         let _: &Self::Config = config;
         Self::INTERVAL
     }
 
-    /// Returns errors of a config that its types cannot express.
+    /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
         let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
-    /// Connects to the store. Entries of clusters with other names must not be visible. Do not write
-    /// anything.
+    /// Connects to the store, without writing anything. The connection must only see the entries of `cluster`.
     ///
     /// # Errors
-    /// Any error that prevents the connection.
+    /// Return an error if you can't connect.
     fn connect(config: &Self::Config, cluster: &str) -> impl Future<Output = Result<Self>>;
 
-    /// Writes the entry of a node, or renews it. The entry expires after `ttl`, by the clock of the store.
-    /// Write all of the node: it implements `Serialize`. If the store has an entry of the same name with a
-    /// greater [incarnation](Node::incarnation), keep that entry, unless it has expired or [has
-    /// left](Node::has_left).
+    /// Writes or renews a node's entry, which must expire after `ttl` by the store's clock.
+    ///
+    /// Store the whole node; it implements `Serialize`. If the store already has an entry with the same name and a
+    /// higher [incarnation](Node::incarnation), keep that one unless it has expired or [has left](Node::has_left).
     ///
     /// # Errors
-    /// Any error that prevents it.
+    /// Return an error if the entry can't be written.
     fn announce(&mut self, node: &Node, ttl: Duration) -> impl Future<Output = Result<()>>;
 
-    /// Marks the entry of a node that leaves, so that [`list`](Registry::list) returns it
-    /// [as left](Node::with_left) until `ttl` is over. The default announces the node in that form.
+    /// Marks a departing node's entry, so that [`list`](Registry::list) returns it [as left](Node::with_left) until
+    /// `ttl` runs out.
+    ///
+    /// The default implementation announces the node in that form.
     ///
     /// # Errors
-    /// Any error that prevents it.
+    /// Return an error if the entry can't be marked.
     fn withdraw(&mut self, node: &Node, ttl: Duration) -> impl Future<Output = Result<()>> {
         async move { self.announce(&node.clone().with_left(), ttl).await }
     }
 
-    /// Returns all entries that have not expired. An entry that cannot be decoded is an `Err` in the list,
-    /// and names its key.
+    /// Returns all unexpired entries. If an entry can't be decoded, put an `Err` that names its key in the list.
     ///
     /// This runs before the first [`announce`](Registry::announce). If your table, bucket or directory doesn't exist
     /// yet, return an empty list: after an error, no node would ever get to create it.
     ///
     /// # Errors
-    /// Any error that prevents it. Do not return an empty list instead. Also return an error if no living
-    /// node has an entry and the store refuses writes: a daemon without a node has no other way to notice
-    /// that outage.
+    /// Return an error if you can't read the entries, never an empty list. Also return one if no live node has an entry
+    /// and the store is refusing writes, because a daemon without a node has no other way to notice that outage.
     fn list(&mut self) -> impl Future<Output = Result<Vec<Result<Node>>>>;
 
-    /// Waits until an entry may have changed, if the store can notify. The list is then read immediately.
-    /// Otherwise, a change is found after one interval. The future is often dropped and created again, and
-    /// must lose no notification then.
+    /// Waits until an entry may have changed. Implement this if your store supports notifications.
     ///
-    /// Ignore renewals, which write an entry again without changing it. Otherwise, each renewal makes every node read
-    /// the list, and the load on the store grows with the square of the number of nodes.
+    /// When it returns, the SDK reads the list right away. Without it, changes take an interval to be
+    /// noticed. The future must be cancel safe: it is often dropped and recreated, and must not lose a
+    /// notification when that happens.
+    ///
+    /// Ignore renewals, which rewrite an entry without changing it. Otherwise, each renewal makes every node read the
+    /// list, and the load on the store grows quadratically with the number of nodes.
     ///
     /// # Errors
-    /// The connection is lost.
+    /// Return an error if the connection is lost.
     fn changed(&mut self) -> impl Future<Output = Result<()>> {
         std::future::pending()
     }
 
-    /// Returns what is wrong with a connection that works, such as missing encryption. The SDK calls it after
+    /// Returns any problems with a working connection, such as missing encryption. The SDK calls this after
     /// each operation.
     ///
-    /// The topology shows a [warning](Check::warn) as a note, and is degraded while a check
-    /// [fails](Check::fail). The entries are used in both cases. `doctor` prints all checks.
+    /// A [warning](Check::warn) appears as a note in the topology's status, and a [failure](Check::fail) marks the
+    /// topology as degraded. The entries are used either way. `doctor` prints every check.
     #[must_use]
     fn checks(&self) -> Vec<Check> {
         Vec::new()

@@ -1,4 +1,4 @@
-//! Runs an instance on its thread, and reports its end.
+//! Runs an instance on its thread, and reports how it exited.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,10 +25,10 @@ use crate::{
     log,
 };
 
-/// Minimum interval between two reports of counters.
+/// The minimum time between counter updates.
 const COUNTERS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Settings for the thread of an instance.
+/// The settings for an instance's thread.
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) log_level: String,
@@ -37,7 +37,7 @@ pub(crate) struct Settings {
     pub(crate) clock: Clock,
 }
 
-/// Runs an instance. `exited` is always the last call.
+/// Runs an instance. Its last call to the host is always `exited`.
 pub(crate) fn run(
     export: &'static ExportDef,
     config: Value,
@@ -58,7 +58,7 @@ pub(crate) fn run(
     shared.send_counters();
     shared.host.exited(kind, reason.as_ref());
     drop(forwarding);
-    // From now on, calls of this thread are counted again.
+    // From here on, this thread's calls are counted again.
     drop(own_thread);
     shared.host.close();
 }
@@ -79,7 +79,7 @@ fn work(
     let tasks = LocalSet::new();
     let context = Context::new(Arc::clone(shared));
     if let Some(interval) = settings.keep_alive {
-        // The first keep-alive is sent before any code of the plugin runs.
+        // Send the first keep-alive before any plugin code runs.
         shared.host.keep_alive();
         tasks.spawn_local(send_keep_alives(Arc::clone(shared), interval));
     }
@@ -95,7 +95,7 @@ fn work(
     });
     // A panic in a destructor must not hide the result.
     let dropped = guarded(|| drop(tasks));
-    // Does not wait for blocking calls, such as lookups of names.
+    // Don't wait for blocking calls, such as DNS lookups.
     runtime.shutdown_background();
     ended.and_then(|ended| dropped.map(|()| ended))
 }

@@ -12,7 +12,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
 
-/// Maximum size of a secret in bytes.
+/// The maximum size of a secret, in bytes.
 pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
 
 /// Secret in a config: `"inline"`, `{ file = "/run/secrets/key" }` or `{ env = "KEY" }`.
@@ -37,16 +37,16 @@ enum Source {
     Env(String),
 }
 
-/// Error: a secret cannot be read. The message names its source, not its value.
+/// The error returned when a secret can't be read. The message names its source, never its value.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
     /// The file cannot be read.
     #[error("secret file {path:?} cannot be read")]
     File {
-        /// Path of the file.
+        /// The file's path.
         path: PathBuf,
-        /// Cause.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
@@ -56,7 +56,7 @@ pub enum SecretError {
     /// The environment variable is not set.
     #[error("environment variable {0:?} of a secret is not set")]
     Unset(String),
-    /// The value has more than [`SECRET_BYTES_MAX`] bytes.
+    /// The value is longer than [`SECRET_BYTES_MAX`] bytes.
     #[error("secret in {0} has more than {SECRET_BYTES_MAX} bytes")]
     TooLarge(String),
     /// The value is not UTF-8.
@@ -74,23 +74,25 @@ impl Secret {
         Self(Source::Inline(value.into()))
     }
 
-    /// Creates a secret whose value is the content of a file.
+    /// Creates a secret that is read from a file.
     #[must_use]
     pub fn file(path: impl Into<PathBuf>) -> Self {
         Self(Source::File(path.into()))
     }
 
-    /// Creates a secret whose value is an environment variable.
+    /// Creates a secret that is read from an environment variable.
     #[must_use]
     pub fn env(name: impl Into<String>) -> Self {
         Self(Source::Env(name.into()))
     }
 
-    /// Reads the value. Files are read again for each call, so that a new secret needs no restart. One
-    /// newline at the end of a file is removed.
+    /// Reads the secret's value.
+    ///
+    /// Files are reread on every call, so you can rotate a secret without a restart. One trailing newline is stripped
+    /// from a file.
     ///
     /// # Errors
-    /// [`SecretError`] if the source is missing, empty, too large or not UTF-8.
+    /// Returns a [`SecretError`] if the source is missing, empty, too large or not UTF-8.
     pub fn reveal(&self) -> Result<String, SecretError> {
         let value = match &self.0 {
             Source::Inline(value) => value.clone(),
@@ -110,13 +112,13 @@ impl Secret {
         Ok(value)
     }
 
-    /// Returns the path, if the secret is the content of a file.
+    /// Returns the path, if the secret comes from a file.
     #[must_use]
     pub fn path(&self) -> Option<&Path> {
         if let Source::File(path) = &self.0 { Some(path) } else { None }
     }
 
-    /// Returns a description of the source without the value, such as the path of the file, for messages.
+    /// Describes where the secret comes from, such as its file path, without revealing it. Use this in messages.
     #[must_use]
     pub fn source(&self) -> String {
         match &self.0 {
@@ -128,13 +130,13 @@ impl Secret {
 
     fn read_file(&self, path: &PathBuf) -> Result<String, SecretError> {
         let failed = |source| SecretError::File { path: path.clone(), source };
-        // Checked before opening: opening a pipe would wait for its writer. Mounted secrets are symbolic
-        // links.
+        // Check before opening, because opening a pipe blocks until it has a writer. Follow symlinks, since that is how
+        // secrets are mounted.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
             return Err(SecretError::NotAFile(path.clone()));
         }
         let mut bytes = Vec::new();
-        // The limit, a newline that is removed, and one byte that shows that there is more.
+        // Read up to the limit, plus a trailing newline, plus one byte to detect an oversized file.
         let file = File::open(path).map_err(failed)?;
         file.take(SECRET_BYTES_MAX + 2).read_to_end(&mut bytes).map_err(failed)?;
         let text = String::from_utf8(bytes).map_err(|_not_text| SecretError::NotUtf8(self.source()))?;
@@ -162,9 +164,9 @@ impl Serialize for Secret {
 }
 
 impl<'de> Deserialize<'de> for Secret {
-    /// The derived implementation would print an unexpected value.
+    /// Written by hand, because a derived implementation would print unexpected values.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        // Serde's own errors quote the value. Even a number is still a secret, whose quotes were forgotten.
+        // Serde's own errors quote the value, and even a number may be a secret that someone forgot to quote.
         let source = Source::parse(Value::deserialize(deserializer)?);
         source.map(Self).map_err(de::Error::custom)
     }

@@ -1,4 +1,4 @@
-//! Trait for strategies that watch a source.
+//! The trait for strategies that watch a source.
 
 use std::future::Future;
 
@@ -8,9 +8,9 @@ use serde::de::DeserializeOwned;
 
 use crate::{config::ConfigError, context::Context, diagnosis::Check, local::LocalNode};
 
-/// Strategy that reports nodes at any time, for example because it watches an API or listens to the network.
+/// A strategy that reports nodes whenever it likes, for example by watching an API or listening on the network.
 ///
-/// If a strategy looks up its nodes at an interval, [`Discover`](crate::Discover) is simpler.
+/// If you only need to poll for nodes, [`Discover`](crate::Discover) is simpler.
 ///
 /// ```
 /// use cluster_sdk::{Context, Node, Result, Strategy, View, schemars, serde};
@@ -38,33 +38,38 @@ use crate::{config::ConfigError, context::Context, diagnosis::Check, local::Loca
 /// cluster_sdk::plugin!(strategies: [Fixed]);
 /// ```
 pub trait Strategy: Sized + 'static {
-    /// Name in the configuration: `strategy = "NAME"`. Allowed are lower case letters, digits, `-` and `_`.
+    /// The name that selects this strategy in the configuration: `strategy = "NAME"`. It may contain lowercase letters,
+    /// digits, `-` and `_`.
     const NAME: &'static str;
-    /// Options of the strategy. Users see the doc comments of the type and its fields.
+    /// The strategy's options. The doc comments on this type and its fields are shown to users.
     type Config: DeserializeOwned + JsonSchema;
-    /// Whether the strategy sends [`LocalNode::description`] to the other nodes. If no strategy does, checks
-    /// and draining need the failure detector, and `cluster-host check` warns without it.
+    /// Whether the strategy sends [`LocalNode::description`] to the other nodes.
+    ///
+    /// If no strategy does, health checks and draining depend on the failure detector, and `cluster-host check` warns
+    /// if that is off.
     const ANNOUNCES_LOCAL_NODE: bool = false;
 
-    /// Returns errors of a config that its types cannot express.
+    /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
         let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
-    /// Runs the strategy. When the topology stops, the future is dropped. The strategy has its own thread and
-    /// current-thread runtime: neither the future nor tasks of [`tokio::task::spawn_local`] must be `Send`.
-    /// Use [`tokio::task::spawn_blocking`] for blocking work.
+    /// Runs the strategy. The future is dropped when the topology stops.
+    ///
+    /// Each strategy has its own thread and current-thread runtime, so neither this future nor tasks started with
+    /// [`tokio::task::spawn_local`] need to be `Send`. Use [`tokio::task::spawn_blocking`] for blocking work.
     ///
     /// # Errors
-    /// An error ends this instance. The daemon restarts it with exponential backoff, and the reported nodes
-    /// stay members.
+    /// Returning an error ends this instance, and the daemon restarts it with exponential backoff. Nodes that were
+    /// already reported remain members.
     fn run(config: Self::Config, ctx: Context) -> impl Future<Output = Result<()>>;
 
-    /// Returns checks for `cluster-host doctor` that explain why no nodes are found, from the config to the
-    /// source. It runs instead of [`Strategy::run`], for a few seconds, and must not announce the local node.
-    /// Without further checks, return an empty list.
+    /// Returns checks that help `cluster-host doctor` explain why no nodes are found.
+    ///
+    /// Work outwards from the config to the source, or return an empty list if you have nothing to check. This runs
+    /// instead of [`Strategy::run`], has a few seconds to finish, and must not announce the local node.
     fn diagnose(config: &Self::Config, local: &LocalNode) -> impl Future<Output = Vec<Check>> {
         let _: (&Self::Config, &LocalNode) = (config, local);
         std::future::ready(Vec::new())

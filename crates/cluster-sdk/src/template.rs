@@ -1,4 +1,4 @@
-//! Templates for the names of nodes: `"{basename}@{ip}"`.
+//! Templates for node names, such as `"{basename}@{ip}"`.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 pub use self::values::TemplateValues;
 use crate::config;
 
-/// Stands for the key of a family of placeholders in messages: `{tag.NAME}`.
+/// Stands in for the key of a prefixed placeholder in messages, as in `{tag.NAME}`.
 const KEY_SHOWN: &str = "NAME";
 
 /// Template for the names of nodes in a config, such as `"{basename}@{ip}"` or `"{tag.Name}@{ip}"`. Use
@@ -62,7 +62,7 @@ pub struct NameTemplate<P = AnyPlaceholder> {
     possible: PhantomData<fn() -> P>,
 }
 
-/// Defines the placeholders of a [`NameTemplate`]. Any type can implement it, such as the strategy.
+/// Defines which placeholders a [`NameTemplate`] allows. You can implement it on any type, such as your strategy.
 ///
 /// # Examples
 ///
@@ -80,12 +80,12 @@ pub struct NameTemplate<P = AnyPlaceholder> {
 /// # Ok::<(), cluster_sdk::NameTemplateError>(())
 /// ```
 pub trait Placeholders {
-    /// Names of the placeholders, without braces. A name that ends with a dot allows all names with this
-    /// prefix: `tag.` allows `{tag.Name}`. An empty list allows any name.
+    /// The placeholder names, without braces. A name that ends in a dot is a prefix, so `tag.` allows `{tag.Name}`. An
+    /// empty list allows any name.
     const POSSIBLE: &'static [&'static str];
 }
 
-/// Allows all placeholders, for sources with unknown keys.
+/// Allows any placeholder, for sources whose keys aren't known in advance.
 ///
 /// # Examples
 ///
@@ -100,7 +100,7 @@ pub trait Placeholders {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AnyPlaceholder {}
 
-/// Error: a template is not valid.
+/// The error returned when a template is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameTemplateError {
@@ -113,11 +113,11 @@ pub enum NameTemplateError {
     /// The placeholder does not exist.
     #[error("{template:?} has an unknown placeholder `{{{placeholder}}}`{suggestion}")]
     Unknown {
-        /// Text of the template.
+        /// The template's text.
         template: String,
-        /// Name of the placeholder.
+        /// The placeholder's name.
         placeholder: String,
-        /// Possible placeholders.
+        /// The placeholders that are allowed.
         suggestion: Suggestion,
     },
     /// The text before or after the `@` is missing.
@@ -126,19 +126,20 @@ pub enum NameTemplateError {
     /// The result would not be a valid name.
     #[error("{template:?} does not produce valid node names: {error}")]
     Name {
-        /// Text of the template.
+        /// The template's text.
         template: String,
-        /// Reason, with an `x` for each value.
+        /// Why the name is invalid, with `x` substituted for each value.
         error: NameError,
     },
 }
 
-/// Similar placeholder and all possible ones, for the end of a message.
+/// The closest matching placeholder and a list of all allowed ones, to append to a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suggestion(String);
 
-/// Error: a node has no valid name. Leave it out of the report, and call
-/// [`Context::degraded`](crate::Context::degraded) or
+/// The error returned when a template can't produce a valid name for a node.
+///
+/// Leave the node out of the report, and call [`Context::degraded`](crate::Context::degraded) or
 /// [`Context::healthy_with_note`](crate::Context::healthy_with_note).
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -146,9 +147,9 @@ pub enum UnnamedError {
     /// The value is missing or empty.
     #[error("no value for `{placeholder}`, which the name {template:?} requires")]
     Missing {
-        /// Text of the template.
+        /// The template's text.
         template: String,
-        /// Name of the placeholder, without braces.
+        /// The placeholder's name, without braces.
         placeholder: String,
     },
     /// The result is not a valid name.
@@ -163,10 +164,10 @@ enum Part {
 }
 
 impl<P: Placeholders> NameTemplate<P> {
-    /// Creates a template from a constant, for a default.
+    /// Creates a template from a constant, for use as a default.
     ///
     /// # Panics
-    /// If the template is not valid. Test it by parsing a config without this option.
+    /// Panics if the template is invalid. To test yours, parse a config that omits the option.
     #[must_use]
     #[track_caller]
     #[expect(clippy::panic, reason = "an invalid template in the program is a bug")]
@@ -176,10 +177,10 @@ impl<P: Placeholders> NameTemplate<P> {
 }
 
 impl<P> NameTemplate<P> {
-    /// Returns the name of a node with these values: `[(&str, &str)]`, a map, or a JSON object.
+    /// Builds a node's name from `values`, which can be a `[(&str, &str)]`, a map or a JSON object.
     ///
     /// # Errors
-    /// [`UnnamedError`].
+    /// Returns an [`UnnamedError`] if a value is missing or empty, or the result isn't a valid name.
     pub fn name(&self, values: &(impl TemplateValues + ?Sized)) -> Result<NodeName, UnnamedError> {
         let mut name = String::new();
         for part in &self.parts {
@@ -197,13 +198,13 @@ impl<P> NameTemplate<P> {
         Ok(NodeName::try_new(&name)?)
     }
 
-    /// Returns the text of the template.
+    /// Returns the template's text.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// Returns the names of the placeholders, in order.
+    /// Returns the placeholder names, in order.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         self.parts.iter().filter_map(|part| match part {
             Part::Placeholder(name) => Some(name.as_str()),
@@ -309,7 +310,7 @@ impl Suggestion {
         if possible.is_empty() {
             return Self(String::new());
         }
-        // A placeholder with a prefix is compared with the same key.
+        // Give prefixed placeholders the same key as the unknown one before comparing them.
         let key =
             unknown.split_once('.').map(|(_, key)| key).filter(|key| !key.is_empty()).unwrap_or(KEY_SHOWN);
         let like: Vec<String> = possible.iter().map(|name| shown(name, key)).collect();
@@ -326,7 +327,7 @@ impl fmt::Display for Suggestion {
     }
 }
 
-/// Returns the texts and placeholders in order, or `None` if the braces do not match.
+/// Splits a template into literal text and placeholders. Returns `None` if the braces don't match.
 fn split(text: &str) -> Option<Vec<Part>> {
     let mut parts = Vec::new();
     let mut rest = text;
@@ -361,7 +362,7 @@ fn is_possible(possible: &[&str], name: &str) -> bool {
     possible.is_empty() || possible.iter().copied().any(fits)
 }
 
-/// Formats a placeholder. A placeholder with a prefix gets this key.
+/// Formats a placeholder, appending `key` if it is a prefix.
 fn shown(name: &str, key: &str) -> String {
     if name.ends_with('.') { format!("{{{name}{key}}}") } else { format!("{{{name}}}") }
 }

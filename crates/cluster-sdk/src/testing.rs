@@ -1,4 +1,4 @@
-//! Runs a strategy or connector in a test, through the same function tables as the daemon.
+//! Runs a strategy or connector in a test, through the same function tables that the daemon uses.
 //!
 //! ```
 //! use cluster_sdk::{Context, Node, Result, Strategy, View, schemars, serde, testing::TestHost};
@@ -28,30 +28,29 @@
 //! let wrong = TestHost::strategy::<Fixed>(serde_json::json!({ "host": ["a@h"] })).unwrap_err();
 //! assert!(wrong.to_string().contains("host: unknown key; did you mean `hosts`?"));
 //!
-//! // An error of the strategy ends the instance.
+//! // If the strategy returns an error, the instance exits.
 //! let host = TestHost::strategy::<Fixed>(serde_json::json!({ "hosts": ["nonsense"] }))?;
 //! assert_eq!(host.exit()?.to_string(), "failed: node name \"nonsense\" is not of the form name@host");
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! Methods of [`TestHost`]:
+//! [`TestHost`] has methods for:
 //!
-//! - **Reports of a strategy:** [`next_view`](TestHost::next_view), [`next_report`](TestHost::next_report),
+//! - **Strategy reports:** [`next_view`](TestHost::next_view), [`next_report`](TestHost::next_report),
 //!   [`wait_for_report`](TestHost::wait_for_report)
-//! - **Reports of a connector:** [`next_connection_change`](TestHost::next_connection_change),
+//! - **Connector reports:** [`next_connection_change`](TestHost::next_connection_change),
 //!   [`wait_for_connections`](TestHost::wait_for_connections),
 //!   [`next_availability`](TestHost::next_availability), [`next_local`](TestHost::next_local)
-//! - **Operations of a connector:** [`perform`](TestHost::perform), or [`submit`](TestHost::submit),
+//! - **Connector operations:** [`perform`](TestHost::perform), or [`submit`](TestHost::submit),
 //!   [`cancel`](TestHost::cancel), [`outcome`](TestHost::outcome)
-//! - **Status and log:** [`status`](TestHost::status), [`wait_for_status`](TestHost::wait_for_status),
+//! - **Status and logs:** [`status`](TestHost::status), [`wait_for_status`](TestHost::wait_for_status),
 //!   [`wait_for_log`](TestHost::wait_for_log)
-//! - **End:** [`stop`](TestHost::stop), [`exit`](TestHost::exit)
+//! - **Shutdown:** [`stop`](TestHost::stop), [`exit`](TestHost::exit)
 //!
-//! The methods wait for events, for at most [`WAIT_MAX`]. Their errors contain the last status and the log.
-//! They block the thread: run a mock server on another thread, or use a multi-threaded runtime.
+//! Methods that wait for an event give up after [`WAIT_MAX`], with an error that includes the latest status and the
+//! log. They block the calling thread, so run any mock server on another thread, or use a multi-threaded runtime.
 //!
-//! With `TestOptions::with_fake_clock`, tests of intervals, delays and deadlines take
-//! no time.
+//! To test intervals, delays and deadlines without waiting for them, use `TestOptions::with_fake_clock`.
 //!
 //! For a [`Registry`], [`check_registry`] is a ready-made test of everything that its store must do.
 
@@ -78,16 +77,16 @@ use crate::{
     },
 };
 
-/// Timeout of each method that waits, in real time. It is long enough for a busy machine.
+/// How long a method waits before giving up, in real time. It is generous enough for a busy machine.
 pub const WAIT_MAX: Duration = Duration::from_secs(20);
-/// Timeout of each method that waits, in the time of a fake clock.
+/// How long a method waits before giving up, in fake time.
 pub const FAKE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
-/// Deadline for the end of an instance.
+/// The grace period for stopping an instance.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
 
 const STUCK: &str = "the thread of the instance is blocked";
 
-/// Host for one instance. The instance is stopped when the host is dropped.
+/// Hosts one instance in a test. Dropping the host stops the instance.
 ///
 /// ```
 /// use cluster_sdk::{Connector, ConnectorContext, Node, NodeName, Operation, Outcome, Result};
@@ -142,7 +141,7 @@ impl TestHost {
     /// Starts a [`Strategy`] with the default [`TestOptions`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn strategy<S: Strategy>(config: Value) -> Result<Self, PluginError> {
         TestOptions::default().strategy::<S>(config)
     }
@@ -150,7 +149,7 @@ impl TestHost {
     /// Starts a [`Discover`] with the default [`TestOptions`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn discover<D: Discover>(config: Value) -> Result<Self, PluginError> {
         TestOptions::default().discover::<D>(config)
     }
@@ -158,7 +157,7 @@ impl TestHost {
     /// Starts a [`Registry`] with the default [`TestOptions`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn registry<R: Registry>(config: Value) -> Result<Self, PluginError> {
         TestOptions::default().registry::<R>(config)
     }
@@ -166,7 +165,7 @@ impl TestHost {
     /// Starts a [`Connector`] with the default [`TestOptions`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn connector<C: Connector>(config: Value) -> Result<Self, PluginError> {
         TestOptions::default().connector::<C>(config)
     }
@@ -174,15 +173,15 @@ impl TestHost {
     /// Waits for the next report.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no report arrives in time.
     pub fn next_report(&self) -> Result<Report, WaitError> {
         self.wait("report", |events| events.reports.pop_front())
     }
 
-    /// Waits for the next [`View`], which may be partial. Skips reports of changes.
+    /// Waits for the next [`View`], which may be partial. Reports that only carry changes are skipped.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no view arrives in time.
     pub fn next_view(&self) -> Result<View, WaitError> {
         self.wait("view", |events| {
             while let Some(report) = events.reports.pop_front() {
@@ -194,10 +193,10 @@ impl TestHost {
         })
     }
 
-    /// Waits for a report that matches a predicate, and skips the others.
+    /// Waits for a report that matches a predicate, skipping any that don't.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no matching report arrives in time.
     pub fn wait_for_report(&self, is_wanted: impl Fn(&Report) -> bool) -> Result<Report, WaitError> {
         self.wait("report with this condition", |events| {
             while let Some(report) = events.reports.pop_front() {
@@ -209,28 +208,28 @@ impl TestHost {
         })
     }
 
-    /// Returns the reports that were not returned yet, without waiting.
+    /// Takes all reports that haven't been returned yet, without waiting.
     #[must_use]
     pub fn reports(&self) -> Vec<Report> {
         self.recorder.look(|events| events.reports.drain(..).collect())
     }
 
-    /// Returns the last status.
+    /// Returns the latest status.
     #[must_use]
     pub fn status(&self) -> Option<InstanceStatus> {
         self.recorder.look(|events| events.statuses.last().cloned())
     }
 
-    /// Returns all statuses, oldest first. A change of the counters also is a new status.
+    /// Returns every status so far, oldest first. A counter update also counts as a new status.
     #[must_use]
     pub fn statuses(&self) -> Vec<InstanceStatus> {
         self.recorder.look(|events| events.statuses.clone())
     }
 
-    /// Waits until the last status matches a predicate.
+    /// Waits until the latest status matches a predicate.
     ///
     /// # Errors
-    /// [`WaitError`] if this does not happen in time.
+    /// Returns a [`WaitError`] if that doesn't happen in time.
     pub fn wait_for_status(
         &self,
         is_wanted: impl Fn(&InstanceStatus) -> bool,
@@ -246,20 +245,20 @@ impl TestHost {
         self.recorder.look(|events| events.logs.clone())
     }
 
-    /// Waits for a log line that contains a text.
+    /// Waits for a log line that contains `text`.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no such line is logged in time.
     pub fn wait_for_log(&self, text: &str) -> Result<LogLine, WaitError> {
         self.wait(&format!("log line with {text:?}"), |events| {
             events.logs.iter().find(|line| line.message.contains(text)).cloned()
         })
     }
 
-    /// Starts an operation of a connector with the deadline `within`, and returns its ID.
+    /// Starts a connector operation with the timeout `within`, and returns its ID.
     ///
     /// # Errors
-    /// [`NotRunning`] if the instance has ended, or is not a connector.
+    /// Returns [`NotRunning`] if the instance has exited or isn't a connector.
     pub fn submit(&self, operation: &Operation, within: Duration) -> Result<u64, NotRunning> {
         let op = self.next_op.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         self.running.submit(op, operation, within)?;
@@ -269,15 +268,15 @@ impl TestHost {
     /// Waits for the result of an operation.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no result arrives in time.
     pub fn outcome(&self, op: u64) -> Result<OperationOutcome, WaitError> {
         self.wait(&format!("outcome of operation {op}"), |events| events.outcomes.remove(&op))
     }
 
-    /// Runs an operation of a connector, and returns its result.
+    /// Runs a connector operation and waits for its result.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no result arrives in time.
     pub fn perform(&self, operation: &Operation) -> Result<OperationOutcome, WaitError> {
         match self.submit(operation, WAIT_MAX) {
             Ok(op) => self.outcome(op),
@@ -290,10 +289,10 @@ impl TestHost {
         self.running.cancel(op);
     }
 
-    /// Waits for the next change of a connection.
+    /// Waits for the next connection to open or close.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if that doesn't happen in time.
     pub fn next_connection_change(&self) -> Result<ConnectionChange, WaitError> {
         self.wait("change of a connection", |events| events.connection_changes.pop_front())
     }
@@ -301,7 +300,7 @@ impl TestHost {
     /// Waits until the list of open connections matches a predicate.
     ///
     /// # Errors
-    /// [`WaitError`] if this does not happen in time.
+    /// Returns a [`WaitError`] if that doesn't happen in time.
     pub fn wait_for_connections(
         &self,
         is_wanted: impl Fn(&[cluster_core::NodeName]) -> bool,
@@ -315,62 +314,62 @@ impl TestHost {
     /// Waits until the connector reports whether it can connect to nodes.
     ///
     /// # Errors
-    /// [`WaitError`] if there is no report in time.
+    /// Returns a [`WaitError`] if no report arrives in time.
     pub fn next_availability(&self) -> Result<Result<(), Reason>, WaitError> {
         self.wait("change of the availability", |events| events.availability.pop_front())
     }
 
-    /// Waits for the next state of the local node.
+    /// Waits for the next report on the local node's state.
     ///
     /// # Errors
-    /// [`WaitError`] if there is none in time.
+    /// Returns a [`WaitError`] if no report arrives in time.
     pub fn next_local(&self) -> Result<LocalReport, WaitError> {
         self.wait("state of the local node", |events| events.local.pop_front())
     }
 
-    /// Changes the local node.
+    /// Tells the instance that the local node has changed.
     pub fn update(&self, local: &LocalNode) {
         self.running.update(local);
     }
 
-    /// Requests the end of the instance, without waiting. `within` is its grace period.
+    /// Asks the instance to stop, without waiting for it. `within` is the grace period.
     pub fn request_stop(&self, reason: StopReason, within: Duration) {
         self.running.stop(reason, within);
     }
 
-    /// Stops the instance, and waits for its end. The local node leaves the cluster.
+    /// Stops the instance as if the local node were leaving the cluster, and waits for it to exit.
     ///
     /// # Errors
-    /// [`WaitError`] if it does not end in time.
+    /// Returns a [`WaitError`] if it doesn't exit in time.
     pub fn stop(&self) -> Result<Exit, WaitError> {
         self.request_stop(StopReason::Leave, STOP_WITHIN);
         self.exit()
     }
 
-    /// Waits for the end of the instance.
+    /// Waits for the instance to exit.
     ///
     /// # Errors
-    /// [`WaitError`] if it does not end in time.
+    /// Returns a [`WaitError`] if it doesn't exit in time.
     pub fn exit(&self) -> Result<Exit, WaitError> {
         self.wait("end of the instance", |events| events.exit.clone())
     }
 
-    /// Returns why the instance has ended, or `None` if it still runs.
+    /// Returns why the instance exited, or `None` if it is still running.
     #[must_use]
     pub fn has_exited(&self) -> Option<Exit> {
         self.recorder.look(|events| events.exit.clone())
     }
 
-    /// Returns the handle of the instance.
+    /// Returns the handle to the running instance.
     #[must_use]
     pub fn running(&self) -> &RunningInstance {
         &self.running
     }
 
-    /// Advances the fake clock by this time.
+    /// Advances the fake clock by `duration`.
     ///
     /// # Errors
-    /// [`WaitError`] if the instance ends before, or its thread is blocked.
+    /// Returns a [`WaitError`] if the instance exits first, its thread is blocked, or there is no fake clock.
     pub fn run_for(&self, duration: Duration) -> Result<(), WaitError> {
         let Some(clock_control) = &self.clock_control else {
             return Err(self
@@ -391,7 +390,7 @@ impl TestHost {
         Ok(())
     }
 
-    /// Returns the time that has passed by the fake clock.
+    /// Returns how much time has passed on the fake clock.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.clock_control.as_ref().map(ClockControl::elapsed).unwrap_or_default()
@@ -419,7 +418,7 @@ impl TestHost {
             match clock_control.advance(until, WAIT_MAX) {
                 AdvanceResult::Passed if clock_control.now() < until => {}
                 AdvanceResult::Passed => return Err(self.recorder.missing(&format!("no {what}"))),
-                // The last report may follow.
+                // A final report may still be on its way.
                 AdvanceResult::Ended => return self.recorder.wait(what, WAIT_MAX, found),
                 AdvanceResult::Stuck => return Err(self.recorder.missing(STUCK)),
             }
@@ -428,12 +427,12 @@ impl TestHost {
 }
 
 impl Drop for TestHost {
-    /// Stops the instance, and waits for it. If its thread is blocked, it is leaked.
+    /// Stops the instance and waits for it to exit. If its thread is blocked, the instance is leaked.
     fn drop(&mut self) {
         if self.has_exited().is_none() {
             self.request_stop(StopReason::Restart, Duration::ZERO);
             if let Some(clock_control) = &self.clock_control {
-                // The instance reports its end in the next step.
+                // The instance reports its exit in the next step.
                 clock_control.advance(clock_control.now() + STOP_WITHIN, STOP_WITHIN);
             }
             drop(self.recorder.wait("end", STOP_WITHIN, |events| events.exit.clone()));

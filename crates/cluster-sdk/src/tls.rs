@@ -1,6 +1,6 @@
-//! TLS for clients of any protocol: a configuration of rustls from the usual options (feature `tls`).
+//! Builds a rustls client configuration for any protocol from the usual TLS options (feature `tls`).
 //!
-//! The only cryptography is ring.
+//! All cryptography comes from ring.
 //!
 //! ```
 //! use cluster_sdk::tls::TlsOptions;
@@ -35,11 +35,11 @@ use rustls_platform_verifier::Verifier;
 #[cfg(feature = "tls-lenient")]
 pub use self::lenient::LenientVerifier;
 
-/// Maximum size of a file for TLS.
+/// The maximum size of a certificate or key file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 
-/// Algorithms that OpenSSL supports, and ring not or only in part, by the beginning of their identifiers in DER.
-/// RFC 4055, RFC 5480, RFC 5758 and RFC 8410 define the identifiers.
+/// Algorithms that OpenSSL supports but ring supports only partly or not at all, keyed by the start of their DER
+/// identifiers. These are defined in RFC 4055, RFC 5480, RFC 5758 and RFC 8410.
 const ALGORITHMS: [(&[u8], &str); 7] = [
     (b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x23", "ECDSA P-521"),
     (b"\x06\x07\x2a\x86\x48\xce\x3d\x04\x01", "ECDSA with SHA-1"),
@@ -50,38 +50,38 @@ const ALGORITHMS: [(&[u8], &str); 7] = [
     (b"\x06\x03\x2b\x65\x71", "Ed448"),
 ];
 
-/// Options of a TLS client.
+/// TLS client options.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsOptions {
-    /// PEM file with the CA certificates for the server. `None` means those of the system.
+    /// A PEM file with the CA certificates to verify the server against, or `None` to use the system's.
     pub ca_file: Option<PathBuf>,
-    /// PEM file with the client certificate and its intermediate certificates.
+    /// A PEM file with the client certificate and its intermediates.
     pub client_cert: Option<PathBuf>,
-    /// PEM file with the private key of `client_cert`.
+    /// A PEM file with the private key for `client_cert`.
     pub client_key: Option<PathBuf>,
 }
 
-/// Error: a TLS configuration cannot be created.
+/// The error returned when a TLS configuration can't be built.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A file cannot be read, or is not what its option requires.
+    /// A file can't be read, or doesn't contain what its option requires.
     #[error("{0:?} {1}")]
     File(PathBuf, String),
     /// The system has no CA certificates. Install `ca-certificates`, or set `ca_file`.
     #[error("no CA certificates: {0}")]
     NoAuthorities(rustls::Error),
-    /// Error of rustls.
+    /// An error from rustls.
     #[error("TLS: {0}")]
     Rustls(#[from] rustls::Error),
 }
 
-/// Contents of the files for TLS. They are read for each connection, so that a renewed certificate needs no
-/// restart.
+/// The contents of the TLS files. They are reread for each connection, so a renewed certificate is picked
+/// up without a restart.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
     ca: Option<PemFile>,
-    /// Client certificate and its key.
+    /// The client certificate and its key.
     client: Option<(PemFile, PemFile)>,
 }
 
@@ -92,19 +92,18 @@ struct PemFile {
 }
 
 impl TlsOptions {
-    /// Reads the files, and creates a configuration for one connection.
+    /// Reads the files and builds a configuration for one connection.
     ///
     /// # Errors
-    /// [`TlsError`] if a file or its content is not valid.
+    /// Returns a [`TlsError`] if a file is unreadable or invalid.
     pub fn client_config(&self) -> Result<ClientConfig, TlsError> {
         self.read()?.config()
     }
 
-    /// Like [`TlsOptions::client_config`], for protocols with their own rules for the certificate of the
-    /// server.
+    /// Like [`TlsOptions::client_config`], but for protocols with their own rules for verifying the server certificate.
     ///
     /// # Errors
-    /// [`TlsError`] if a file or its content is not valid.
+    /// Returns a [`TlsError`] if a file is unreadable or invalid.
     pub fn client_config_with(
         &self,
         verifier: Arc<dyn ServerCertVerifier>,
@@ -113,10 +112,10 @@ impl TlsOptions {
         self.read()?.with_client(builder.dangerous().with_custom_certificate_verifier(verifier))
     }
 
-    /// Returns the certificates in `ca_file`, or `None` without that option.
+    /// Returns the certificates in `ca_file`, or `None` if it isn't set.
     ///
     /// # Errors
-    /// [`TlsError`] if the file is not valid, or has no certificate.
+    /// Returns a [`TlsError`] if the file is invalid or contains no certificate.
     pub fn ca_certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
         self.ca_file.as_deref().map(|path| PemFile::read(path)?.certificates()).transpose()
     }
@@ -152,8 +151,8 @@ impl TlsFiles {
         let secret = PrivateKeyDer::from_pem_slice(&key.content).map_err(|err| key.invalid(&err))?;
         let secret = ring::sign::any_supported_type(&secret).map_err(|err| key.invalid(&err))?;
         let client = CertifiedKey::new(cert.certificates()?, secret);
-        // Only the server judges the certificate: rustls cannot parse X.509 version 1, which many servers
-        // accept.
+        // Only reject a key mismatch, and leave the rest to the server: rustls can't parse X.509 version 1
+        // certificates, which many servers accept.
         if let Err(err @ rustls::Error::InconsistentKeys(_)) = client.keys_match() {
             return Err(cert.error(format_args!("and {:?} cannot be used together: {err}", key.path)));
         }
@@ -161,7 +160,7 @@ impl TlsFiles {
     }
 }
 
-/// Returns how to fix an error of a handshake.
+/// Returns a suggested fix for a handshake error.
 #[must_use]
 pub fn help(err: &rustls::Error) -> Option<&'static str> {
     let help = match err {
@@ -189,14 +188,15 @@ pub fn help(err: &rustls::Error) -> Option<&'static str> {
     Some(help)
 }
 
-/// Returns the name of an algorithm that is not or only partly supported, such as `ECDSA P-521`. `identifier`
-/// is the content of an `AlgorithmIdentifier` in DER, as in the errors of rustls.
+/// Returns the name of an unsupported or partly supported algorithm, such as `ECDSA P-521`.
+///
+/// `identifier` is the DER content of an `AlgorithmIdentifier`, as found in rustls errors.
 #[must_use]
 pub fn algorithm_name(identifier: &[u8]) -> Option<&'static str> {
     ALGORITHMS.iter().find(|(start, _)| identifier.starts_with(start)).map(|(_, name)| *name)
 }
 
-/// Returns the message of an error. For an unsupported algorithm, that of rustls is a list of numbers.
+/// Returns a readable message for an error. rustls describes an unsupported algorithm as a list of numbers.
 #[cfg(feature = "http")]
 pub(crate) fn message(err: &rustls::Error) -> String {
     let rustls::Error::InvalidCertificate(
@@ -213,7 +213,7 @@ pub(crate) fn message(err: &rustls::Error) -> String {
     format!("a certificate of the server is signed with {name}, which is not supported")
 }
 
-/// A configuration for URLs without TLS. It needs no CA certificates.
+/// Returns a configuration for plain HTTP URLs, which needs no CA certificates.
 #[cfg(feature = "http")]
 pub(crate) fn without_certificates() -> Result<ClientConfig, TlsError> {
     let builder = builder(&Arc::new(ring::default_provider()))?;
@@ -229,7 +229,7 @@ impl PemFile {
     fn read(path: &Path) -> Result<Self, TlsError> {
         let mut file = Self { path: path.to_owned(), content: Vec::new() };
         let failed = |err: io::Error| file.error(format_args!("cannot be read: {err}"));
-        // Checked before opening: opening a pipe would wait for its writer.
+        // Check before opening, because opening a pipe blocks until it has a writer.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
             return Err(file.error("is not a regular file"));
         }
@@ -259,7 +259,7 @@ impl PemFile {
         }
     }
 
-    /// The errors of the PEM parser do not contain the content.
+    /// The PEM parser's errors are safe to show, since they don't include the file's contents.
     fn invalid(&self, reason: &dyn fmt::Display) -> TlsError {
         self.error(format_args!("is not a valid PEM file for this option: {reason}"))
     }

@@ -1,8 +1,8 @@
-//! Watches files and directories, including all symbolic links on the way to them.
+//! Watches files and directories, including every symlink on the way to them.
 //!
-//! The watches are on directories, not on files, because a replaced file is a different inode. Each component
-//! of the path is an entry of such a directory, and so is each component of a link target. Any of them can be
-//! replaced, such as `..data` in a mounted `ConfigMap`.
+//! The watches are placed on directories rather than files, because replacing a file gives it a new inode. Every
+//! component of the path, and of each link target, is an entry in a watched directory. Any of them can be replaced,
+//! like `..data` in a mounted `ConfigMap`.
 
 use std::{
     collections::BTreeSet,
@@ -18,35 +18,37 @@ use tokio::sync::watch;
 
 use crate::platform::{FILE_CHANGES, WATCHES_ANCESTORS};
 
-/// Maximum number of symbolic links that are followed, as in Linux.
+/// How many symlinks to follow, which is the same limit as in Linux.
 const LINKS_MAX: usize = 40;
 
-/// Watcher of some paths. Create another one after each change, because links and directories may have been
-/// replaced. To miss no change, create it before you read the files.
+/// Watches a set of paths for changes.
 ///
-/// It uses inotify on Linux, and `FSEvents` on macOS. Both miss changes that other machines make on a network
-/// file system.
+/// Create the watcher before you read the files, so that you don't miss a change. Create a new one after each change,
+/// because links and directories may have been replaced.
+///
+/// It uses inotify on Linux and `FSEvents` on macOS. Neither sees changes that other machines make on a
+/// network file system.
 #[derive(Debug)]
 pub struct FileWatcher {
     _watcher: RecommendedWatcher,
     strongest: watch::Receiver<Change>,
 }
 
-/// Kind of a change, ordered by how much it proves.
+/// The kind of change, ordered from the weakest guarantee to the strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Change {
-    /// The file may be incomplete: the writer may continue.
+    /// The file may be incomplete, because the writer may not be done yet.
     Written,
-    /// A file or a link was renamed to a watched name. The file is complete.
+    /// A file or link was renamed to a watched name, so the file is complete.
     Replaced,
 }
 
 impl FileWatcher {
-    /// Starts to watch paths, which need not exist. If a path is a directory, its entries are watched too.
-    /// This call blocks for some file operations.
+    /// Starts watching `paths`, which don't have to exist. If a path is a directory, its entries are watched too. This
+    /// blocks on a few file system calls.
     ///
     /// # Errors
-    /// The system has no watches left, or forbids to watch the directory of a file.
+    /// Fails if the system has run out of watches, or doesn't permit watching a file's directory.
     pub fn new<P: AsRef<Path>>(paths: impl IntoIterator<Item = P>) -> io::Result<Self> {
         let paths = paths.into_iter().map(path::absolute).collect::<io::Result<Vec<_>>>()?;
         let entries: BTreeSet<_> = paths.iter().flat_map(|path| entries(path)).collect();
@@ -73,8 +75,8 @@ impl FileWatcher {
         };
         let config = Config::default().with_event_kinds(FILE_CHANGES);
         let mut watcher = RecommendedWatcher::new(on_event, config).map_err(io::Error::other)?;
-        // Parents come first, so they report a directory that is removed meanwhile. An ancestor may be
-        // unreadable.
+        // Watch parents first, so that they report any directory that is removed in the meantime. An unreadable
+        // ancestor is fine.
         for directory in &all {
             if let Err(error) = watcher.watch(directory, RecursiveMode::NonRecursive)
                 && required.contains(directory)
@@ -89,13 +91,13 @@ impl FileWatcher {
     /// Waits for the next change, and returns the strongest one since the watch began.
     ///
     /// # Errors
-    /// The thread of the watcher has ended.
+    /// Fails if the watcher's thread has exited.
     pub async fn changed(&mut self) -> io::Result<Change> {
         self.strongest.changed().await.map_err(io::Error::other)?;
         Ok(*self.strongest.borrow())
     }
 
-    /// Whether a file was replaced since the watch began.
+    /// Whether a file has been replaced since the watch began.
     #[must_use]
     pub fn is_replaced(&self) -> bool {
         *self.strongest.borrow() == Change::Replaced
@@ -112,7 +114,7 @@ fn change(event: notify::Result<Event>, is_watched: impl Fn(&PathBuf) -> bool) -
     event.paths.iter().any(is_watched).then_some(change)
 }
 
-/// Returns the directory entries that a path leads through at the moment, up to the first missing one.
+/// Returns the directory entries that a path currently passes through, up to the first missing one.
 fn entries(path: &Path) -> BTreeSet<PathBuf> {
     let mut entries = BTreeSet::new();
     let mut pending = vec![path.to_owned()];

@@ -1,4 +1,4 @@
-//! Strategy `http`: requests the nodes from an HTTP API.
+//! The `http` strategy, which fetches the nodes from an HTTP API.
 
 mod blocking_query;
 mod next_page;
@@ -28,10 +28,10 @@ use crate::{
     poll::{FetchError, KnownNodes},
 };
 
-/// Header with which Nomad announces another page.
+/// The header in which Nomad announces another page.
 const NOMAD_NEXT: &str = "X-Nomad-NextToken";
 
-/// Strategy `http`.
+/// The `http` strategy.
 #[derive(Debug)]
 pub struct Http {
     client: HttpClient,
@@ -41,7 +41,7 @@ pub struct Http {
     pagination: Option<Pagination>,
     blocking_query: Option<BlockingQuery>,
     known: KnownNodes,
-    /// `Retry-After` of the last response, if that was an error.
+    /// The last response's `Retry-After`, if that response was an error.
     retry_after: Option<Duration>,
 }
 
@@ -71,8 +71,8 @@ parser_options! {
         /// Time limit per attempt, from the DNS lookup to a page's last byte.
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Immediate retries per page after a connection error, a 429 or 5xx, or a truncated response. At
-        /// most 10.
+        /// Immediate retries per page after a connection error, a timeout, a temporary status such as 429 or 503, or a
+        /// truncated response. At most 10.
         #[serde(default = "default_retries")]
         pub retries: u32,
         /// Maximum page size in bytes.
@@ -159,7 +159,7 @@ impl Discover for Http {
         let mut options = config.options();
         let wait = config.interval.get().min(WAIT_MAX);
         if config.index_header.is_some() {
-            // Consul and Nomad wait up to a sixteenth longer.
+            // Consul and Nomad may wait up to a sixteenth longer than requested.
             options.timeout = (config.timeout.get() + wait + wait / 16).into();
         }
         Ok(Self {
@@ -190,7 +190,7 @@ impl Discover for Http {
 }
 
 impl Http {
-    /// Reads the list. If the server refuses the token of an earlier lookup, starts again with a new token.
+    /// Fetches the list. If the server rejects a token from an earlier lookup, starts over with a new one.
     async fn fetch(&mut self, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), FetchError> {
         if let Some(token) = self.token.as_ref().and_then(|source| source.current(Instant::now())) {
             match self.fetch_pages(Some(&token), nodes, ctx).await {
@@ -216,7 +216,7 @@ impl Http {
         Ok(())
     }
 
-    /// Adds the nodes of each page, up to the first page that fails.
+    /// Adds each page's nodes, stopping at the first page that fails.
     async fn fetch_pages(
         &mut self,
         token: Option<&Secret>,
@@ -239,7 +239,7 @@ impl Http {
         check_last_page(&last, nodes)
     }
 
-    /// Any page of a filtered listing can be empty, and then Google's APIs omit its list, and Go writes `null`.
+    /// Any page of a filtered listing can be empty. Google's APIs then omit the list, and Go writes `null`.
     async fn add_pages(
         &self,
         mut pages: Pages,
@@ -249,16 +249,16 @@ impl Http {
         let mut previous = None;
         let mut outcome = Ok(());
         while let Some(page) = pages.next().await? {
-            // A missing list can only be an error on the last page, because any other has led to a further one.
+            // A missing list can only be an error on the last page, because every other page has led to another one.
             outcome = match self.add(&page, nodes, ctx) {
                 Ok(()) => Ok(()),
                 Err(error @ ParseError::NoList(_, "nothing" | "null")) => match nodes {
                     Some(nodes) if !has_new_keys(&page, previous.as_ref()) => {
-                        // The page that the previous one announced has been read.
+                        // We have now read the page that the previous one announced.
                         nodes.next_page = None;
                         Ok(())
                     }
-                    // A wrong `select` or an error with the status 200 must not remove any node.
+                    // A wrong `select`, or an error sent with status 200, must not remove any nodes.
                     _ => Err(page.unexpected(error.reason())),
                 },
                 Err(error) => return Err(page.unexpected(error.reason())),
@@ -291,7 +291,7 @@ fn has_new_keys(page: &Response, previous: Option<&Response>) -> bool {
     }
 }
 
-/// Marks the list as partial and fails if the last page announces another page: `next` is missing or wrong.
+/// If the last page announces another one, `next` is missing or wrong, so this marks the list as partial and fails.
 fn check_last_page(page: &Response, nodes: &mut Option<ParsedNodes>) -> Result<(), HttpError> {
     let Some(nodes) = nodes else { return Ok(()) };
     let link = page.next_link().map(|_| "link");

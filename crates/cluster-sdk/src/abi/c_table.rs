@@ -1,8 +1,7 @@
-//! Checks the function table of a plugin that is written in C.
+//! Validates the function table of a plugin written in C.
 //!
-//! `libcluster_table` in `include/libcluster_plugin.h` has the layout of
-//! [`PluginTable`](super::table::PluginTable) with the metadata of `abi_stable` in front of it: a bit for
-//! each function, and a pointer that is not used here.
+//! `libcluster_table` in `include/libcluster_plugin.h` is laid out like [`PluginTable`](super::table::PluginTable),
+//! preceded by `abi_stable`'s metadata: one bit per function, and a pointer that we don't use.
 
 #![allow(unsafe_code, reason = "reads a table that C code has written")]
 
@@ -12,11 +11,11 @@ use abi_stable::prefix_type::PrefixRef;
 
 use super::table::{PluginTable_Prefix, PluginTable_Ref};
 
-/// Functions of version 2.0, in the order of the table. `LIBCLUSTER_FUNCTIONS` has a bit for each of them.
+/// The functions in version 2.0, in table order. `LIBCLUSTER_FUNCTIONS` has one bit for each.
 const FUNCTIONS: [&str; 8] =
     ["describe", "validate", "start", "update", "stop", "submit", "cancel", "destroy"];
 
-/// Start of `libcluster_table`.
+/// The leading fields of `libcluster_table`.
 #[repr(C)]
 struct CTable {
     functions: u64,
@@ -33,7 +32,7 @@ pub(super) unsafe fn table(table: *const c_void) -> Result<PluginTable_Ref, Stri
     if c_table.is_null() || !c_table.is_aligned() {
         return Err("the pointer to its table is not valid".to_owned());
     }
-    // SAFETY: the pointer is valid for a table, of which the bits are the first field.
+    // SAFETY: the pointer is valid for a table, and the bits are its first field.
     let functions = unsafe { (*c_table).functions };
     let all = (1 << FUNCTIONS.len()) - 1;
     if functions & all != all {

@@ -1,4 +1,4 @@
-//! Exported symbol of a plugin.
+//! The symbol that a plugin exports.
 
 #![allow(unsafe_code, reason = "the name of the symbol and the handshake show what it points to")]
 
@@ -15,7 +15,7 @@ use abi_stable::{
 use super::{handshake::Handshake, plugin_functions::PluginFunctions, table::PluginTable_Ref};
 use crate::export::{Plugin, exports_text};
 
-/// Content of the exported symbol: the handshake, and a pointer to the function table.
+/// The contents of a plugin's exported symbol: its handshake, and a pointer to its function table.
 ///
 /// # Examples
 ///
@@ -37,7 +37,7 @@ use crate::export::{Plugin, exports_text};
 /// # cluster_sdk::plugin!(discover: [Here]);
 /// use cluster_sdk::host::LoadedPlugin;
 ///
-/// // The handshake can be read before any code of the plugin runs.
+/// // The handshake can be read before any plugin code runs.
 /// let entry = plugin();
 /// assert_eq!(entry.handshake().exports().count(), 1);
 /// assert!(LoadedPlugin::from_entry(entry).is_ok());
@@ -48,8 +48,7 @@ pub struct PluginEntry {
     header: HeaderPtr,
 }
 
-/// Pointer to a header of `abi_stable`, or to the table of a plugin in C. The handshake shows which one it
-/// is.
+/// Points to an `abi_stable` header, or to a C plugin's table. The handshake says which.
 #[repr(transparent)]
 struct HeaderPtr(*const LibHeader);
 
@@ -62,11 +61,11 @@ impl RootModule for PluginTable_Ref {
     abi_stable::declare_root_module_statics! {PluginTable_Ref}
     const BASE_NAME: &'static str = "libcluster_plugin";
     const NAME: &'static str = "libcluster_plugin";
-    // Not used: the handshake has the version.
+    // Unused: the handshake carries the version.
     const VERSION_STRINGS: VersionStrings = VersionStrings { version: RStr::from_str("1.0.0") };
 }
 
-/// Returns the header for a `static` of the plugin. For the macros.
+/// Returns the header that a plugin stores in a `static`. Used by the macros.
 #[doc(hidden)]
 #[must_use]
 pub const fn header<P: Plugin>() -> LibHeader {
@@ -81,8 +80,8 @@ pub const fn header<P: Plugin>() -> LibHeader {
 /// Returns the entry at the address of an exported symbol.
 ///
 /// # Safety
-/// The name of the symbol must start with [`SYMBOL_PREFIX`](super::handshake::SYMBOL_PREFIX), and the library
-/// must never be unloaded. The handshake in the file must have been checked: magic, major version and target.
+/// The symbol's name must start with [`SYMBOL_PREFIX`](super::handshake::SYMBOL_PREFIX), and the library must never be
+/// unloaded. The caller must already have checked the magic, major version and target in the file's handshake.
 #[must_use]
 pub unsafe fn entry_from_symbol(symbol: *const c_void) -> &'static PluginEntry {
     // SAFETY: the caller checked that this is an entry.
@@ -90,7 +89,7 @@ pub unsafe fn entry_from_symbol(symbol: *const c_void) -> &'static PluginEntry {
 }
 
 impl PluginEntry {
-    /// Creates an entry. For the macros.
+    /// Creates an entry. Used by the macros.
     #[doc(hidden)]
     #[must_use]
     pub const fn new<P: Plugin>(
@@ -109,15 +108,15 @@ impl PluginEntry {
         &self.handshake
     }
 
-    /// Returns the pointer to the table of a plugin in C.
+    /// Returns the pointer to a C plugin's table.
     pub(crate) const fn c_table(&self) -> *const c_void {
         self.header.0.cast()
     }
 
-    /// Returns the header, after `abi_stable` has checked its magic and its version.
+    /// Returns the header, once `abi_stable` has checked its magic and version.
     pub(crate) fn library(&'static self) -> Result<&'static LibHeader, String> {
-        // SAFETY: the handshake shows that this is a header of `abi_stable`. All its versions start with an
-        // `AbiHeader`.
+        // SAFETY: the handshake says that this is an `abi_stable` header, and every version of that starts
+        // with an `AbiHeader`.
         let header = unsafe { std::mem::transmute::<*const LibHeader, AbiHeaderRef>(self.header.0) };
         header.upgrade().map_err(|err| err.to_string())
     }

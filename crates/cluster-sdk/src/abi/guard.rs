@@ -12,31 +12,31 @@ use std::{
     thread,
 };
 
-/// Message and location of a panic.
+/// The message and location of a panic.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Panicked(pub(crate) String);
 
 thread_local! {
-    /// Number of nested guards on this thread.
+    /// How many guards are nested on this thread.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
-    /// Message of the last panic within a guard.
+    /// The message of the last panic inside a guard.
     static LAST: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Each frame has up to two lines.
+/// How many lines of a backtrace to log. Each frame takes up to two.
 const BACKTRACE_LINES_MAX: usize = 40;
 
 static HOOK: Once = Once::new();
 
-/// Calls code of a plugin. A panic becomes an error, and is not printed.
+/// Calls plugin code, returning any panic as an error instead of printing it.
 pub(crate) fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, Panicked> {
     install_hook();
     let _scope = PanicScope::enter();
     panic::catch_unwind(AssertUnwindSafe(call)).map_err(|payload| Panicked::take(&*payload))
 }
 
-/// Polls a future, and catches its panic.
+/// Runs a future, catching any panic.
 pub(crate) async fn guarded_future<T>(future: impl Future<Output = T>) -> Result<T, Panicked> {
     let mut future = pin!(future);
     poll_fn(|context: &mut Context<'_>| {
@@ -49,13 +49,13 @@ pub(crate) async fn guarded_future<T>(future: impl Future<Output = T>) -> Result
     .await
 }
 
-/// Calls code of the host on a thread of an instance. A panic is printed as usual.
+/// Calls host code on an instance's thread. Panics are printed as usual.
 pub(crate) fn outside<T>(call: impl FnOnce() -> T) -> Result<T, ()> {
     let _scope = PanicScope::leave();
     panic::catch_unwind(AssertUnwindSafe(call)).map_err(|_shown_by_the_hook| ())
 }
 
-/// Wraps the panic hook. Outside of a guard, the previous hook is called.
+/// Installs our panic hook, which defers to the previous one outside a guard.
 fn install_hook() {
     if thread::panicking() {
         return; // Hooks cannot be changed now; the next call does it.
@@ -87,12 +87,12 @@ fn note(info: &PanicHookInfo<'_>) {
     });
 }
 
-/// Logs the callers of the code that has panicked, if `RUST_BACKTRACE` is set.
+/// Logs the backtrace of a panic, if `RUST_BACKTRACE` is set.
 fn log_backtrace() {
     let backtrace = Backtrace::capture();
     if backtrace.status() == BacktraceStatus::Captured {
         let text = backtrace.to_string();
-        // The frames before this marker of the standard library are those of the hook.
+        // The frames before this standard library marker belong to the hook.
         let frames = text.split_once("__rust_end_short_backtrace").map_or(&*text, |(_, frames)| frames);
         for line in frames.lines().skip(2).take(BACKTRACE_LINES_MAX) {
             tracing::error!("backtrace: {line}");
@@ -112,7 +112,7 @@ impl Panicked {
     }
 }
 
-/// Number of nested guards to restore.
+/// The nesting depth to restore on drop.
 struct PanicScope(u32);
 
 impl PanicScope {

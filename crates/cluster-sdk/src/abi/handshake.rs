@@ -1,4 +1,4 @@
-//! Handshake of a plugin. The host reads it from the file before it loads the library.
+//! A plugin's handshake, which the host reads from the file before loading the library.
 
 use std::fmt;
 
@@ -6,19 +6,20 @@ use serde::{Deserialize, Serialize};
 
 use super::table::ExportCode;
 
-/// Target triple that this crate was built for.
+/// The target triple that this crate was built for.
 pub const TARGET: &str = env!("CLUSTER_SDK_TARGET");
 
-/// First bytes of a handshake.
+/// The bytes that every handshake starts with.
 pub const MAGIC: [u8; 16] = *b"libcluster-rs\0\x01\n";
-/// Major version of the ABI. Plugins with another major version are not loaded. [`SYMBOL_PREFIX`] contains it
-/// too. Version 1 had several layouts, and was never released.
+/// The ABI's major version. The host refuses plugins with a different one.
+///
+/// It also appears in [`SYMBOL_PREFIX`]. Version 1 went through several layouts and was never released.
 pub const ABI_MAJOR: u32 = 2;
-/// Minor version of the ABI. Plugins with another minor version are loaded.
+/// The ABI's minor version. Plugins with a different one still load.
 pub const ABI_MINOR: u32 = 0;
-/// Start of the exported symbol. The name of the crate follows.
+/// The prefix of the exported symbol, which is followed by the crate name.
 pub const SYMBOL_PREFIX: &str = "libcluster_plugin_v2__";
-/// Start of the exported symbol for all major versions.
+/// The part of the symbol prefix that all major versions share.
 pub const SYMBOL_PREFIX_ANY_MAJOR: &str = "libcluster_plugin_v";
 
 /// Interface: the tables are described by `abi_stable`.
@@ -26,13 +27,13 @@ pub const INTERFACE_ABI_STABLE: u32 = 1;
 /// Interface: the tables are written with the C header.
 pub const INTERFACE_C: u32 = 2;
 
-/// Flag: panics unwind and can be caught. Without it, a panic ends the process.
+/// Flag: panics unwind and can be caught. Without it, a panic aborts the process.
 pub const FLAG_PANIC_UNWIND: u32 = 1;
 
 /// Flag: the plugin was built from the same repository as its SDK. Such plugins run inside the daemon by default.
 /// Other plugins must not set it.
 pub const FLAG_SHIPPED: u32 = 2;
-/// Directories of these plugins, relative to the root of the repository.
+/// The directories of the shipped plugins, relative to the repository root.
 const SHIPPED: [&str; 7] = [
     "plugins/strategy-basic",
     "plugins/strategy-dns",
@@ -42,13 +43,13 @@ const SHIPPED: [&str; 7] = [
     "strategy-k8s",
     "plugins/strategy-postgres",
 ];
-/// Size of a [`Handshake`] in bytes, in all versions.
+/// The size of a [`Handshake`] in bytes. It is the same in every version.
 pub const HANDSHAKE_BYTES: usize = 840;
 
-/// Description of a plugin in its file.
+/// The description that a plugin embeds in its file.
 ///
-/// The fields are little-endian, without pointers and padding. Strings are UTF-8, and NUL bytes follow them.
-/// The format never changes, because hosts of all versions read it.
+/// The fields are little-endian, with no pointers and no padding between them. Strings are UTF-8, filled up with NUL
+/// bytes. The format never changes, because every version of the host has to read it.
 ///
 /// # Examples
 ///
@@ -82,11 +83,11 @@ pub const HANDSHAKE_BYTES: usize = 840;
 pub struct Handshake {
     /// [`MAGIC`].
     pub magic: [u8; 16],
-    /// [`HANDSHAKE_BYTES`] of the plugin.
+    /// The plugin's [`HANDSHAKE_BYTES`].
     pub handshake_bytes: u32,
-    /// [`ABI_MAJOR`] of the plugin.
+    /// The plugin's [`ABI_MAJOR`].
     pub abi_major: u32,
-    /// [`ABI_MINOR`] of the plugin.
+    /// The plugin's [`ABI_MINOR`].
     pub abi_minor: u32,
     /// [`INTERFACE_ABI_STABLE`] or [`INTERFACE_C`].
     pub interface: u32,
@@ -96,21 +97,21 @@ pub struct Handshake {
     pub features_needed: u32,
     /// CPU features that the plugin requires, one bit for each of [`CPU_FEATURES`].
     pub cpu_features: u64,
-    /// Version of the SDK.
+    /// The SDK version.
     pub sdk: [u8; 24],
-    /// Version of the compiler.
+    /// The compiler version.
     pub rustc: [u8; 48],
-    /// Target triple.
+    /// The target triple.
     pub target: [u8; 64],
-    /// Name of the plugin, which is the name of its crate.
+    /// The plugin's name, which is its crate name.
     pub plugin: [u8; 64],
-    /// Version of the plugin.
+    /// The plugin's version.
     pub version: [u8; 80],
     /// Strategies as `s:NAME` and connectors as `c:NAME`, separated by spaces.
     pub exports: [u8; 512],
 }
 
-/// Kind of an export.
+/// Whether an export is a strategy or a connector.
 ///
 /// # Examples
 ///
@@ -123,9 +124,9 @@ pub struct Handshake {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ExportKind {
-    /// Strategy: a `Strategy`, a `Discover` or a `Registry`.
+    /// A strategy, which implements `Strategy`, `Discover` or `Registry`.
     Strategy,
-    /// Connector.
+    /// A connector.
     Connector,
 }
 
@@ -146,7 +147,7 @@ impl ExportKind {
         }
     }
 
-    /// Returns the letter of the kind in [`Handshake::exports`].
+    /// Returns the letter that stands for this kind in [`Handshake::exports`].
     pub(crate) const fn letter(self) -> u8 {
         match self {
             Self::Strategy => b's',
@@ -161,28 +162,28 @@ impl fmt::Display for ExportKind {
     }
 }
 
-/// Names of the bits of [`Handshake::cpu_features`], from the lowest.
+/// The names of the bits in [`Handshake::cpu_features`], least significant first.
 pub const CPU_FEATURES: [&str; 8] = ["sse4.2", "popcnt", "avx", "avx2", "bmi2", "fma", "avx512f", "aes"];
 
 const _: () = assert!(size_of::<Handshake>() == HANDSHAKE_BYTES);
 
-/// Error: bytes are not a valid handshake.
+/// The error returned when bytes aren't a valid handshake.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum HandshakeError {
     /// There are not enough bytes.
     #[error("handshake has {0} bytes instead of {HANDSHAKE_BYTES}")]
     Short(usize),
-    /// The magic is different.
+    /// The magic bytes don't match.
     #[error("not a handshake: it does not start with the magic bytes")]
     Magic,
-    /// The plugin has another major version.
+    /// The plugin needs a different major version.
     #[error(
         "plugin needs ABI {major}.x, but this program has {ABI_MAJOR}.{ABI_MINOR}: \
          rebuild the plugin with a matching cluster-sdk"
     )]
     Major {
-        /// Major version of the plugin.
+        /// The plugin's major version.
         major: u32,
     },
     /// A string is not UTF-8.
@@ -191,7 +192,7 @@ pub enum HandshakeError {
 }
 
 impl Handshake {
-    /// Creates the handshake of a plugin that uses this crate. `directory` has its manifest.
+    /// Creates the handshake for a plugin built with this crate. `directory` is where the plugin's manifest is.
     pub(super) const fn new(plugin: &str, version: &str, directory: &str, exports: [u8; 512]) -> Self {
         let unwinds = if cfg!(panic = "unwind") { FLAG_PANIC_UNWIND } else { 0 };
         Self {
@@ -215,7 +216,7 @@ impl Handshake {
     /// Reads the handshake at the start of `bytes`.
     ///
     /// # Errors
-    /// [`HandshakeError`] if the handshake is not valid, or has another major version.
+    /// Returns a [`HandshakeError`] if the handshake is invalid or has a different major version.
     pub fn parse(bytes: &[u8]) -> Result<Self, HandshakeError> {
         let mut reader = Reader(bytes.get(..HANDSHAKE_BYTES).ok_or(HandshakeError::Short(bytes.len()))?);
         let read = Self {
@@ -253,13 +254,13 @@ impl Handshake {
         Ok(read)
     }
 
-    /// Returns the version of the SDK.
+    /// Returns the SDK version.
     #[must_use]
     pub fn sdk(&self) -> &str {
         text(&self.sdk)
     }
 
-    /// Returns the version of the compiler.
+    /// Returns the compiler version.
     #[must_use]
     pub fn rustc(&self) -> &str {
         text(&self.rustc)
@@ -271,19 +272,19 @@ impl Handshake {
         text(&self.target)
     }
 
-    /// Returns the name of the plugin.
+    /// Returns the plugin's name.
     #[must_use]
     pub fn plugin(&self) -> &str {
         text(&self.plugin)
     }
 
-    /// Returns the version of the plugin.
+    /// Returns the plugin's version.
     #[must_use]
     pub fn version(&self) -> &str {
         text(&self.version)
     }
 
-    /// Returns the strategies and connectors. Unknown kinds are left out.
+    /// Returns the plugin's strategies and connectors, skipping exports of unknown kinds.
     pub fn exports(&self) -> impl Iterator<Item = (ExportKind, &str)> {
         text(&self.exports).split_ascii_whitespace().filter_map(|export| match export.split_once(':')? {
             ("s", name) => Some((ExportKind::Strategy, name)),
@@ -302,7 +303,7 @@ impl Handshake {
 const HANDSHAKE_BYTES_U32: u32 = 840;
 const _: () = assert!(HANDSHAKE_BYTES_U32 as usize == HANDSHAKE_BYTES);
 
-/// CPU features of this build, in the order of [`CPU_FEATURES`].
+/// The CPU features that this build requires, in the order of [`CPU_FEATURES`].
 const CPU_FEATURES_BUILT_FOR: u64 = (cfg!(target_feature = "sse4.2") as u64)
     | (cfg!(target_feature = "popcnt") as u64) << 1
     | (cfg!(target_feature = "avx") as u64) << 2
@@ -312,7 +313,7 @@ const CPU_FEATURES_BUILT_FOR: u64 = (cfg!(target_feature = "sse4.2") as u64)
     | (cfg!(target_feature = "avx512f") as u64) << 6
     | (cfg!(target_feature = "aes") as u64) << 7;
 
-/// Whether the directory of a crate is one of [`SHIPPED`]. Only the compiler runs this, so no file has the path.
+/// Whether a crate's directory is in [`SHIPPED`]. This runs at compile time, so the path never ends up in a binary.
 const fn is_shipped(directory: &str) -> bool {
     let own = env!("CARGO_MANIFEST_DIR");
     let root_bytes = own.len().saturating_sub("crates/cluster-sdk".len());
@@ -346,7 +347,7 @@ pub(crate) const fn is_equal(a: &str, b: &str) -> bool {
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
-    /// Returns the next `N` bytes. The length was checked before.
+    /// Returns the next `N` bytes. The caller has already checked the length.
     fn take<const N: usize>(&mut self) -> [u8; N] {
         let Some((taken, rest)) = self.0.split_first_chunk::<N>() else {
             return [0; N];
@@ -362,7 +363,7 @@ fn text(bytes: &[u8]) -> &str {
     bytes.get(..end).and_then(|bytes| str::from_utf8(bytes).ok()).unwrap_or("")
 }
 
-/// Returns the string with NUL bytes after it. A string that is too long is a compiler error.
+/// Pads a string with NUL bytes. Fails to compile if the string is too long.
 #[expect(clippy::indexing_slicing, reason = "evaluated by the compiler; const code has no get_mut")]
 const fn padded<const N: usize>(text: &str) -> [u8; N] {
     let mut bytes = [0; N];

@@ -21,18 +21,18 @@ use super::table::{
 };
 use crate::{local::LocalReport, report_error::ReportError};
 
-/// Bit of `gate` that forbids further calls. The other bits count the current calls.
+/// The bit in `gate` that forbids further calls. The other bits count the calls in flight.
 const CLOSED: usize = 1 << (usize::BITS - 1);
 
-/// Connection of one instance to its host.
+/// An instance's connection to its host.
 ///
-/// A [`Context`](crate::Context) may outlive the instance on another thread. Each call therefore passes a
-/// gate, which is closed before the host frees the instance.
+/// A [`Context`](crate::Context) on another thread may outlive the instance, so every call passes through a gate, which
+/// closes before the host frees the instance.
 pub(crate) struct HostClient {
     table: HostTable_Ref,
     ctx: HostCtx,
     gate: AtomicUsize,
-    /// Held during a report or a list of connections, which consist of several calls.
+    /// Held while sending a report or a connection list, since each takes several calls.
     composing: Mutex<()>,
 }
 
@@ -42,11 +42,11 @@ unsafe impl Send for HostClient {}
 unsafe impl Sync for HostClient {}
 
 impl HostClient {
-    /// Takes the host from the arguments of a start.
+    /// Creates a client from the arguments to `start`.
     ///
     /// # Safety
-    /// `args.host` and `args.host_ctx` must be valid until [`HostClient::close`] was called and
-    /// [`HostClient::is_idle`] returned true. The host guarantees this until `destroy` returns OK.
+    /// `args.host` and `args.host_ctx` must stay valid until [`HostClient::close`] has been called and
+    /// [`HostClient::is_idle`] has returned true. The host keeps them valid until `destroy` returns OK.
     pub(super) unsafe fn new(args: &StartArgs) -> Self {
         Self { table: args.host, ctx: args.host_ctx, gate: AtomicUsize::new(0), composing: Mutex::new(()) }
     }
@@ -56,13 +56,13 @@ impl HostClient {
         self.gate.fetch_or(CLOSED, Ordering::SeqCst);
     }
 
-    /// Whether the gate is closed, and no call is in progress.
+    /// Whether the gate is closed and no call is in flight.
     pub(crate) fn is_idle(&self) -> bool {
         self.gate.load(Ordering::SeqCst) == CLOSED
     }
 
-    /// Marks this thread as the thread of the instance. It closes the gate after its last call, so its calls
-    /// are not counted, which makes them faster.
+    /// Marks the current thread as the instance's own. That thread closes the gate itself after its last call, so it
+    /// can skip the cost of counting its calls.
     pub(crate) fn own_thread(&self) -> OwnThread {
         OWN.set(ptr::from_ref(self));
         OwnThread(PhantomData)
@@ -200,11 +200,11 @@ impl fmt::Debug for HostClient {
 }
 
 thread_local! {
-    /// Client of the instance that owns this thread. The pointer is only compared.
+    /// The client of the instance that owns this thread. The pointer is only compared, never dereferenced.
     static OWN: Cell<*const HostClient> = const { Cell::new(ptr::null()) };
 }
 
-/// Guard: this thread belongs to an instance.
+/// A guard that marks this thread as belonging to an instance.
 #[derive(Debug)]
 pub(crate) struct OwnThread(PhantomData<*const ()>);
 
@@ -214,7 +214,7 @@ impl Drop for OwnThread {
     }
 }
 
-/// Call in progress, which `gate` counts.
+/// A call in flight, counted in `gate`.
 struct CallContext<'a>(&'a AtomicUsize);
 
 impl Drop for CallContext<'_> {

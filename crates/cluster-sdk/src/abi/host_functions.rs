@@ -1,4 +1,4 @@
-//! Functions of the [`HostTable`]: they convert pointers to [`Call`]s, and catch panics.
+//! Implements the [`HostTable`] functions, which convert pointers to [`Call`]s and catch panics.
 
 #![allow(unsafe_code, reason = "plugins pass pointers")]
 #![expect(
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::host::{Call, RawHostCalls, ReasonBytes};
 
-/// Functions of the host for contexts of the type `C`.
+/// The host's functions for contexts of type `C`.
 pub(super) struct HostFunctions<C>(PhantomData<C>);
 
 impl<C: RawHostCalls> HostFunctions<C> {
@@ -42,7 +42,7 @@ impl<C: RawHostCalls> HostFunctions<C> {
     pub(super) const TABLE: HostTable_Ref = HostTable_Ref(Self::VALUE.static_as_prefix());
 }
 
-/// Returns the context for a plugin. It is valid while the `Arc` exists.
+/// Returns the context to hand to a plugin. It is valid for as long as the `Arc` lives.
 pub(super) fn lend<C: RawHostCalls>(calls: &Arc<C>) -> HostCtx {
     HostCtx(Arc::as_ptr(calls).cast())
 }
@@ -57,7 +57,7 @@ unsafe fn call<C: RawHostCalls>(ctx: HostCtx, call: Call<'_>) -> Code {
 }
 
 /// # Safety
-/// The bytes of the reason must be valid for `'a`.
+/// The reason's bytes must be valid for `'a`.
 unsafe fn borrow<'a>(reason: RawReason) -> ReasonBytes<'a> {
     // SAFETY: see above.
     unsafe { ReasonBytes { message: reason.message.as_slice(), help: reason.help.as_slice() } }

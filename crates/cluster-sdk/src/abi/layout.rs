@@ -1,9 +1,9 @@
 //! Compares the function tables of a plugin and a host that were built separately.
 //!
-//! `abi_stable` checks whether an implementation has everything that an interface requires. Its own loader
-//! always uses the host as the interface, so a newer host would reject older plugins. Here, **the older side
-//! is the interface**. The newer side may have more functions at the end of a table. All builds with the same
-//! minor version must therefore have the same functions.
+//! `abi_stable` checks that an implementation has everything an interface requires. Its own loader always treats the
+//! host as the interface, so a newer host would reject older plugins. Here, **the older side is the interface**, and
+//! the newer side may have extra functions at the end of a table. All builds with the same minor version must therefore
+//! have the same functions.
 
 use abi_stable::{
     StableAbi,
@@ -13,10 +13,10 @@ use abi_stable::{
 
 use super::{handshake::ABI_MINOR, table::PluginTable_Ref};
 
-/// Maximum length of an error. The errors of `abi_stable` have several pages.
+/// The maximum length of an error message. `abi_stable`'s errors run to several pages.
 const ERROR_CHARS_MAX: usize = 300;
 
-/// Compares the tables of a plugin with those of this build.
+/// Checks that a plugin's tables are compatible with this build's.
 ///
 /// # Examples
 ///
@@ -27,12 +27,12 @@ const ERROR_CHARS_MAX: usize = 300;
 /// ```
 ///
 /// # Errors
-/// Returns a line that names the first difference.
+/// Returns a one-line description of the first difference.
 pub fn check(theirs: &'static TypeLayout, their_minor: u32) -> Result<(), String> {
     compare(ours(), ABI_MINOR, theirs, their_minor)
 }
 
-/// Returns the tables of this build.
+/// Returns the layout of this build's tables.
 #[must_use]
 pub fn ours() -> &'static TypeLayout {
     <PluginTable_Ref as StableAbi>::LAYOUT
@@ -48,22 +48,21 @@ fn compare(
     let Err(found) = check_layout_compatibility(interface, implementation) else {
         return Ok(());
     };
-    // `abi_stable` also compares the versions of crates: version 0.2 of the SDK would reject 0.1. Only the
-    // layout matters here.
+    // `abi_stable` also compares crate versions, so SDK 0.2 would reject 0.1. Only the layout matters here.
     let is_real = |err: &&AbiInstability| !matches!(err, AbiInstability::PackageVersion(_));
     let mut real = found.errors.iter().filter_map(|err| Some((err, err.errs.iter().find(is_real)?)));
     real.next().map_or(Ok(()), |(err, first)| Err(one_line(err, first)))
 }
 
 fn one_line(err: &AbiInstabilityError, first: &AbiInstability) -> String {
-    // Pointers have the name "0", functions appear twice, and their parameters are a list with commas.
+    // Pointers are named "0", functions appear twice, and their parameters show up as a comma-separated list.
     let mut place: Vec<_> = err.stack_trace.iter().map(|step| name(&step.found)).collect();
     place.retain(|step| *step != "0" && !step.contains(','));
     place.dedup();
     let mut shown = err.clone();
     shown.errs = vec![first.clone()].into();
     let shown = shown.to_string();
-    // The text of `abi_stable` has the place, both layouts, and then "Error:" with the difference.
+    // `abi_stable` prints the location, both layouts, and then "Error:" followed by the difference.
     let what = shown.rsplit_once("Error:").map_or(shown.as_str(), |(_, what)| what);
     let words = what.split_whitespace().collect::<Vec<_>>().join(" ");
     let place = if place.is_empty() { "the table".to_owned() } else { place.join(".") };

@@ -1,4 +1,4 @@
-//! Handle of a loaded plugin.
+//! A handle to a loaded plugin.
 
 #![allow(unsafe_code, reason = "calls the functions of a plugin")]
 
@@ -27,7 +27,7 @@ use crate::{
     local::LocalNode,
 };
 
-/// Plugin with checked function tables. None of its code has run yet.
+/// A plugin whose function tables have been checked. None of its code has run yet.
 ///
 /// # Examples
 ///
@@ -63,32 +63,31 @@ pub struct LoadedPlugin {
     table: PluginTable_Ref,
 }
 
-/// Description of a strategy or a connector in a plugin.
+/// Describes a strategy or connector that a plugin provides.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[allow(clippy::struct_excessive_bools, reason = "independent properties")]
 #[non_exhaustive]
 pub struct Export {
     /// Whether it is a strategy or a connector.
     pub kind: ExportKind,
-    /// Name in the configuration: `strategy = NAME`.
+    /// The name that selects it in the configuration: `strategy = NAME`.
     pub name: String,
-    /// Description, from the doc comment of its config.
+    /// The description, taken from the doc comment on its config type.
     #[serde(default)]
     pub description: String,
-    /// [JSON Schema](https://json-schema.org/draft/2020-12) of its config.
+    /// The [JSON Schema](https://json-schema.org/draft/2020-12) for its config.
     #[serde(default)]
     pub schema: Value,
-    /// Whether the connections of a connector stay open after it ends.
+    /// Whether a connector's connections stay open after it exits.
     #[serde(default)]
     pub connections_persist: bool,
-    /// Whether a connector connects by address. If so, a change of a node's addresses causes a new
-    /// connection.
+    /// Whether a connector connects by address. If so, a node is reconnected when its addresses change.
     #[serde(default)]
     pub uses_addresses: bool,
     /// Whether a connector reports the state of the local node.
     #[serde(default)]
     pub tracks_local_node: bool,
-    /// Whether a strategy sends the description of the local node to the other nodes.
+    /// Whether a strategy sends the local node's description to the other nodes.
     #[serde(default)]
     pub announces_local_node: bool,
     /// Whether [`InstanceArgs::diagnose`] is supported.
@@ -96,30 +95,31 @@ pub struct Export {
     pub diagnoses: bool,
 }
 
-/// Arguments that start a strategy or a connector.
+/// The arguments for starting a strategy or connector.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct InstanceArgs {
     /// Whether to start a strategy or a connector.
     pub kind: ExportKind,
-    /// Name of the strategy or connector.
+    /// The name of the strategy or connector.
     pub name: String,
-    /// Config of the strategy or connector.
+    /// The config to start it with.
     pub config: Value,
-    /// Name of the topology. The thread has the same name.
+    /// The topology's name, which is also used as the thread name.
     pub topology: String,
-    /// Local node.
+    /// The local node.
     pub local: LocalNode,
-    /// Most verbose level of the log lines that are forwarded.
+    /// The most verbose log level to forward.
     pub log_level: LevelFilter,
-    /// Runs only a diagnosis, if [`Export::diagnoses`] is set. The instance does not connect or report. It
-    /// ends with [`ExitKind::Finished`](crate::host::ExitKind::Finished), and its reason is a JSON list of
-    /// [`Check`](crate::Check)s.
+    /// If set, the instance only runs a diagnosis, and neither connects nor reports. Requires [`Export::diagnoses`].
+    ///
+    /// The instance exits with [`ExitKind::Finished`](crate::host::ExitKind::Finished), and the exit reason is a JSON
+    /// list of [`Check`](crate::Check)s.
     pub diagnose: Option<DiagnosisContext>,
 }
 
 impl InstanceArgs {
-    /// Creates the arguments for an instance with the default local node and the log level `INFO`.
+    /// Creates arguments with the default local node and the `INFO` log level.
     #[must_use]
     pub fn new(kind: ExportKind, name: &str, config: Value, topology: &str) -> Self {
         Self {
@@ -135,11 +135,11 @@ impl InstanceArgs {
 }
 
 impl LoadedPlugin {
-    /// Checks the function tables of a plugin that was loaded with
-    /// [`entry_from_symbol`](super::entry_from_symbol), or that is linked into this program.
+    /// Checks a plugin's function tables. The plugin may be linked into this program, or loaded with
+    /// [`entry_from_symbol`](super::entry_from_symbol).
     ///
     /// # Errors
-    /// [`LoadError`] if the plugin is not compatible.
+    /// Returns a [`LoadError`] if the plugin is incompatible.
     pub fn from_entry(entry: &'static PluginEntry) -> Result<Self, LoadError> {
         let handshake = entry.handshake();
         match handshake.interface {
@@ -160,27 +160,27 @@ impl LoadedPlugin {
         Ok(Self { table: table.map_err(|err| LoadError::NoTable(err.to_string()))? })
     }
 
-    /// Returns a plugin of the same build, which needs no check.
+    /// Returns a plugin from this same build, which needs no checking.
     #[cfg_attr(not(feature = "testing"), expect(dead_code, reason = "only `TestHost` needs it"))]
     pub(crate) fn of_this_build<P: Plugin>() -> Self {
         Self { table: PluginFunctions::<P>::TABLE }
     }
 
-    /// Returns the strategies and connectors of the plugin.
+    /// Returns the plugin's strategies and connectors.
     ///
     /// # Errors
-    /// [`PluginError`] if the plugin panics.
+    /// Returns a [`PluginError`] if the plugin panics.
     pub fn describe(&self) -> Result<Vec<Export>, PluginError> {
         let mut answer = Vec::new();
-        // SAFETY: the table was checked. The buffer of the sink outlives the call.
+        // SAFETY: the table was checked, and the sink's buffer outlives the call.
         let code = unsafe { self.table.describe()(Sink::new(&mut answer)) };
         PluginError::parse_answer(code, &answer)
     }
 
-    /// Validates a config, and returns its errors.
+    /// Validates a config and returns the errors in it.
     ///
     /// # Errors
-    /// [`PluginError`] if the plugin has no such strategy or connector, or panics.
+    /// Returns a [`PluginError`] if the plugin has no such strategy or connector, or panics.
     pub fn validate(
         &self,
         kind: ExportKind,
@@ -191,15 +191,15 @@ impl LoadedPlugin {
         let (config, local) = (to_json(config), to_json(local));
         let (name, config, local) = (Bytes::new(name.as_bytes()), Bytes::new(&config), Bytes::new(&local));
         let mut answer = Vec::new();
-        // SAFETY: the table was checked. The bytes and the buffer of the sink outlive the call.
+        // SAFETY: the table was checked. The bytes and the sink's buffer outlive the call.
         let code = unsafe { self.table.validate()(kind.code(), name, config, local, Sink::new(&mut answer)) };
         PluginError::parse_answer(code, &answer)
     }
 
-    /// Starts a strategy or a connector, which calls `callbacks`.
+    /// Starts a strategy or connector that reports to `callbacks`.
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid, or the plugin has no such strategy or connector.
+    /// Returns a [`PluginError`] if the config is invalid, or the plugin has no such strategy or connector.
     pub fn start(
         &self,
         start: &InstanceArgs,
@@ -208,8 +208,9 @@ impl LoadedPlugin {
         self.start_with(start, None, Arc::new(CallDecoder::new(callbacks)))
     }
 
-    /// Starts an instance with raw callbacks, for a process that forwards the calls to the host. With
-    /// `keep_alive`, the instance sends `Call::Heartbeat` at this interval, unless its thread is blocked.
+    /// Starts an instance with raw callbacks, for use in a process that forwards the calls to the host.
+    ///
+    /// If `keep_alive` is set, the instance sends `Call::Heartbeat` at that interval unless its thread is blocked.
     ///
     /// # Errors
     /// Same as [`LoadedPlugin::start`].

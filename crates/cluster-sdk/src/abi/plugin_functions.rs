@@ -1,5 +1,5 @@
-//! Functions of the [`PluginTable`](super::table::PluginTable): they convert bytes to typed calls, and catch
-//! panics.
+//! Implements the [`PluginTable`](super::table::PluginTable) functions, which convert bytes to typed calls
+//! and catch panics.
 
 #![allow(unsafe_code, reason = "the host passes pointers")]
 #![expect(
@@ -28,7 +28,7 @@ use crate::{
     local::LocalNode,
 };
 
-/// Functions of one plugin.
+/// The functions of plugin `P`.
 pub(crate) struct PluginFunctions<P>(PhantomData<P>);
 
 impl<P: Plugin> PluginFunctions<P> {
@@ -42,11 +42,11 @@ impl<P: Plugin> PluginFunctions<P> {
         cancel,
         destroy,
     });
-    /// Function table of the plugin.
+    /// The plugin's function table.
     pub(crate) const TABLE: PluginTable_Ref = PluginTable_Ref(Self::VALUE.static_as_prefix());
 }
 
-/// Error of a call, for the sink.
+/// An error to write to the caller's sink.
 struct CallError {
     code: Code,
     text: String,
@@ -77,7 +77,7 @@ unsafe extern "C" fn validate<P: Plugin>(
     local: Bytes,
     sink: Sink,
 ) -> Code {
-    // SAFETY: the bytes are valid during this call, also below.
+    // SAFETY: the bytes are valid for the whole call, including the code below.
     let (name, config, local) = unsafe { (text(name), json(config), json(local)) };
     let answer = guarded(|| {
         let export = find(P::EXPORTS, kind, name?)?;
@@ -174,7 +174,7 @@ unsafe extern "C" fn destroy(instance: Instance) -> Code {
 }
 
 /// # Safety
-/// The instance must come from `start`, and must not be destroyed.
+/// The instance must come from `start`, and must not have been destroyed.
 unsafe fn thread<'a>(instance: Instance) -> &'a Thread {
     // SAFETY: see above; the methods of a `Thread` may be called from any thread.
     unsafe { &*instance.0.cast::<Thread>() }

@@ -1,4 +1,4 @@
-//! Handle of a running strategy or connector.
+//! A handle to a running strategy or connector.
 
 #![allow(unsafe_code, reason = "calls the functions of a plugin")]
 
@@ -7,14 +7,15 @@ use std::{fmt, sync::Arc, thread, time::Duration};
 use super::table::{Bytes, Code, Instance, PluginTable_Ref, StopCode};
 use crate::{connector::Operation, context::StopReason, host::RawHostCalls, local::LocalNode};
 
-/// Number of times that a drop checks whether the thread of an instance has ended.
+/// How many times `drop` checks whether the instance's thread has exited.
 const DROP_CHECKS_MAX: u32 = 200;
-/// Time between these checks. A yield would take a complete time slice on a busy machine.
+/// How long to wait between those checks. Yielding instead would cost a whole time slice on a busy machine.
 const DROP_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 
-/// Running strategy or connector. To free it, call [`stop`](Self::stop), wait for
-/// [`exited`](crate::host::HostCallbacks::exited), and drop it. If its thread still runs then, its memory is
-/// leaked.
+/// A running strategy or connector.
+///
+/// To free it, call [`stop`](Self::stop), wait for [`exited`](crate::host::HostCallbacks::exited), and then drop it.
+/// Dropping it while its thread is still running leaks its memory.
 ///
 /// # Examples
 ///
@@ -55,7 +56,7 @@ const DROP_CHECK_INTERVAL: Duration = Duration::from_micros(500);
 /// // A strategy has no operations.
 /// assert_eq!(running.submit(1, &Operation::List, Duration::from_secs(1)), Err(NotRunning));
 /// running.stop(StopReason::Restart, Duration::from_secs(2));
-/// // The thread ends a moment later.
+/// // The thread exits a moment later.
 /// while let Err(busy) = running.try_destroy() {
 ///     running = busy;
 ///     thread::yield_now();
@@ -69,14 +70,14 @@ pub struct RunningInstance {
     destroyed: bool,
 }
 
-/// Error: the instance has ended, or is not a connector.
+/// The error returned when an instance has exited or isn't a connector.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("instance accepts no operations: it has ended, or is not a connector")]
 pub struct NotRunning;
 
 // SAFETY: the functions of a plugin may be called from any thread.
 unsafe impl Send for RunningInstance {}
-// SAFETY: as above, also at the same time; only `destroy` must be the last, which takes the value.
+// SAFETY: as above, even concurrently. Only `destroy` must come last, and it takes the value.
 unsafe impl Sync for RunningInstance {}
 
 impl RunningInstance {
@@ -84,15 +85,15 @@ impl RunningInstance {
         Self { table, instance, calls, destroyed: false }
     }
 
-    /// Reports a change of the local node.
+    /// Tells the instance that the local node has changed.
     pub fn update(&self, local: &LocalNode) {
         let local = serde_json::to_vec(local).unwrap_or_default();
         // SAFETY: the instance exists until `destroy`. The bytes outlive the call.
         unsafe { self.table.update()(self.instance, Bytes::new(&local)) }
     }
 
-    /// Requests the end of the instance. `exited` follows. `within` is the grace period. Only the first
-    /// request has an effect.
+    /// Asks the instance to stop within the grace period `within`, after which it calls `exited`. Only the first
+    /// request has any effect.
     pub fn stop(&self, reason: StopReason, within: Duration) {
         let reason = match reason {
             StopReason::Leave => StopCode::LEAVE,
@@ -102,11 +103,12 @@ impl RunningInstance {
         unsafe { self.table.stop()(self.instance, reason, millis(within)) }
     }
 
-    /// Starts an operation of a connector. `completed` follows within this time, unless the operation is
-    /// cancelled. `op` is its ID, and must differ from those of the operations in flight.
+    /// Starts a connector operation. Unless it is cancelled, `completed` is called within the given time.
+    ///
+    /// `op` is the operation's ID, and must be unique among the operations in flight.
     ///
     /// # Errors
-    /// [`NotRunning`]. `completed` does not follow.
+    /// Returns [`NotRunning`] if the instance has exited or isn't a connector. `completed` won't be called.
     pub fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
         let (kind, record) = operation.encode();
         self.calls.expect(op);
@@ -120,7 +122,7 @@ impl RunningInstance {
         Ok(())
     }
 
-    /// Cancels an operation. `completed` does not follow.
+    /// Cancels an operation. `completed` won't be called for it.
     pub fn cancel(&self, op: u64) {
         if self.calls.forget(op) {
             // SAFETY: the instance exists until `destroy`.
@@ -131,12 +133,12 @@ impl RunningInstance {
     /// Frees the instance.
     ///
     /// # Errors
-    /// Returns the instance if its thread still runs.
+    /// Hands the instance back if its thread is still running.
     pub fn try_destroy(mut self) -> Result<(), Self> {
         if self.destroy() { Ok(()) } else { Err(self) }
     }
 
-    /// Frees the instance, and returns whether it is free.
+    /// Tries to free the instance, and returns whether it has been freed.
     fn destroy(&mut self) -> bool {
         if !self.destroyed {
             // SAFETY: the instance is not used again after OK.
@@ -148,7 +150,7 @@ impl RunningInstance {
 
 impl Drop for RunningInstance {
     fn drop(&mut self) {
-        // The thread ends microseconds after `exited`.
+        // The thread finishes within microseconds of calling `exited`.
         let checks = if self.calls.has_exited() { DROP_CHECKS_MAX } else { 1 };
         for _ in 0..checks {
             if self.destroy() {

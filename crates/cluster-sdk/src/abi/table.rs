@@ -1,6 +1,6 @@
-//! Function tables of the host and of plugins, and the types of their parameters.
+//! The host and plugin function tables, and their parameter types.
 //!
-//! All types can be written in C. `abi_stable` describes them for the layout check.
+//! Every type here can be expressed in C. `abi_stable` describes them for the layout check.
 
 #![allow(
     unsafe_code,
@@ -20,16 +20,16 @@ use abi_stable::StableAbi;
 use serde::{Deserialize, Serialize};
 use tracing::Level;
 
-/// Maximum size of one chunk of records in bytes. A chunk contains only complete records.
+/// The maximum size of a chunk of records, in bytes. A record never spans two chunks.
 pub const CHUNK_BYTES_MAX: usize = 256 * 1024;
-/// Maximum size of the JSON of [`HostTable::local`] in bytes. A larger one is ignored.
+/// The maximum size of the JSON passed to [`HostTable::local`], in bytes. Anything larger is ignored.
 pub const LOCAL_BYTES_MAX: usize = 16 * 1024;
-/// Maximum size of the answer of `describe`, `validate` and `start`. The rest is cut off.
+/// The maximum size of an answer from `describe`, `validate` or `start`. Writes that would exceed it are dropped.
 const ANSWER_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Value of `ttl_ms` in [`HostTable::report_begin`] for nodes that never expire.
+/// The `ttl_ms` to pass to [`HostTable::report_begin`] for nodes that never expire.
 pub const TTL_NONE: u64 = u64::MAX;
 
-/// Bytes that are borrowed during a call.
+/// A byte slice, borrowed for the duration of a call.
 ///
 /// # Examples
 ///
@@ -46,27 +46,27 @@ pub struct Bytes {
     len: usize,
 }
 
-/// Reason for a state or a failure, in UTF-8, borrowed during a call.
+/// The reason for a state or failure, as UTF-8 borrowed for the duration of a call.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, StableAbi)]
 pub struct RawReason {
-    /// Description with the cause. Empty if there is no reason.
+    /// What happened and why. Empty if there is no reason.
     pub message: Bytes,
     /// How to fix the problem. Empty if there is no suggestion.
     pub help: Bytes,
 }
 
-/// Context of the host. The functions of its [`HostTable`] receive it.
+/// The host's opaque context, passed to every function in its [`HostTable`].
 #[repr(transparent)]
 #[derive(Debug, Clone, Copy, StableAbi)]
 pub struct HostCtx(pub(crate) *const c_void);
 
-/// Running strategy or connector. The functions of its [`PluginTable`] receive it.
+/// An opaque handle to a running strategy or connector, passed to the functions in its [`PluginTable`].
 #[repr(transparent)]
 #[derive(Debug, Clone, Copy, StableAbi)]
 pub struct Instance(pub(crate) *const c_void);
 
-/// Destination of an answer. `write` may be called several times before the function returns.
+/// Where a function writes its answer. It may call `write` several times before returning.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, StableAbi)]
 pub struct Sink {
@@ -74,22 +74,24 @@ pub struct Sink {
     pub(crate) write: unsafe extern "C" fn(ctx: *mut c_void, bytes: Bytes),
 }
 
-/// Arguments of [`PluginTable::start`].
+/// The arguments to [`PluginTable::start`].
 #[repr(C)]
 #[derive(Clone, Copy, StableAbi)]
 pub struct StartArgs {
     /// Whether to start a strategy or a connector.
     pub kind: ExportCode,
-    /// Name of the strategy or connector.
+    /// The name of the strategy or connector.
     pub name: Bytes,
-    /// Config as JSON.
+    /// The config, as JSON.
     pub config: Bytes,
-    /// JSON with `topology`, `local` and `log_level`. If `heartbeat_ms` is set, the working thread must call
-    /// `heartbeat` at this interval, first before any work. Ignore unknown keys.
+    /// A JSON object with `topology`, `local` and `log_level`. Ignore unknown keys.
+    ///
+    /// If `heartbeat_ms` is set, the worker thread must call `heartbeat` before doing any work, and then at
+    /// that interval.
     pub context: Bytes,
-    /// Functions of the host.
+    /// The host's functions.
     pub host: HostTable_Ref,
-    /// Context of the host. It is valid until `destroy` returns [`Code::OK`].
+    /// The host's context, which stays valid until `destroy` returns [`Code::OK`].
     pub host_ctx: HostCtx,
 }
 
@@ -101,48 +103,48 @@ macro_rules! codes {
         pub struct $name(pub u32);
         impl $name { $($(#[$code_doc])* pub const $code: Self = Self($value);)+ }
     )+
-        /// Names and values of all codes, for the golden test.
+        /// The name and value of every code, for the golden test.
         #[doc(hidden)]
         pub const CODES: &[(&str, &str, u32)] = &[$($((stringify!($name), stringify!($code), $value)),+),+];
     };
 }
 
 codes! {
-    /// Result of a call. Unknown codes are failures.
+    /// The result of a call. Unknown codes count as failures.
     Code {
         /// The call succeeded.
         OK = 0,
         /// There is no such strategy or connector, or the instance does not support the call.
         UNKNOWN = 1,
-        /// The config is not valid.
+        /// The config is invalid.
         INVALID = 2,
-        /// The bytes are not valid.
+        /// The bytes are malformed.
         MALFORMED = 3,
         /// The called code panicked.
         PANICKED = 4,
-        /// The thread of the instance still runs, and uses the host context.
+        /// The instance's thread is still running and using the host context.
         BUSY = 5,
         /// There are more nodes than the host allows.
         TOO_MANY = 6,
         /// There are more bytes than the host allows.
         TOO_LARGE = 7,
-        /// A chunk or a commit has no begin.
+        /// A chunk or commit arrived without a preceding begin.
         OUT_OF_ORDER = 8,
-        /// The instance has ended, or is stopping.
+        /// The instance is stopping or has exited.
         STOPPING = 9,
-        /// The system has no resources, such as a thread.
+        /// The system ran out of a resource, such as threads.
         EXHAUSTED = 10,
     }
-    /// Kind of an export.
+    /// The kind of export.
     ExportCode {
-        /// Strategy.
+        /// A strategy.
         STRATEGY = 1,
-        /// Connector.
+        /// A connector.
         CONNECTOR = 2,
     }
-    /// Kind of a report.
+    /// The kind of report.
     ReportCode {
-        /// List that replaces all earlier reports.
+        /// A list that replaces all earlier reports.
         RESET = 0,
         /// Changes to the earlier reports.
         APPLY = 1,
@@ -154,30 +156,30 @@ codes! {
         /// Nodes that are not in the list may exist.
         PARTIAL = 1,
     }
-    /// Part of a report.
+    /// A section of a report.
     SectionCode {
         /// Added or changed nodes.
         UPSERTS = 0,
         /// Nodes that have left.
         REMOVALS = 1,
-        /// Name of the part of the source that the report describes, as UTF-8. Without it, the report
-        /// describes the source.
+        /// The name of the part of the source that the report covers, as UTF-8. Without this section, the report covers
+        /// the whole source.
         PART = 2,
-        /// Nodes that the strategy has lost without a leave message.
+        /// Nodes that the strategy lost track of without getting a leave message.
         SILENT = 3,
     }
-    /// Health of a topology, according to its strategy or connector.
+    /// A topology's health, according to its strategy or connector.
     HealthCode {
-        /// There was no report yet.
+        /// Nothing has been reported yet.
         STARTING = 0,
-        /// The strategy or connector works.
+        /// The strategy or connector is working.
         RUNNING = 1,
         /// There is a problem.
         DEGRADED = 2,
         /// The source denies access.
         DENIED = 3,
     }
-    /// Level of a log line.
+    /// The level of a log line.
     LevelCode {
         /// Error.
         ERROR = 1,
@@ -190,7 +192,7 @@ codes! {
         /// All details.
         TRACE = 5,
     }
-    /// Operation of a connector.
+    /// A connector operation.
     OperationCode {
         /// Connect to a node.
         CONNECT = 1,
@@ -199,7 +201,7 @@ codes! {
         /// List the connections.
         LIST = 3,
     }
-    /// Result of an operation.
+    /// The result of an operation.
     OutcomeCode {
         /// The operation succeeded.
         DONE = 0,
@@ -209,17 +211,17 @@ codes! {
         NOT_PART_OF_NETWORK = 2,
         /// The connector does not support the operation.
         UNSUPPORTED = 3,
-        /// The connector deliberately did not disconnect the node.
+        /// The connector chose to keep the connection open.
         RETAINED = 4,
     }
-    /// Reason for a stop.
+    /// Why an instance is being stopped.
     StopCode {
-        /// The local node leaves the cluster.
+        /// The local node is leaving the cluster.
         LEAVE = 0,
-        /// Another instance follows, and the local node stays in the cluster.
+        /// Another instance will take over, and the local node stays in the cluster.
         RESTART = 1,
     }
-    /// Kind of the end of an instance.
+    /// How an instance exited.
     ExitCode {
         /// The instance finished its work.
         FINISHED = 0,
@@ -230,7 +232,7 @@ codes! {
         /// The host stopped the instance.
         STOPPED = 3,
     }
-    /// Boolean.
+    /// A boolean.
     Flag {
         /// False.
         NO = 0,
@@ -239,54 +241,53 @@ codes! {
     }
 }
 
-/// Functions of the host. All threads of the instance may call them until `exited` returns. They never
-/// unwind.
+/// The functions that the host provides. Any of the instance's threads may call them until `exited`
+/// returns. They never unwind.
 #[repr(C)]
 #[derive(StableAbi)]
 #[sabi(kind(Prefix(prefix_ref = HostTable_Ref, prefix_fields = HostTable_Prefix)))]
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct HostTable {
-    /// Sends a keep-alive, which shows that the thread of the instance is not blocked: see
-    /// `heartbeat_ms` in [`StartArgs::context`].
+    /// Sends a keep-alive to show that the instance's thread isn't blocked. See `heartbeat_ms` in
+    /// [`StartArgs::context`].
     pub heartbeat: unsafe extern "C" fn(ctx: HostCtx),
-    /// Logs a line in UTF-8.
+    /// Logs a line of UTF-8 text.
     pub log: unsafe extern "C" fn(ctx: HostCtx, level: LevelCode, target: Bytes, message: Bytes),
-    /// Begins a report. `ttl_ms` is the time to live of its nodes, or [`TTL_NONE`]. An earlier report without
-    /// a commit is discarded.
+    /// Begins a report, discarding any uncommitted one. `ttl_ms` is the time to live for its nodes, or [`TTL_NONE`].
     pub report_begin: unsafe extern "C" fn(
         ctx: HostCtx,
         kind: ReportCode,
         completeness: CompletenessCode,
         ttl_ms: u64,
     ) -> Code,
-    /// Adds complete records to the report, at most [`CHUNK_BYTES_MAX`] bytes.
+    /// Adds whole records to the report, up to [`CHUNK_BYTES_MAX`] bytes per call.
     pub report_chunk: unsafe extern "C" fn(ctx: HostCtx, section: SectionCode, records: Bytes) -> Code,
-    /// Ends the report. The host accepts or rejects it now.
+    /// Commits the report, which the host then accepts or rejects.
     pub report_commit: unsafe extern "C" fn(ctx: HostCtx) -> Code,
     /// Reports the status. The counters are a JSON object of totals, such as `{"rounds": 3}`.
     pub status: unsafe extern "C" fn(ctx: HostCtx, health: HealthCode, reason: RawReason, counters: Bytes),
-    /// Reports the result of the operation with the ID `op` of [`PluginTable::submit`].
+    /// Reports the result of an operation. `op` is the ID that was passed to [`PluginTable::submit`].
     pub completed: unsafe extern "C" fn(ctx: HostCtx, op: u64, outcome: OutcomeCode, reason: RawReason),
-    /// Reports a connection that was opened or closed without a request. Earlier generations are ignored.
+    /// Reports a connection that opened or closed without the host asking. Older generations are ignored.
     pub connection:
         unsafe extern "C" fn(ctx: HostCtx, generation: u64, node: Bytes, up: Flag, reason: RawReason),
     /// Begins the complete list of connections.
     pub connections_begin: unsafe extern "C" fn(ctx: HostCtx, generation: u64) -> Code,
-    /// Adds complete records with names to the list, at most [`CHUNK_BYTES_MAX`] bytes.
+    /// Adds whole records with node names to the list, up to [`CHUNK_BYTES_MAX`] bytes per call.
     pub connections_chunk: unsafe extern "C" fn(ctx: HostCtx, records: Bytes) -> Code,
-    /// Ends the list of connections.
+    /// Commits the list of connections.
     pub connections_commit: unsafe extern "C" fn(ctx: HostCtx) -> Code,
     /// Reports whether the connector can connect to nodes at all.
     pub availability: unsafe extern "C" fn(ctx: HostCtx, available: Flag, reason: RawReason),
-    /// Reports the state of the local node, as JSON of at most [`LOCAL_BYTES_MAX`] bytes. If `up` is true,
-    /// `name`, `incarnation` and `outlives_host` follow. If it is false, `reason` and `help` follow.
+    /// Reports the local node's state, as JSON of at most [`LOCAL_BYTES_MAX`] bytes. If `up` is true, the object also
+    /// has `name`, `incarnation`, `outlives_host` and optionally `frozen`. Otherwise, it has `reason` and `help`.
     pub local: unsafe extern "C" fn(ctx: HostCtx, node: Bytes),
-    /// Reports the end of the instance. The instance must not call the host after this.
+    /// Reports that the instance has exited. It must not call the host after this.
     #[sabi(last_prefix_field)]
     pub exited: unsafe extern "C" fn(ctx: HostCtx, kind: ExitCode, reason: RawReason),
 }
 
-/// Functions of a plugin. Any thread may call them. They return soon, and never unwind.
+/// The functions that a plugin provides. They may be called from any thread, return promptly, and never unwind.
 #[repr(C)]
 #[derive(StableAbi)]
 #[sabi(kind(Prefix(prefix_ref = PluginTable_Ref, prefix_fields = PluginTable_Prefix)))]
@@ -296,19 +297,19 @@ pub struct PluginTable {
     /// also have `connections_persist`, `uses_addresses` and `tracks_local_node`. Strategies may have
     /// `announces_local_node`.
     pub describe: unsafe extern "C" fn(sink: Sink) -> Code,
-    /// Writes the errors of a config, as a JSON list of objects with `path` and `message`. If the code is not
-    /// [`Code::OK`], it writes an error message.
+    /// Writes the errors in a config, as a JSON list of objects with `path` and `message`. If it returns anything but
+    /// [`Code::OK`], it writes an error message instead.
     pub validate:
         unsafe extern "C" fn(kind: ExportCode, name: Bytes, config: Bytes, local: Bytes, sink: Sink) -> Code,
     /// Starts an instance on its own thread. For [`Code::INVALID`], it writes the same list as `validate`.
     /// For other failures, it writes an error message.
     pub start: unsafe extern "C" fn(args: *const StartArgs, out: *mut Instance, sink: Sink) -> Code,
-    /// Reports a change of the local node, as JSON with the format of `local` in the context.
+    /// Tells the instance that the local node has changed. The JSON has the same format as `local` in the context.
     pub update: unsafe extern "C" fn(instance: Instance, local: Bytes),
-    /// Requests the end of the instance. `exited` follows within `deadline_ms` from now.
+    /// Asks the instance to stop. It calls `exited` within `deadline_ms` from now.
     pub stop: unsafe extern "C" fn(instance: Instance, reason: StopCode, deadline_ms: u64),
-    /// Starts an operation of a connector. `op` is its ID, and the record is the encoded node. `completed`
-    /// follows within `deadline_ms` from now, unless the operation is cancelled.
+    /// Starts a connector operation. `op` is its ID, and `record` is the encoded node. Unless the operation is
+    /// cancelled, the instance calls `completed` within `deadline_ms` from now.
     pub submit: unsafe extern "C" fn(
         instance: Instance,
         op: u64,
@@ -318,13 +319,13 @@ pub struct PluginTable {
     ) -> Code,
     /// Cancels an operation.
     pub cancel: unsafe extern "C" fn(instance: Instance, op: u64),
-    /// Frees an instance. If its thread still runs, it returns [`Code::BUSY`].
+    /// Frees an instance, or returns [`Code::BUSY`] if its thread is still running.
     #[sabi(last_prefix_field)]
     pub destroy: unsafe extern "C" fn(instance: Instance) -> Code,
 }
 
 impl LevelCode {
-    /// Returns the code of a level.
+    /// Returns the code for a level.
     pub(crate) fn from_level(level: Level) -> Self {
         match level {
             Level::ERROR => Self::ERROR,
@@ -335,7 +336,7 @@ impl LevelCode {
         }
     }
 
-    /// Returns the level of a code. Unknown codes are traces.
+    /// Returns the level for this code. Unknown codes map to `TRACE`.
     pub(crate) fn level(self) -> Level {
         match self {
             Self::ERROR => Level::ERROR,
@@ -348,7 +349,7 @@ impl LevelCode {
 }
 
 impl Bytes {
-    /// Empty bytes.
+    /// An empty slice.
     pub const EMPTY: Self = Self { ptr: ptr::null(), len: 0 };
 
     /// Borrows bytes. They must outlive the call that receives them.
@@ -399,8 +400,8 @@ impl Sink {
     /// Creates a sink that appends to `buffer`, which must outlive the sink.
     pub(crate) const fn new(buffer: &mut Vec<u8>) -> Self {
         unsafe extern "C" fn write(ctx: *mut c_void, bytes: Bytes) {
-            // SAFETY: `ctx` is the buffer of `Sink::new`, which outlives the sink. Only the writer uses it
-            // until then.
+            // SAFETY: `ctx` is the buffer passed to `Sink::new`, which outlives the sink. Until then, only
+            // the writer uses it.
             let buffer = unsafe { &mut *ctx.cast::<Vec<u8>>() };
             // SAFETY: the bytes are valid during this call.
             let bytes = unsafe { bytes.as_slice() };
@@ -411,7 +412,7 @@ impl Sink {
         Self { ctx: ptr::from_mut(buffer).cast(), write }
     }
 
-    /// Writes a part of the answer.
+    /// Appends to the answer.
     ///
     /// # Safety
     /// The call that owns the sink must not have returned.

@@ -1,7 +1,7 @@
-//! Fake clock for tests. Time passes only while the test waits, and then immediately up to the next timer.
+//! A fake clock for tests. Time only passes while the test is waiting, and then jumps straight to the next timer.
 //!
-//! The instance has its own thread, and a runtime with a paused clock. The thread blocks while the test does
-//! not wait.
+//! The instance runs on its own thread, in a runtime whose clock is paused. That thread blocks whenever the
+//! test isn't waiting.
 
 use std::{
     cell::RefCell,
@@ -22,44 +22,44 @@ use tokio::{
 };
 
 thread_local! {
-    /// Clock for the next instance that this thread starts.
+    /// The clock for the next instance that this thread starts.
     static NEXT: RefCell<Option<Arc<FakeClock>>> = const { RefCell::new(None) };
 }
 
-/// Fake clock, from the view of the instance.
+/// The instance's side of a fake clock.
 #[derive(Debug)]
 pub(crate) struct FakeClock {
-    /// Start of the clock. Set when the runtime exists.
+    /// When the clock started. Set once the runtime exists.
     begin: OnceLock<Instant>,
     elapsed: Mutex<Duration>,
-    /// Received by the thread of the instance.
+    /// The instance's thread receives its turns here.
     turns: Mutex<Option<Receiver<Turn>>>,
-    /// Notified when the instance reports something that the test may wait for.
+    /// Notified when the instance reports something that the test may be waiting for.
     activity: Notify,
 }
 
-/// Controls a fake clock. When it is dropped, the instance ends.
+/// The test's side of a fake clock. Dropping it shuts the instance down.
 #[derive(Debug)]
 pub(crate) struct ClockControl {
     clock: Arc<FakeClock>,
     turns: Sender<Turn>,
 }
 
-/// Permission to run until a report, or until this time.
+/// Permission for the instance to run until it reports something or reaches `until`.
 #[derive(Debug)]
 struct Turn {
     until: Instant,
     over: Sender<()>,
 }
 
-/// Result of [`ClockControl::advance`].
+/// The result of [`ClockControl::advance`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AdvanceResult {
     /// The instance reported something, or the time has passed.
     Passed,
-    /// The instance has ended.
+    /// The instance has exited.
     Ended,
-    /// The thread of the instance is blocked.
+    /// The instance's thread is blocked.
     Stuck,
 }
 
@@ -75,7 +75,7 @@ impl ClockControl {
         Arc::clone(&self.clock)
     }
 
-    /// Calls `start`, whose instance uses this clock. Returns whether an instance has taken the clock.
+    /// Calls `start`, offering this clock to the instance that it starts. Also returns whether the clock was taken.
     pub(crate) fn start_instance<T>(&self, start: impl FnOnce() -> T) -> (T, bool) {
         NEXT.set(Some(self.clock()));
         let started = start();
@@ -86,13 +86,13 @@ impl ClockControl {
         self.clock.now()
     }
 
-    /// Returns the time that has passed.
+    /// Returns how much fake time has passed.
     pub(crate) fn elapsed(&self) -> Duration {
         *lock(&self.clock.elapsed)
     }
 
-    /// Runs the instance until it reports something, or until this time. If it takes longer than `timeout`
-    /// by the system clock, the instance is blocked.
+    /// Runs the instance until it reports something or the clock reaches `until`. If that takes longer than `timeout`
+    /// in real time, the instance counts as stuck.
     pub(crate) fn advance(&self, until: Instant, timeout: Duration) -> AdvanceResult {
         let (over, is_over) = channel();
         if self.turns.send(Turn { until, over }).is_err() {
@@ -111,7 +111,7 @@ impl FakeClock {
         NEXT.take()
     }
 
-    /// Waits for the start of the clock.
+    /// Returns the fake time, first waiting for the clock to start if necessary.
     pub(super) fn now(&self) -> Instant {
         *self.begin.wait() + *lock(&self.elapsed)
     }
@@ -126,7 +126,7 @@ impl FakeClock {
         self.activity.notify_one();
     }
 
-    /// Runs the instance step by step, on its thread.
+    /// Runs the instance one step at a time. Called on the instance's thread.
     pub(super) fn run<T>(
         &self,
         runtime: &Runtime,
@@ -154,7 +154,7 @@ impl FakeClock {
     }
 }
 
-/// Updates the elapsed time at the end of a step, also after a panic.
+/// Updates the elapsed time at the end of a step, even after a panic.
 struct Reading<'a>(&'a FakeClock);
 
 impl Drop for Reading<'_> {

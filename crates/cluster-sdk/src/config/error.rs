@@ -1,10 +1,10 @@
-//! Error in a config.
+//! The error type for invalid configs.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Error in a config.
+/// A problem in a config, with its location and an optional fix.
 ///
 /// # Examples
 ///
@@ -21,29 +21,29 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ConfigError {
-    /// Path of the key: `hosts[1]`, `tls.ca`. Empty for the whole config.
+    /// The path to the key, such as `hosts[1]` or `tls.ca`. Empty if the error concerns the whole config.
     pub path: String,
-    /// Problem with the value, as a phrase that follows the path: `must be between 5 and 1000`.
+    /// What's wrong with the value, phrased to follow the path: `must be between 5 and 1000`.
     pub message: String,
-    /// Suggested fix, in the imperative.
+    /// A suggested fix, in the imperative.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
 }
 
 impl ConfigError {
-    /// Creates an error for a path: `hosts[1]`, `tls.ca`, or an empty path for the whole config.
+    /// Creates an error at a path such as `hosts[1]` or `tls.ca`. Use an empty path for the whole config.
     #[must_use]
     pub fn new(path: impl Into<String>, message: impl Into<String>) -> Self {
         Self { path: path.into(), message: message.into(), help: None }
     }
 
-    /// Adds how to fix the error.
+    /// Adds a suggested fix.
     #[must_use]
     pub fn with_help(self, help: impl Into<String>) -> Self {
         Self { help: Some(help.into()), ..self }
     }
 
-    /// Prefixes the path with that of the enclosing table: `ca` within `tls` becomes `tls.ca`.
+    /// Prepends the enclosing table's path, so that `ca` within `tls` becomes `tls.ca`.
     #[must_use]
     pub fn within(mut self, parent: &str) -> Self {
         let dot =

@@ -18,10 +18,10 @@ pub enum OneOrMany<T> {
     Many(Vec<T>),
 }
 
-/// Reads one value or a list of values: `#[serde(deserialize_with = "one_or_many")]`.
+/// Deserializes either a single value or a list. Use it as `#[serde(deserialize_with = "one_or_many")]`.
 ///
 /// # Errors
-/// The error of the wrong value. An untagged enum would only report that no variant matches.
+/// Returns the offending value's own error, whereas an untagged enum would only say that no variant matches.
 pub fn one_or_many<'de, D, T>(deserializer: D) -> Result<Vec<T>, D::Error>
 where
     D: Deserializer<'de>,

@@ -1,8 +1,8 @@
-//! Paths of values in a config.
+//! Paths to values in a config.
 
 use serde_json::Value;
 
-/// One step in the path of a value.
+/// One step in the path to a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
     Key(String),

@@ -1,4 +1,4 @@
-//! Walks a JSON schema, and reads the allowed keys, their forms and their descriptions.
+//! Walks a JSON schema to find the allowed keys, their forms and their descriptions.
 #![cfg_attr(not(feature = "host"), allow(unreachable_pub, reason = "only `host` exports `SchemaNode`"))]
 
 use std::collections::BTreeSet;
@@ -7,23 +7,22 @@ use serde_json::Value;
 
 use super::path::Step;
 
-/// Maximum number of references to follow. A schema may contain itself.
+/// How many references to follow at most, since a schema may be recursive.
 const NESTING_MAX: usize = 16;
 
-/// Subschema of a [JSON schema](https://json-schema.org/draft/2020-12/json-schema-core), such as the one of a
-/// config.
+/// A subschema within a [JSON schema](https://json-schema.org/draft/2020-12/json-schema-core), such as a config's.
 ///
-/// A walk through [`branches`](Self::branches) and [`child`](Self::child) always ends, even if the schema
-/// contains itself. Limit the depth of a walk through [`properties`](Self::properties) yourself.
+/// Walking [`branches`](Self::branches) and [`child`](Self::child) always terminates, even in a recursive schema. When
+/// you walk [`properties`](Self::properties), limit the depth yourself.
 #[derive(Debug, Clone, Copy)]
 pub struct SchemaNode<'a> {
     root: &'a Value,
     schema: &'a Value,
-    /// Number of levels that a walk may still descend.
+    /// How many more levels a walk may descend.
     nesting: usize,
 }
 
-/// Subschemas that apply to one place in a config.
+/// The subschemas that apply to one place in a config.
 #[derive(Debug)]
 pub(super) struct Subschemas<'a>(Vec<SchemaNode<'a>>);
 
@@ -56,7 +55,7 @@ impl<'a> SchemaNode<'a> {
         self.descend(self.get(keyword).filter(|schema| schema.is_object())?)
     }
 
-    /// Returns the keys of a table with their subschemas.
+    /// Returns a table's keys and their subschemas.
     pub fn properties(self) -> impl Iterator<Item = (&'a str, Self)> {
         let properties = self.get("properties").and_then(Value::as_object).into_iter().flatten();
         properties.map(move |(key, schema)| (key.as_str(), self.enter(schema)))
@@ -96,7 +95,7 @@ impl<'a> SchemaNode<'a> {
 }
 
 impl<'a> Subschemas<'a> {
-    /// Returns the place at the end of a path.
+    /// Returns the subschemas for the place that `steps` leads to.
     pub(super) fn at(root: &'a Value, steps: &[Step]) -> Self {
         Self(steps.iter().fold(SchemaNode::new(root).expanded(), |parents, step| {
             parents
@@ -120,8 +119,7 @@ impl<'a> Subschemas<'a> {
         Vec::from_iter(keys)
     }
 
-    /// Returns the first line of the documentation of the field, without a sentence that continues in the
-    /// next line.
+    /// Returns the first line of the field's documentation, minus any sentence that runs on into the next line.
     pub(super) fn description(&self) -> Option<&'a str> {
         let text = self.0.first()?.get("description")?.as_str()?;
         let line = text.lines().next().filter(|line| !line.is_empty())?;

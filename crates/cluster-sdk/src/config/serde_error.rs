@@ -4,7 +4,7 @@ use serde_path_to_error::{Path, Segment};
 
 use super::path::Step;
 
-/// Maximum length of a value in a message.
+/// How many characters of a value a message shows.
 const FOUND_CHARS_MAX: usize = 60;
 
 /// An error that serde has raised.

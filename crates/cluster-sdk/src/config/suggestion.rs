@@ -1,6 +1,6 @@
 //! Suggestions for misspelled words.
 
-/// Maximum number of words in a message.
+/// How many possible words a message lists.
 const POSSIBLE_SHOWN_MAX: usize = 40;
 
 /// Returns `did you mean …? possible: …` for an unknown word.
@@ -13,7 +13,7 @@ pub fn suggestion(word: &str, possible: &[&str]) -> String {
     format!("{meant}possible: `{}`{more}", shown.join("`, `"))
 }
 
-/// Returns the most similar of the possible words, if there is one.
+/// Returns the closest match for `word` among `possible`, if any is close enough.
 ///
 /// # Examples
 ///

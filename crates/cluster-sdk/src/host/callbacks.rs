@@ -1,15 +1,15 @@
-//! Callbacks for typed events of an instance.
+//! Callbacks that receive an instance's events in typed form.
 
 use cluster_core::{NodeName, Reason, Report};
 
 use super::{ConnectionChange, Exit, InstanceStatus, LogRecord, OperationOutcome};
 use crate::{LocalReport, ReportError};
 
-/// Receives the events of an instance. The instance calls the methods on its own threads: return soon, and do
-/// not wait for the instance.
+/// Receives an instance's events. The methods run on the instance's own threads, so they must return promptly and never
+/// wait for the instance.
 ///
-/// The methods are not called after [`HostCallbacks::exited`], for unknown operations, or for connections of
-/// an earlier generation. A panic is caught and logged.
+/// Nothing is called after [`HostCallbacks::exited`], for unknown operations, or for connections from an older
+/// generation. Panics are caught and logged.
 ///
 /// # Examples
 ///
@@ -60,21 +60,21 @@ use crate::{LocalReport, ReportError};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 pub trait HostCallbacks: Send + Sync {
-    /// Handles a log line. Call [`LogRecord::emit`]: if the plugin is linked into this program, events of
-    /// `tracing` macros are lost here.
+    /// Handles a log line. Pass it on with [`LogRecord::emit`]: if the plugin is linked into this program, anything
+    /// logged here with the `tracing` macros is lost.
     fn log(&self, record: &LogRecord<'_>);
     /// Handles a report.
     ///
     /// # Errors
-    /// [`ReportError`] if the report is rejected.
+    /// Return a [`ReportError`] to reject the report.
     fn report(&self, report: Report) -> Result<(), ReportError>;
-    /// Handles a change of the status.
+    /// Handles a status change.
     fn status(&self, status: InstanceStatus);
-    /// Handles the result of an operation. The ID is that of [`submit`](super::RunningInstance::submit).
+    /// Handles the result of an operation. `op` is the ID passed to [`submit`](super::RunningInstance::submit).
     fn completed(&self, op: u64, outcome: OperationOutcome) {
         drop((op, outcome));
     }
-    /// Handles a connection that was opened or closed without a request of the host.
+    /// Handles a connection that opened or closed without the host asking.
     fn connection(&self, change: ConnectionChange) {
         drop(change);
     }
@@ -82,19 +82,19 @@ pub trait HostCallbacks: Send + Sync {
     fn connections(&self, generation: u64, nodes: Vec<NodeName>) {
         drop((generation, nodes));
     }
-    /// Handles whether the connector can connect to nodes at all, or the reason why not.
+    /// Handles a report on whether the connector can connect to nodes at all, and if not, why.
     fn availability(&self, available: Result<(), Reason>) {
         drop(available);
     }
-    /// Handles the state of the local node.
+    /// Handles a report on the local node's state.
     fn local(&self, report: LocalReport) {
         drop(report);
     }
-    /// Handles a request to stop the instance and to start it again. It comes from the code that runs a plugin in a
-    /// process of its own, and not from the plugin.
+    /// Handles a request to restart the instance. This comes from the code that runs a plugin in a separate process,
+    /// not from the plugin itself.
     fn needs_restart(&self, reason: Reason) {
         drop(reason);
     }
-    /// Handles the end of the instance.
+    /// Handles the instance's exit.
     fn exited(&self, exit: Exit);
 }

@@ -1,4 +1,4 @@
-//! Calls from an instance to its host, with borrowed bytes that are not validated yet.
+//! Raw calls from an instance to its host, which carry borrowed bytes that haven't been validated yet.
 //!
 //! A [`CallDecoder`](super::CallDecoder) validates the calls. A plugin process forwards them to the decoder
 //! in the daemon.
@@ -10,17 +10,17 @@ use crate::abi::table::{
     Code, CompletenessCode, ExitCode, Flag, HealthCode, LevelCode, OutcomeCode, ReportCode, SectionCode,
 };
 
-/// Reason in a [`Call`]: the bytes of a [`RawReason`](crate::abi::table::RawReason).
+/// The reason in a [`Call`]: the bytes of a [`RawReason`](crate::abi::table::RawReason).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReasonBytes<'a> {
-    /// Description with the cause.
+    /// What happened and why.
     pub message: &'a [u8],
     /// How to fix the problem.
     pub help: &'a [u8],
 }
 
 impl ReasonBytes<'_> {
-    /// Returns the reason, if there is a message.
+    /// Converts this to a reason, or returns `None` if the message is empty.
     #[must_use]
     pub fn to_reason(self) -> Option<Reason> {
         if self.message.is_empty() {
@@ -38,39 +38,39 @@ impl<'a> From<&'a Reason> for ReasonBytes<'a> {
     }
 }
 
-/// Call of a function of the [`HostTable`](crate::abi::table::HostTable), which documents the parameters.
+/// A call to a [`HostTable`](crate::abi::table::HostTable) function. The parameters are documented there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the parameters are those of the functions of `HostTable`")]
 pub enum Call<'a> {
-    /// Keep-alive of an instance in a plugin process: its thread is not blocked.
+    /// A keep-alive from an instance in a plugin process, showing that its thread isn't blocked.
     Heartbeat,
-    /// Log line.
+    /// Logs a line.
     Log { level: LevelCode, target: &'a [u8], message: &'a [u8] },
-    /// Start of a report.
+    /// Begins a report.
     ReportBegin { kind: ReportCode, completeness: CompletenessCode, ttl_ms: u64 },
-    /// Records of a report.
+    /// Adds records to a report.
     ReportChunk {
         section: SectionCode,
         #[serde(with = "serde_bytes")]
         records: &'a [u8],
     },
-    /// End of a report.
+    /// Commits a report.
     ReportCommit,
-    /// Status of a strategy or connector.
+    /// Reports a strategy's or connector's status.
     Status {
         health: HealthCode,
         #[serde(borrow)]
         reason: ReasonBytes<'a>,
         counters: &'a [u8],
     },
-    /// Result of an operation.
+    /// Reports the result of an operation.
     Completed {
         op: u64,
         outcome: OutcomeCode,
         #[serde(borrow)]
         reason: ReasonBytes<'a>,
     },
-    /// Change of a connection.
+    /// Reports that a connection opened or closed.
     Connection {
         generation: u64,
         node: &'a [u8],
@@ -78,24 +78,24 @@ pub enum Call<'a> {
         #[serde(borrow)]
         reason: ReasonBytes<'a>,
     },
-    /// Start of the complete list of connections.
+    /// Begins the complete list of connections.
     ConnectionsBegin { generation: u64 },
-    /// Records of the list of connections.
+    /// Adds records to the list of connections.
     ConnectionsChunk {
         #[serde(with = "serde_bytes")]
         records: &'a [u8],
     },
-    /// End of the list of connections.
+    /// Commits the list of connections.
     ConnectionsCommit,
-    /// Whether the connector can connect to nodes at all.
+    /// Reports whether the connector can connect to nodes at all.
     Availability {
         available: Flag,
         #[serde(borrow)]
         reason: ReasonBytes<'a>,
     },
-    /// State of the local node.
+    /// Reports the local node's state.
     Local { node: &'a [u8] },
-    /// End of the instance.
+    /// Reports that the instance has exited.
     Exited {
         kind: ExitCode,
         #[serde(borrow)]
@@ -103,7 +103,7 @@ pub enum Call<'a> {
     },
 }
 
-/// Receives the raw calls of an instance, from any of its threads.
+/// Receives an instance's raw calls, from any of its threads.
 ///
 /// # Examples
 ///
@@ -172,15 +172,15 @@ pub enum Call<'a> {
 pub trait RawHostCalls: Send + Sync {
     /// Handles a call. Returns [`Code::OK`] for calls without a result.
     fn call(&self, call: Call<'_>) -> Code;
-    /// Registers the ID of an operation in flight. Results for other IDs are ignored.
+    /// Registers an operation as in flight. Results for unregistered IDs are ignored.
     fn expect(&self, op: u64) {
         let _: u64 = op;
     }
-    /// Removes the ID of an operation, and returns whether it was in flight.
+    /// Unregisters an operation, and returns whether it was in flight.
     fn forget(&self, op: u64) -> bool {
         let _: u64 = op;
         true
     }
-    /// Whether the instance has ended.
+    /// Whether the instance has exited.
     fn has_exited(&self) -> bool;
 }

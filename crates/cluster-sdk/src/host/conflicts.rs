@@ -1,7 +1,7 @@
-//! Names that several nodes of one list use. Only one of these nodes can be a member, so the topology is
-//! degraded.
+//! Name conflicts, where several nodes in one list share a name. Only one of them can be a member, so the
+//! topology is degraded.
 //!
-//! The host detects conflicts, so that they are shown for each strategy in any language, and by each command.
+//! Detecting them in the host means that every command shows them, for strategies written in any language.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -9,19 +9,19 @@ use cluster_core::{Health, NodeName, PARTS_MAX, Reason, Report};
 
 use super::InstanceStatus;
 
-/// Maximum number of names in a reason.
+/// How many names a reason lists.
 const NAMES_SHOWN_MAX: usize = 3;
 
-/// Number of nodes that use each name.
+/// How many nodes use each name.
 type Counts = BTreeMap<NodeName, usize>;
 
-/// Conflicts of one strategy, by the part of its source. Parts without conflicts have no entry.
+/// One strategy's conflicts, keyed by the part of its source. Parts without conflicts have no entry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Conflicts(BTreeMap<Option<Arc<str>>, Counts>);
 
 impl Conflicts {
-    /// Returns the conflicts after a report. A list replaces those of its part, and a change ends that of its
-    /// node.
+    /// Returns the conflicts that remain after a report. A list replaces its part's conflicts, and a change to a node
+    /// clears that node's conflict.
     pub(super) fn after(&self, report: &Report) -> Self {
         let mut parts = self.0.clone();
         match report {

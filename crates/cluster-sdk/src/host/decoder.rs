@@ -1,4 +1,4 @@
-//! Validates the raw calls of an instance, and calls its [`HostCallbacks`].
+//! Validates an instance's raw calls and dispatches them to its [`HostCallbacks`].
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// Validates the calls of one instance, and passes them to its [`HostCallbacks`].
+/// Validates one instance's calls and passes them to its [`HostCallbacks`].
 ///
 /// # Examples
 ///
@@ -56,12 +56,12 @@ use crate::{
 /// ```
 pub struct CallDecoder {
     callbacks: Arc<dyn HostCallbacks>,
-    /// Subscriber of the host. The threads of a statically linked plugin have another default subscriber,
-    /// which would report log lines of the host as log lines of the plugin.
+    /// The host's subscriber. A statically linked plugin's threads have a different default subscriber, which would
+    /// attribute the host's log lines to the plugin.
     dispatch: Dispatch,
     report: Mutex<Option<Draft>>,
-    /// Last status of the instance, and the conflicts that the callbacks receive with it. The lock is held
-    /// during the callback, so that changes arrive in order.
+    /// The instance's latest status, and the conflicts to add to it for the callbacks. The lock is held during the
+    /// callback, so that changes arrive in order.
     status: Mutex<(InstanceStatus, Conflicts)>,
     connections: Mutex<Option<(u64, Vec<u8>)>>,
     generation: AtomicU64,
@@ -69,10 +69,10 @@ pub struct CallDecoder {
     exited: AtomicBool,
 }
 
-/// Maximum length of the name of a part.
+/// The maximum length of a part's name.
 const PART_BYTES_MAX: usize = 1024;
 
-/// Incomplete report.
+/// A report that hasn't been committed yet.
 struct Draft {
     kind: ReportCode,
     completeness: Completeness,
@@ -84,7 +84,7 @@ struct Draft {
 }
 
 impl Draft {
-    /// Returns the report, or `None` if its records are not valid.
+    /// Returns the report, or `None` if its records are invalid.
     fn into_report(self) -> Option<Report> {
         let [upserts, removals, silent] = [self.upserts, self.removals, self.silent].map(NodeList::parse);
         let (upserts, removals, silent) = (upserts.ok()?, removals.ok()?, silent.ok()?);
@@ -102,7 +102,7 @@ impl Draft {
 }
 
 impl CallDecoder {
-    /// Creates a decoder. Log lines go to the current default subscriber of `tracing`.
+    /// Creates a decoder that sends log lines to the current default `tracing` subscriber.
     #[must_use]
     pub fn new(callbacks: Arc<dyn HostCallbacks>) -> Self {
         let status = InstanceStatus { health: Health::Starting, reason: None, counters: BTreeMap::new() };
@@ -118,7 +118,7 @@ impl CallDecoder {
         }
     }
 
-    /// Calls the code of the host. A panic there is not an error of the plugin.
+    /// Calls host code. A panic there isn't the plugin's fault.
     fn guarded<T>(&self, otherwise: T, call: impl FnOnce(&dyn HostCallbacks) -> T) -> T {
         if self.has_exited() { otherwise } else { self.outside(call).unwrap_or(otherwise) }
     }
@@ -141,7 +141,7 @@ impl CallDecoder {
         }
         *lock(&self.report) = Some(Draft {
             kind,
-            // Other values may mean an incomplete list, which removes no nodes.
+            // Treat unknown values as partial, which is safe because it removes no nodes.
             completeness: match completeness {
                 CompletenessCode::COMPLETE => Completeness::Complete,
                 _ => Completeness::Partial,
@@ -193,7 +193,7 @@ impl CallDecoder {
         if result.is_ok() && after != *conflicts {
             *conflicts = after;
             if status.health == Health::Starting {
-                // A list with nodes ends the start.
+                // A non-empty list means that the strategy has finished starting.
                 status.health = Health::Running;
             }
             self.guarded((), |callbacks| callbacks.status(conflicts.add_to(status.clone())));

@@ -1,4 +1,4 @@
-//! Errors of plugins.
+//! Errors from loading and calling plugins.
 
 use serde::de::DeserializeOwned;
 
@@ -10,7 +10,7 @@ use crate::{
     config::ConfigError,
 };
 
-/// Error: the function tables of a plugin cannot be used. None of its code has run.
+/// The error returned when a plugin's function tables are unusable. None of its code has run.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LoadError {
@@ -33,7 +33,7 @@ pub enum LoadError {
     NoTable(String),
 }
 
-/// Error of a call to a plugin.
+/// An error from a call into a plugin.
 ///
 /// # Examples
 ///
@@ -48,33 +48,33 @@ pub enum LoadError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PluginError {
-    /// The config is not valid.
+    /// The config is invalid.
     #[error("config is not valid: {}", list(.0))]
     Config(Vec<ConfigError>),
     /// The plugin has no strategy or connector with this name.
     #[error("{0}")]
     Unknown(String),
-    /// The code of the plugin panicked.
+    /// The plugin's code panicked.
     #[error("{0}")]
     Panicked(String),
-    /// The system has no resources, such as a thread. A later call may succeed.
+    /// The system ran out of a resource, such as threads. A later call may succeed.
     #[error("{0}")]
     Exhausted(String),
-    /// The process of an isolated plugin ended, or did not answer.
+    /// An isolated plugin's process exited or didn't answer.
     #[error("{0}")]
     Died(String),
-    /// The answer of the plugin does not conform to the ABI.
+    /// The plugin's answer violates the ABI.
     #[error("bug: plugin answered {code}: {text}")]
     Protocol {
-        /// Code that the plugin returned.
+        /// The code that the plugin returned.
         code: u32,
-        /// Text that the plugin returned.
+        /// The text that the plugin returned.
         text: String,
     },
 }
 
 impl PluginError {
-    /// Returns the error for a code and a text of the ABI.
+    /// Decodes an error from its ABI code and text.
     #[must_use]
     pub fn decode(code: Code, answer: &[u8]) -> Self {
         let text = || String::from_utf8_lossy(answer).into_owned();
@@ -87,7 +87,7 @@ impl PluginError {
         }
     }
 
-    /// Returns the code and the text of the ABI. [`PluginError::decode`] is the inverse.
+    /// Encodes the error as an ABI code and text, for [`PluginError::decode`] to read back.
     #[must_use]
     pub fn encode(&self) -> (Code, Vec<u8>) {
         match self {
@@ -99,7 +99,7 @@ impl PluginError {
         }
     }
 
-    /// Parses the answer of a plugin.
+    /// Parses a plugin's answer.
     pub(crate) fn parse_answer<T: DeserializeOwned>(code: Code, answer: &[u8]) -> Result<T, Self> {
         if code != Code::OK {
             return Err(Self::decode(code, answer));

@@ -1,51 +1,51 @@
-//! Events of an instance.
+//! The events that an instance emits.
 
 use std::{collections::BTreeMap, fmt};
 
 use cluster_core::{Health, NodeName, Reason};
 
-/// Status of a strategy or a connector.
+/// The status of a strategy or connector.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InstanceStatus {
-    /// Health of the topology.
+    /// The topology's health.
     pub health: Health,
-    /// Reason for the health, with a suggested fix.
+    /// The explanation for that health, with a suggested fix.
     pub reason: Option<Reason>,
-    /// Totals since the start of the instance, by name: see [`Context::count`](crate::Context::count).
+    /// Totals since the instance started, by name. See [`Context::count`](crate::Context::count).
     pub counters: BTreeMap<String, u64>,
 }
 
-/// Result of an operation of a connector.
+/// The result of a connector operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum OperationOutcome {
     /// The operation succeeded.
     Done,
     /// The operation failed.
     Unreachable(Reason),
-    /// The local node cannot make connections at the moment.
+    /// The local node can't make connections right now.
     NotPartOfNetwork(Reason),
     /// The connector does not support this operation.
     Unsupported,
-    /// The connector deliberately did not disconnect the node.
+    /// The connector chose to keep the connection open.
     Retained(Reason),
 }
 
-/// Change of a connection that the host did not request.
+/// A connection that opened or closed without the host asking.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConnectionChange {
-    /// Generation of the connection. A higher generation replaces all connections of the lower ones.
+    /// The connection's generation. A newer generation supersedes all connections from older ones.
     pub generation: u64,
-    /// Node at the other end.
+    /// The node at the other end.
     pub node: NodeName,
     /// Whether the connection is up.
     pub up: bool,
-    /// Reason for the loss of the connection, if it is known.
+    /// Why the connection was lost, if known.
     pub reason: Option<Reason>,
 }
 
-/// Why an instance ended.
+/// How and why an instance exited.
 ///
 /// # Examples
 ///
@@ -57,13 +57,13 @@ pub struct ConnectionChange {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Exit {
-    /// Kind of the end.
+    /// How the instance exited.
     pub kind: ExitKind,
-    /// The error, the panic with its location, or the reason why the instance did not stop in time.
+    /// The error, the panic and its location, or why the instance didn't stop in time.
     pub reason: Option<Reason>,
 }
 
-/// Kind of an [`Exit`].
+/// The kind of [`Exit`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ExitKind {
     /// `run` returned `Ok`, or a diagnosis is complete.
@@ -96,7 +96,7 @@ impl fmt::Display for Exit {
     }
 }
 
-/// `failed: the token has expired`, with the suggested fix.
+/// Produces a reason such as `failed: the token has expired`, keeping the suggested fix.
 impl From<Exit> for Reason {
     fn from(exit: Exit) -> Self {
         match exit.reason {

@@ -1,4 +1,4 @@
-//! Log lines of plugins, as events of the host.
+//! Re-emits plugins' log lines as host events.
 
 use std::fmt;
 
@@ -9,18 +9,18 @@ use tracing::{
     metadata::Kind,
 };
 
-/// Log line of an instance.
+/// A line that an instance logged.
 pub struct LogRecord<'a> {
-    /// Level of the line.
+    /// The log level.
     pub level: Level,
-    /// Module that wrote the line.
+    /// The module that logged the line.
     pub target: &'a str,
-    /// Message with its fields as `key=value`.
+    /// The message, followed by its fields as `key=value`.
     pub message: &'a str,
     pub(super) dispatch: &'a Dispatch,
 }
 
-/// Target of the events. Filters see the module that wrote the line.
+/// The target of the emitted events. Filters see the module that logged the line instead.
 const TARGET: &str = "plugin";
 const FIELDS: &[&str] = &["message", "topology", "module"];
 
@@ -49,10 +49,10 @@ macro_rules! callsites {
 callsites!(ERROR WARN INFO DEBUG TRACE);
 
 impl LogRecord<'_> {
-    /// Emits the line as an event of the host.
+    /// Emits the line as one of the host's own events.
     ///
-    /// A statically linked plugin shares `tracing` with the host, and `tracing` does not emit an event within
-    /// another event. The line therefore goes directly to the subscriber.
+    /// A statically linked plugin shares `tracing` with the host, and `tracing` drops events emitted from inside
+    /// another event. The line therefore goes straight to the subscriber.
     pub fn emit(&self, topology: &str) {
         let metadata = metadata(self.level);
         let callsite = metadata.callsite();

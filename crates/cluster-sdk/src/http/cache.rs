@@ -1,12 +1,12 @@
-//! Cache of responses with an `ETag`.
+//! A cache for responses that have an `ETag`.
 
 use bytes::Bytes;
 use reqwest::header::{ETAG, HeaderMap, HeaderValue};
 
-/// Maximum number of cached responses, such as the pages of a list.
+/// How many responses to cache, such as the pages of a list.
 const RESPONSES_MAX: usize = 256;
 
-/// Responses by URL. The last one was used last.
+/// Responses by URL, with the most recently used last.
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     entries: Vec<Entry>,
@@ -27,15 +27,14 @@ impl Cache {
         self.entries.iter().find(|entry| entry.url == url).map(|entry| entry.etag.clone())
     }
 
-    /// Returns the headers and the body of the cached response for a URL, and marks it as used.
+    /// Returns the cached headers and body for a URL, and marks them as recently used.
     pub(super) fn reuse(&mut self, url: &str) -> Option<(HeaderMap, Bytes)> {
         let index = self.entries.iter().position(|entry| entry.url == url)?;
         self.entries.get_mut(index..)?.rotate_left(1);
         self.entries.last().map(|entry| (entry.headers.clone(), entry.body.clone()))
     }
 
-    /// Caches a response that has an `ETag`. The responses that were not used for the longest time are
-    /// removed.
+    /// Caches a response if it has an `ETag`, evicting the least recently used ones to make room.
     pub(super) fn insert(&mut self, url: &str, headers: &HeaderMap, body: &Bytes, bytes_max: u64) {
         if self.reuse(url).is_some() {
             let old = self.entries.pop();

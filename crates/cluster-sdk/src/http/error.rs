@@ -1,4 +1,4 @@
-//! Errors of HTTP requests, with suggested fixes.
+//! HTTP request errors, with suggested fixes.
 
 use std::{error::Error, fmt, iter, path::Path, time::Duration};
 
@@ -8,11 +8,11 @@ use reqwest::{Method, StatusCode};
 use super::url::{Url, UrlError};
 use crate::tls::{self, TlsError};
 
-/// Error of an HTTP request.
+/// The error returned when an HTTP request fails.
 ///
-/// The state of the requested objects is unknown, so report nothing, or a partial view.
+/// You don't know the state of whatever you asked for, so report either nothing or a partial view.
 ///
-/// The message contains the request and the problem, but no headers and no values of the query.
+/// The message names the request and the problem, but never includes headers or query values.
 ///
 /// # Examples
 ///
@@ -35,38 +35,38 @@ use crate::tls::{self, TlsError};
 #[derive(Debug)]
 pub struct HttpError {
     method: Method,
-    /// URL without the values of its query. `None` if it is invalid.
+    /// The URL without its query values, or `None` if it is invalid.
     url: Option<String>,
     failure: Box<Failure>,
     attempts: u32,
     retry_after: Option<Duration>,
 }
 
-/// Kind of an [`HttpError`].
+/// The kind of [`HttpError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HttpErrorKind {
-    /// The request is invalid, or a secret or a certificate cannot be read. Nothing was sent.
+    /// The request is invalid, or a secret or certificate couldn't be read. Nothing was sent.
     Request,
-    /// The server cannot be reached.
+    /// The server is unreachable.
     Connect,
     /// The TLS handshake failed.
     Tls,
-    /// There was no complete response in time.
+    /// A complete response didn't arrive in time.
     Timeout,
-    /// The connection ended before the response was complete, or the response is not HTTP.
+    /// The connection closed before the response was complete, or the response isn't HTTP.
     Interrupted,
-    /// The status is not between 200 and 299.
+    /// The status is outside the range 200 to 299.
     Status(StatusCode),
-    /// The server redirects to another server.
+    /// The server redirected to a different server.
     Redirect(StatusCode),
-    /// The response is too large, redirects too often, or its body cannot be parsed.
+    /// The response is too large, there were too many redirects, or the body can't be parsed.
     Response,
-    /// The server sent a `Retry-After` that has not passed yet. Nothing was sent.
+    /// An earlier `Retry-After` from this server hasn't elapsed yet. Nothing was sent.
     Paused,
 }
 
-/// Problem with a request or a response.
+/// A problem with a request or response.
 #[derive(Debug)]
 pub(super) struct Failure {
     pub(super) kind: HttpErrorKind,
@@ -86,13 +86,13 @@ impl HttpError {
         Self { attempts, retry_after, ..self }
     }
 
-    /// Returns the kind of the error.
+    /// Returns the kind of error.
     #[must_use]
     pub fn kind(&self) -> HttpErrorKind {
         self.failure.kind
     }
 
-    /// Returns the error with a suggested fix, to show to users.
+    /// Returns the error and a suggested fix, ready to show to users.
     #[must_use]
     pub fn reason(&self) -> Reason {
         self.failure.reason.clone().map_message(|_| self.to_string())
@@ -107,21 +107,21 @@ impl HttpError {
         }
     }
 
-    /// Whether the server returned 401 or 403: call [`Context::denied`](crate::Context::denied).
+    /// Whether the server returned 401 or 403. If so, call [`Context::denied`](crate::Context::denied).
     #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(self.status(), Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
     }
 
-    /// Whether the same request may succeed later: after a network error, a timeout, or the status 408, 425,
-    /// 429, 500, 502, 503 or 504.
+    /// Whether the same request might succeed later. This is true for network errors, timeouts, and the statuses 408,
+    /// 425, 429, 500, 502, 503 and 504.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         self.kind().is_temporary()
     }
 
-    /// Returns the delay in `Retry-After` (RFC 9110, section 10.2.3). Until then, further requests fail
-    /// without being sent.
+    /// Returns the delay from the `Retry-After` header (RFC 9110, section 10.2.3). Until it elapses, further requests
+    /// fail without being sent.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.retry_after
@@ -160,14 +160,14 @@ impl Failure {
         Self { reason: self.reason.with_help(help), ..self }
     }
 
-    /// Names the Unix socket that cannot be reached, because the URL does not.
+    /// Adds the path of an unreachable Unix socket, since the URL doesn't show it.
     pub(super) fn on_socket(self, unix_socket: Option<&Path>) -> Self {
         let (Some(path), HttpErrorKind::Connect) = (unix_socket, self.kind) else { return self };
         Self::new(self.kind, self.reason.context(path.display()))
             .with_help("check that the server runs, and the path and the permissions of unix_socket")
     }
 
-    /// An error status, with the beginning of the body.
+    /// Creates the failure for an error status. `detail` is the start of the body.
     pub(super) fn of_status(status: StatusCode, detail: &str) -> Self {
         let colon = if detail.is_empty() { "" } else { ": " };
         let help = match status.as_u16() {
@@ -184,7 +184,7 @@ impl Failure {
         Self::new(HttpErrorKind::Status(status), format!("{status}{colon}{detail}")).with_help(help)
     }
 
-    /// An error of reqwest. Its own message may contain the query of the URL, so only the cause is shown.
+    /// Converts a reqwest error. Its own message may include the URL's query, so only the cause is shown.
     pub(super) fn of_client(err: reqwest::Error) -> Self {
         let is_connect = err.is_connect();
         let err = err.without_url();
@@ -231,8 +231,7 @@ impl From<UrlError> for Failure {
     }
 }
 
-/// Returns the error of rustls in an error. It may be inside several [`io::Error`](std::io::Error)s, whose
-/// `source` skips it.
+/// Extracts a rustls error, which may be nested in several [`io::Error`](std::io::Error)s whose `source` skips it.
 fn tls_error<'a>(mut err: &'a (dyn Error + 'static)) -> Option<&'a rustls::Error> {
     while let Some(inner) = err.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref) {
         err = inner;

@@ -1,4 +1,4 @@
-//! Response that is read line by line while it arrives.
+//! Reads a response line by line as it arrives.
 
 use std::fmt;
 
@@ -9,8 +9,9 @@ use super::{
     response::Response,
 };
 
-/// Streamed response with one message on each line, such as a watch of etcd or Kubernetes.
-/// [`Request::lines`](super::Request::lines) creates it. Dropping it closes the connection.
+/// A streaming response with one message per line, such as an etcd or Kubernetes watch.
+///
+/// Created by [`Request::lines`](super::Request::lines). Dropping it closes the connection.
 ///
 /// # Examples
 ///
@@ -30,12 +31,12 @@ use super::{
 /// # }
 /// ```
 pub struct Lines {
-    /// Status and headers, without a body.
+    /// The status and headers, without a body.
     head: Response,
     stream: reqwest::Response,
-    /// Received bytes that were not returned yet.
+    /// Bytes that have been received but not yet returned.
     buffer: BytesMut,
-    /// Number of bytes at the start of `buffer` that contain no line break.
+    /// How many bytes at the start of `buffer` are known to contain no newline.
     searched: usize,
     line_bytes_max: usize,
 }
@@ -46,15 +47,16 @@ impl Lines {
         Self { head, stream, buffer: BytesMut::new(), searched: 0, line_bytes_max }
     }
 
-    /// Waits for the next line, without a time limit. Returns it as the body of a response, without white
-    /// space at its end. Empty lines, which servers send as keep-alives, are skipped. Returns `None` at the
-    /// end.
+    /// Waits for the next line, with no timeout. Returns `None` at the end of the stream.
+    ///
+    /// The line is returned as the body of a response, with trailing whitespace trimmed. Empty lines, which servers
+    /// send as keep-alives, are skipped.
     ///
     /// This method is cancel safe: if its future is dropped, no line is lost.
     ///
     /// # Errors
-    /// [`HttpError`] if the connection breaks, the response ends within a line, or a line has more than
-    /// [`body_bytes_max`](super::HttpOptions::body_bytes_max) bytes. Send the request again after an error.
+    /// Returns an [`HttpError`] if the connection breaks, the response ends mid-line, or a line is longer than
+    /// [`body_bytes_max`](super::HttpOptions::body_bytes_max) bytes. After an error, send the request again.
     pub async fn next(&mut self) -> Result<Option<Response>, HttpError> {
         loop {
             let end = self.buffer.iter().skip(self.searched).position(|byte| *byte == b'\n');
@@ -84,7 +86,7 @@ impl Lines {
     }
 }
 
-/// The URL of the stream may contain secrets.
+/// Omits the stream, whose URL may contain secrets.
 impl fmt::Debug for Lines {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lines").field("head", &self.head).finish_non_exhaustive()

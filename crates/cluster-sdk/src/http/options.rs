@@ -1,4 +1,4 @@
-//! Options of an HTTP client, as a configuration contains them.
+//! HTTP client options, as they appear in a config.
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -23,12 +23,12 @@ const HEADERS_RESERVED: [&str; 8] = [
     "transfer-encoding",
     "upgrade",
 ];
-/// Limits of `timeout`.
+/// The allowed range for `timeout`.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
-/// Maximum of `retries`.
+/// The upper limit for `retries`.
 const RETRIES_MAX: u32 = 10;
-/// Maximum of `body_bytes_max`.
+/// The upper limit for `body_bytes_max`.
 const BODY_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
 /// HTTP client options, such as timeouts, retries and TLS.
@@ -38,7 +38,8 @@ const BODY_BYTES_LIMIT_MAX: u64 = 1 << 30;
 pub struct HttpOptions {
     /// Time limit per attempt, from the DNS lookup to the last byte. Default: "10s".
     pub timeout: ConfigDuration,
-    /// Retries after a connection error, a 429 or 5xx, or a truncated response. Default: 2, at most 10.
+    /// Retries after a connection error, a timeout, a temporary status such as 429 or 503, or a truncated response.
+    /// Default: 2, at most 10.
     pub retries: u32,
     /// Maximum response size in bytes. Default: 16 MiB.
     pub body_bytes_max: u64,
@@ -82,7 +83,7 @@ impl HttpOptions {
         }
     }
 
-    /// Returns the invalid options, by the names of the fields.
+    /// Validates the options, returning errors whose paths name the offending fields.
     ///
     /// # Examples
     ///
@@ -133,7 +134,7 @@ impl HttpOptions {
         errors
     }
 
-    /// Returns the headers of a request, with the current values of the secrets.
+    /// Returns the headers for a request, reading each secret's current value.
     pub(super) fn headers(&self, secrets: &mut SentSecrets) -> Result<HeaderMap, Failure> {
         let mut headers = HeaderMap::new();
         for (name, secret) in &self.headers {

@@ -1,4 +1,4 @@
-//! Lists that are split into pages.
+//! Paginated lists.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use super::{
     url::Url,
 };
 
-/// Maximum number of pages of one list. A list without an end fails there.
+/// The most pages that one list can have, so that an endless list eventually fails.
 pub const PAGES_MAX: usize = 1_000;
 
-/// Location of the reference to the next page. On the last page, it is missing, `null`, `""` or `false`.
+/// Where to find the reference to the next page. On the last page, it is missing, `null`, `""` or `false`.
 ///
 /// # Examples
 ///
@@ -38,27 +38,27 @@ pub const PAGES_MAX: usize = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Pagination {
-    /// A header `link: <…>; rel="next"` (RFC 8288), as GitHub sends it.
+    /// A `link: <…>; rel="next"` header (RFC 8288), as used by GitHub.
     Link,
     /// A URL in the body, at a JSON pointer such as `/links/next`.
     Url(String),
-    /// A token or number in the body, which is sent in the query: `/meta/next_page` and `page`.
+    /// A token or number in the body that is sent back in the query, such as `/meta/next_page` and `page`.
     Token {
-        /// JSON pointer to the token.
+        /// A JSON pointer to the token.
         pointer: String,
-        /// Name of the query parameter.
+        /// The name of the query parameter.
         query: String,
     },
-    /// A token in a header, which is sent in the query: `x-nomad-nexttoken` and `next_token`.
+    /// A token in a header that is sent back in the query, such as `x-nomad-nexttoken` and `next_token`.
     Header {
-        /// Name of the header.
+        /// The name of the header.
         header: String,
-        /// Name of the query parameter.
+        /// The name of the query parameter.
         query: String,
     },
 }
 
-/// Pages of a list, in order.
+/// The pages of a list, in order.
 ///
 /// # Examples
 ///
@@ -96,12 +96,12 @@ impl Pages {
 
     /// Returns the next page, or `None` after the last page or an error.
     ///
-    /// The pages before an error are a part of the list. Report them as
+    /// The pages that you got before an error are only part of the list, so report them with
     /// [`View::partial`](crate::View::partial).
     ///
     /// # Errors
-    /// [`HttpError`], also if the next page is on another server, or if there are more than [`PAGES_MAX`]
-    /// pages.
+    /// Returns an [`HttpError`] if the request fails, the next page is on a different server, or there are
+    /// more than [`PAGES_MAX`] pages.
     pub async fn next(&mut self) -> Result<Option<Response>, HttpError> {
         if self.is_done {
             return Ok(None);

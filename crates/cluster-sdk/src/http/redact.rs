@@ -1,14 +1,14 @@
-//! Sends secrets in headers, and removes them from error messages.
+//! Puts secrets in headers, and redacts them from error messages.
 
 use reqwest::header::HeaderValue;
 
 use super::error::{Failure, HttpErrorKind};
 use crate::Secret;
 
-/// Minimum length of a secret that is removed from texts. A shorter one would match everywhere.
+/// The shortest secret that gets redacted. Anything shorter would match everywhere.
 const REDACTED_BYTES_MIN: usize = 4;
 
-/// Secrets that were sent with one request.
+/// The secrets that were sent with one request.
 #[derive(Default)]
 pub(super) struct SentSecrets(Vec<String>);
 
@@ -22,13 +22,13 @@ impl SentSecrets {
         self.0.extend(secrets.map(str::to_owned));
     }
 
-    /// Replaces the secrets in a text of the server by `***`.
+    /// Replaces the secrets with `***` in text from the server.
     pub(super) fn redact(&self, text: &str) -> String {
         let long = self.0.iter().filter(|secret| secret.len() >= REDACTED_BYTES_MIN);
         long.fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
     }
 
-    /// Reads a secret and returns it as the value of a header, after a prefix such as `Bearer `.
+    /// Reads a secret and returns it as a header value, after a prefix such as `Bearer `.
     pub(super) fn header(
         &mut self,
         name: &str,
@@ -42,7 +42,7 @@ impl SentSecrets {
         let mut value = value.map_err(|_invalid| {
             failure(format!("the value in {} contains a character that headers cannot have", secret.source()))
         })?;
-        // Libraries do not log a sensitive value.
+        // This keeps libraries from logging the value.
         value.set_sensitive(true);
         self.0.push(text);
         Ok(value)

@@ -1,4 +1,4 @@
-//! Request that is built step by step.
+//! The request builder.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use super::{
 };
 use crate::Secret;
 
-/// Request of an [`HttpClient`](super::HttpClient). [`Request::send`] reports an invalid request.
+/// A request being built by an [`HttpClient`](super::HttpClient). If it is invalid, [`Request::send`]
+/// returns the error.
 ///
 /// # Examples
 ///
@@ -54,29 +55,29 @@ impl Request {
         Self { transport, parts: RequestParts::new(method, url) }
     }
 
-    /// Adds a parameter to the query. Errors do not contain its value.
+    /// Adds a query parameter. Its value never appears in errors.
     pub fn query(mut self, key: &str, value: &str) -> Self {
         self.parts.url = self.parts.url.map(|url| url.with_query(key, value));
         self
     }
 
-    /// Sets a header. It replaces the header of the client's options.
+    /// Sets a header, overriding any with the same name in the client's options.
     pub fn header(self, name: &str, value: &str) -> Self {
         self.secret(name, &Secret::inline(value))
     }
 
-    /// Sets several headers, such as those of a signature.
+    /// Sets several headers at once, such as those that make up a signature.
     pub fn headers<'a>(self, headers: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         headers.into_iter().fold(self, |request, (name, value)| request.header(name, value))
     }
 
-    /// Sets a header to a secret. The secret is read when the request is sent.
+    /// Sets a header to a secret, which is read when the request is sent.
     pub fn secret(mut self, name: &str, value: &Secret) -> Self {
         self.parts.headers.push((name.to_owned(), value.clone()));
         self
     }
 
-    /// Sets the header `authorization: Bearer TOKEN`. The token is read when the request is sent.
+    /// Sets the `authorization: Bearer TOKEN` header. The token is read when the request is sent.
     pub fn bearer(mut self, token: &Secret) -> Self {
         self.parts.bearer = Some(token.clone());
         self
@@ -90,22 +91,23 @@ impl Request {
         self
     }
 
-    /// Sets a body of another content type.
+    /// Sets a body with the given content type.
     pub fn body(mut self, content_type: &'static str, body: impl Into<Bytes>) -> Self {
         self.parts.body = Ok((Some(content_type), body.into()));
         self
     }
 
-    /// Marks a POST request as idempotent (RFC 9110, section 9.2.2). It is then retried, and may reuse an
-    /// open connection.
+    /// Marks a POST request as idempotent (RFC 9110, section 9.2.2), so that it can be retried and can
+    /// reuse an open connection.
     pub fn repeatable(mut self) -> Self {
         self.parts.is_repeatable = true;
         self
     }
 
-    /// Caches a response that has an `ETag`, and sends the tag with the next request. If the server returns
-    /// 304, the cached response is returned with [`Response::is_unchanged`]. The cache has the size limit of
-    /// one response.
+    /// Caches the response if it has an `ETag`, and sends that tag with the next request.
+    ///
+    /// If the server answers 304, you get the cached response, and [`Response::is_unchanged`] returns `true`. The whole
+    /// cache has the same size limit as a single response.
     ///
     /// # Examples
     ///
@@ -134,7 +136,7 @@ impl Request {
     /// Sends the request, with retries, and returns a successful response.
     ///
     /// # Errors
-    /// [`HttpError`], also for a status other than 200 to 299.
+    /// Returns an [`HttpError`] if the request fails or the status is outside 200 to 299.
     pub async fn send(self) -> Result<Response, HttpError> {
         self.transport.send(&self.parts).await
     }
@@ -142,31 +144,33 @@ impl Request {
     /// Sends the request and parses the response as JSON.
     ///
     /// # Errors
-    /// [`HttpError`], also if the response is not JSON, or has another type.
+    /// Returns an [`HttpError`] if the request fails, or the response isn't JSON that matches `T`.
     pub async fn json<T: DeserializeOwned>(self) -> Result<T, HttpError> {
         self.transport.send(&self.parts).await?.json()
     }
 
-    /// Sends the request on a new connection, and returns when the headers of the response have arrived. The
-    /// option `timeout` applies only until then. There are no retries and no redirects.
+    /// Sends the request on a new connection, and streams the response line by line.
+    ///
+    /// This returns as soon as the response headers arrive, and the `timeout` option only applies until then. It
+    /// doesn't retry, follow redirects or observe `Retry-After`.
     ///
     /// # Errors
-    /// [`HttpError`], also for a status other than 200 to 299.
+    /// Returns an [`HttpError`] if the request fails or the status is outside 200 to 299.
     pub async fn lines(self) -> Result<Lines, HttpError> {
         self.transport.stream(&self.parts).await
     }
 
-    /// Returns the pages of a list. They are requested one by one.
+    /// Returns the pages of a list, which are fetched one at a time.
     #[must_use]
     pub fn pages(self, pagination: Pagination) -> Pages {
         Pages::new(self.transport, self.parts, pagination)
     }
 
-    /// Requests all pages and returns the items of their lists, at a JSON pointer (RFC 6901) such as
-    /// `/servers`. The pointer `""` means that a page is a list.
+    /// Fetches every page and collects the items at a JSON pointer (RFC 6901), such as `/servers`. Use `""` if each
+    /// page is itself a list.
     ///
     /// # Errors
-    /// [`HttpError`] if any page fails, so a returned list is complete.
+    /// Returns an [`HttpError`] if any page fails, so you never get an incomplete list.
     pub async fn list<T: DeserializeOwned>(
         self,
         pointer: &str,

@@ -1,4 +1,4 @@
-//! Method, URL, headers and body of a request.
+//! A request's method, URL, headers and body.
 
 use bytes::Bytes;
 use reqwest::{
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::Secret;
 
-/// Request without its client. Invalid parts are reported when it is sent.
+/// A request without its client. Invalid parts are reported when it is sent.
 #[derive(Debug, Clone)]
 pub(super) struct RequestParts {
     pub(super) method: Method,
@@ -45,7 +45,7 @@ impl RequestParts {
         })
     }
 
-    /// Returns the request for reqwest, with the current values of the secrets.
+    /// Builds the reqwest request, reading each secret's current value.
     pub(super) fn to_reqwest(
         &self,
         options: &HttpOptions,

@@ -1,4 +1,4 @@
-//! Response to an HTTP request.
+//! HTTP responses.
 
 use bytes::Bytes;
 use cluster_core::Reason;
@@ -11,12 +11,12 @@ use super::{
     url::Url,
 };
 
-/// Maximum number of characters of a server's error message.
+/// How many characters of a server's error message to show.
 const DETAIL_CHARS_MAX: usize = 200;
-/// Maximum number of bytes that are searched for it. A secret is shorter.
+/// How much of the body to search for that message. It is longer than any secret.
 const DETAIL_BYTES_MAX: usize = 128 * 1024;
 
-/// Complete response with a status of success.
+/// A complete, successful response.
 ///
 /// # Examples
 ///
@@ -38,7 +38,7 @@ const DETAIL_BYTES_MAX: usize = 128 * 1024;
 #[derive(Debug, Clone)]
 pub struct Response {
     pub(super) method: Method,
-    /// URL after redirects.
+    /// The final URL, after any redirects.
     pub(super) url: Url,
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,
@@ -65,7 +65,7 @@ impl Response {
         &self.body
     }
 
-    /// Whether the server returned 304, so that this is the previous response: see
+    /// Whether the server answered 304, which makes this the cached response. See
     /// [`Request::revalidated`](super::Request::revalidated).
     #[must_use]
     pub fn is_unchanged(&self) -> bool {
@@ -75,20 +75,20 @@ impl Response {
     /// Returns the body as a string.
     ///
     /// # Errors
-    /// [`HttpError`] if the body is not UTF-8.
+    /// Returns an [`HttpError`] if the body isn't UTF-8.
     pub fn text(&self) -> Result<&str, HttpError> {
         str::from_utf8(&self.body).map_err(|err| self.unexpected(err.to_string()))
     }
 
-    /// Parses the body as JSON, with at most 128 levels.
+    /// Parses the body as JSON, nested up to 128 levels deep.
     ///
     /// # Errors
-    /// [`HttpError`] if the body is not JSON, or has another type.
+    /// Returns an [`HttpError`] if the body isn't JSON that matches `T`.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, HttpError> {
         serde_json::from_slice(&self.body).map_err(|err| self.unexpected(err.to_string()))
     }
 
-    /// Creates an error about the content of this response. It names the request.
+    /// Creates an error about this response's content. The message names the request.
     #[must_use]
     pub fn unexpected(&self, problem: impl Into<Reason>) -> HttpError {
         let problem = problem.into().context("unexpected response");
@@ -105,7 +105,7 @@ impl Response {
         if self.status.is_redirection() { self.header("location") } else { None }
     }
 
-    /// Returns the URL with `rel="next"` in the header `link` (RFC 8288).
+    /// Returns the `rel="next"` URL from the `link` header (RFC 8288).
     #[must_use]
     pub fn next_link(&self) -> Option<&str> {
         let links = self.headers.get_all("link").iter().filter_map(|link| link.to_str().ok());
@@ -123,11 +123,11 @@ impl Response {
     }
 }
 
-/// Returns the beginning of a server's error message, in one line and without secrets: some servers repeat
-/// the request. Of XML only the text is kept. HTML pages are left out.
+/// Returns the start of a server's error message on one line, with secrets redacted because some servers echo the
+/// request. XML is reduced to its text, and HTML pages are dropped.
 pub(super) fn detail(body: &[u8], secrets: &SentSecrets) -> String {
     let text = String::from_utf8_lossy(body.get(..DETAIL_BYTES_MAX).unwrap_or(body));
-    // Before the text is cut: a part of a secret would not be found.
+    // Redact before truncating, or a secret that was cut in half would slip through.
     let text = secrets.redact(&text);
     let is_page = text.to_ascii_lowercase().contains("html");
     let text = match text.trim_start().strip_prefix('<') {

@@ -1,4 +1,4 @@
-//! Delays between the attempts of a request.
+//! Retry delays.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use reqwest::header::{self, HeaderMap};
 
 use crate::Backoff;
 
-/// Delays between the attempts of one request.
+/// The backoff between attempts at one request.
 const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), cap: Duration::from_secs(5) };
-/// Longest delay within one request. If the server requests a longer one, the request fails, and further
-/// requests fail until the time has passed.
+/// The longest that a request waits before retrying. If the server asks for more, the request fails, and so do later
+/// ones until that time has passed.
 const DELAY_MAX: Duration = Duration::from_secs(5);
-/// Longest `Retry-After` that is respected.
+/// The longest `Retry-After` that we honor.
 pub(super) const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
-/// Returns the delay before the next attempt, or `None` if there is none. `random` is between 0 and 1.
+/// Returns the delay before the next attempt, or `None` to give up. `random` is between 0 and 1.
 pub(super) fn delay(
     failures: u32,
     retries: u32,
@@ -25,8 +25,8 @@ pub(super) fn delay(
     (failures <= retries && delay <= DELAY_MAX).then_some(delay)
 }
 
-/// Returns the `Retry-After` of a response. A date is compared with the date of the response, so the clocks
-/// may differ.
+/// Returns a response's `Retry-After` delay. Dates are taken relative to the response's own `Date`, so
+/// clock skew doesn't matter.
 pub(super) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     let text = |name| headers.get(name).and_then(|value| value.to_str().ok()).map(str::trim);
     let requested = text(header::RETRY_AFTER)?;

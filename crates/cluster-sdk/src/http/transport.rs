@@ -30,12 +30,12 @@ use super::{
 };
 use crate::tls::{self, TlsFiles};
 
-/// Maximum number of redirects of one request.
+/// How many redirects one request may follow.
 const REDIRECTS_MAX: usize = 5;
-/// Maximum number of servers whose `Retry-After` is remembered.
+/// How many servers we remember a `Retry-After` for.
 const PAUSED_SERVERS_MAX: usize = 64;
 
-/// Sends requests, and keeps connections, cached responses and pauses of servers.
+/// Sends requests, and keeps track of open connections, cached responses and paused servers.
 pub(super) struct Transport {
     options: HttpOptions,
     state: Mutex<TransportState>,
@@ -43,20 +43,20 @@ pub(super) struct Transport {
 
 #[derive(Default)]
 struct TransportState {
-    /// Client that keeps the connections, with the TLS files that it was built from.
+    /// The client that holds the connection pool, and the TLS files that it was built from.
     client: Option<(Option<TlsFiles>, reqwest::Client)>,
     cache: Cache,
-    /// Servers that sent a long `Retry-After`, and its end.
+    /// Servers that sent a long `Retry-After`, and when it expires.
     paused: Vec<(Url, Instant)>,
 }
 
-/// Result of one attempt.
+/// The result of one attempt.
 struct Attempt {
     result: Result<Response, Failure>,
     retry_after: Option<Duration>,
 }
 
-/// Status, headers and body of a response.
+/// A response's status, headers and body.
 struct Received {
     status: StatusCode,
     headers: HeaderMap,
@@ -98,7 +98,7 @@ impl Transport {
         Err(HttpError::new(&request.method, &url, failure))
     }
 
-    /// Sends a request once, and returns a successful response before its body has arrived.
+    /// Sends a request once, and returns a successful response without waiting for its body.
     pub(super) async fn stream(&self, request: &RequestParts) -> Result<Lines, HttpError> {
         let (url, bytes_max) = (request.url()?, self.options.body_bytes_max);
         let opened = self.with_timeout(async {
@@ -193,8 +193,8 @@ impl Transport {
         }
         let files = self.tls_files(url)?;
         let bytes_max = self.options.body_bytes_max;
-        // The server may close an idle connection at any time. A request that must not be sent twice uses a
-        // new one.
+        // The server may close an idle connection at any time, so a request that can't safely be repeated
+        // gets a fresh one.
         let kept = self.state().client.clone().filter(|(of, _)| request.is_repeatable && *of == files);
         if let Some((_, client)) = kept
             && let Some(copy) = message.try_clone()
@@ -292,7 +292,7 @@ async fn read(mut response: reqwest::Response, bytes_max: u64) -> Result<Receive
 }
 
 impl TransportState {
-    /// Returns how long the server of a URL still accepts no request.
+    /// Returns how much longer the URL's server is paused.
     fn pause_left(&mut self, url: &Url) -> Option<Duration> {
         let now = Instant::now();
         self.paused.retain(|(_, until)| *until > now);

@@ -1,8 +1,8 @@
-//! URLs with the scheme `http` or `https`, without a password, whose query stays secret.
+//! `http` and `https` URLs that contain no password and keep their query secret.
 
 use std::{fmt, str::FromStr};
 
-/// Maximum number of characters of an invalid URL in its error.
+/// How many characters of an invalid URL its error shows.
 const SHOWN_CHARS_MAX: usize = 120;
 
 /// Absolute `http` or `https` URL. Its text hides the values of the query, because they may be secrets.
@@ -20,14 +20,14 @@ pub struct Url {
     has_secret_path: bool,
 }
 
-/// Error: a string is not a valid URL. The message contains no password, path or query.
+/// The error returned when a string isn't a valid URL. The message never includes the password, path or query.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UrlError {
     /// The scheme is neither `http` nor `https`.
     #[error("{0:?} is not a valid URL: it must begin with http:// or https://")]
     Scheme(String),
-    /// The URL contains a user or a password.
+    /// The URL contains a username or password.
     #[error("{0:?} contains a user or a password: set them in a header, authorization = {{ file = … }}")]
     Userinfo(String),
     /// The URL cannot be parsed.
@@ -36,18 +36,18 @@ pub enum UrlError {
 }
 
 impl Url {
-    /// Resolves a reference that was found at this URL (RFC 3986, section 5): an absolute URL, `/path`,
+    /// Resolves a reference relative to this URL (RFC 3986, section 5). It can be an absolute URL, `/path`,
     /// `?query` or `path`.
     ///
     /// # Errors
-    /// [`UrlError`] if the result is not a valid URL.
+    /// Returns a [`UrlError`] if the result isn't a valid URL.
     pub fn join(&self, reference: &str) -> Result<Self, UrlError> {
         let url = self.url.join(reference);
         let url = Self::try_new(url.map_err(|err| UrlError::Malformed(shown(reference), err.to_string()))?)?;
         Ok(Self { has_secret_path: self.has_secret_path, ..url })
     }
 
-    /// Hides the path too: the URL of a webhook often contains a token there.
+    /// Hides the path as well as the query. Webhook URLs often carry a token there.
     ///
     /// # Examples
     ///
@@ -74,8 +74,8 @@ impl Url {
         Ok(Self { url, has_secret_path: false })
     }
 
-    /// Whether both URLs have the same origin (RFC 6454): scheme, host and port. Headers for one may be sent
-    /// to the other.
+    /// Whether both URLs have the same origin (RFC 6454): scheme, host and port. If so, headers meant for one are safe
+    /// to send to the other.
     ///
     /// # Examples
     ///
@@ -92,14 +92,14 @@ impl Url {
         self.url.origin() == other.url.origin()
     }
 
-    /// Adds a parameter to the query.
+    /// Adds a query parameter.
     #[must_use]
     pub fn with_query(mut self, key: &str, value: &str) -> Self {
         self.url.query_pairs_mut().append_pair(key, value);
         self
     }
 
-    /// Sets a parameter of the query, and removes other values with the same key.
+    /// Sets a query parameter, replacing any existing values for that key.
     ///
     /// # Examples
     ///
@@ -126,12 +126,12 @@ impl Url {
         self.url.scheme() == "https"
     }
 
-    /// The complete URL. Its query may contain secrets.
+    /// Returns the full URL, whose query may contain secrets.
     pub(super) fn as_str(&self) -> &str {
         self.url.as_str()
     }
 
-    /// Returns the parts that error messages must not contain. Some servers repeat them in their response.
+    /// Returns the parts to redact from error messages, since some servers echo them in their response.
     pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
         let path = self.has_secret_path.then(|| self.url.path());
         path.into_iter().chain(self.url.query())
@@ -201,7 +201,7 @@ impl fmt::Debug for Url {
 
 crate::string_option!(Url, "pattern": "^https?://", "examples": ["http://127.0.0.1:8500/v1/nodes"]);
 
-/// Returns the scheme and the host of an invalid URL. With an `@`, anything could be part of a password.
+/// Returns just the scheme and host of an invalid URL. If there is an `@`, even the host could be part of a password.
 fn shown(text: &str) -> String {
     let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
     let separator = if scheme.is_empty() { "" } else { "://" };

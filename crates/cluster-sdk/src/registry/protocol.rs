@@ -1,4 +1,4 @@
-//! Decides when to use the store, and what its entries mean. There is no I/O, and no clock is read.
+//! Decides when to use the store and what its entries mean, without doing I/O or reading the clock.
 //!
 //! ```text
 //!  inputs   handle_connected  handle_list  handle_announced  handle_withdrawn  handle_failure   results of the steps
@@ -8,8 +8,8 @@
 //!  time     poll_timeout when to call both again
 //! ```
 //!
-//! The nodes of each list are reported with a time to live, so the membership decides when a node is silent.
-//! In an outage, the reports have no time to live: no node can renew its entry, and so no node is silent.
+//! The nodes in each list are reported with a TTL, so it's the membership that decides when a node has gone silent.
+//! During an outage, reports carry no TTL: nobody can renew their entry, so nobody should count as silent.
 
 #[cfg(test)]
 mod tests;
@@ -21,23 +21,23 @@ use std::{
 
 use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
 
-/// Time for which the mark of a node that left is kept. A crashed node stays a member for the same time.
+/// How long to keep the tombstone of a node that left. A crashed node stays a member for just as long.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);
-/// Longest duration of an operation.
+/// The timeout for each store operation.
 pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time that a report may need to reach the membership.
+/// How long a report may take to reach the membership.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
-/// Time between two lists that notifications cause.
+/// The minimum gap between lists that are triggered by notifications.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of lists in [`BURST_PERIOD`] that notifications cause. When hundreds of nodes start at the
-/// same time, each would read the list for each other.
+/// The most lists that notifications can trigger per [`BURST_PERIOD`]. Otherwise, when hundreds of nodes start at once,
+/// each would reread the list for every other node.
 const BURST_LISTS_MAX: u32 = 10;
 const BURST_PERIOD: Duration = Duration::from_secs(1);
 
-/// Intervals after which an entry expires.
+/// How many intervals an entry lasts before it expires.
 const INTERVALS_MAX: u32 = 2;
 
-/// Next operation of the store.
+/// The next operation to perform on the store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum StoreOperation {
@@ -52,52 +52,52 @@ pub enum StoreOperation {
 pub struct Protocol {
     interval: Duration,
     connection: Connection,
-    /// Failures since everything worked.
+    /// How many failures there have been since everything last worked.
     failures: u32,
     health: StoreHealth,
-    /// Entry of the local node, while the node is part of the cluster.
+    /// The local node's entry, while it is part of the cluster.
     local: Option<Node>,
-    /// Local node as the store has it.
+    /// The local node as last written to the store.
     announced: Option<Node>,
-    /// Local node under its previous name, which the store still has.
+    /// The local node's entry under its previous name, which is still in the store.
     former: Option<Node>,
-    /// Other incarnation of the local node, whose entry has priority.
+    /// Another incarnation of the local node, whose entry takes priority.
     rival: Option<u64>,
-    /// Nodes of recent lists, each with the time of the last list that contained it.
+    /// The nodes from recent lists, and when each was last listed.
     peers: BTreeMap<NodeName, (Node, Instant)>,
-    /// Time to live of the last report.
+    /// The TTL of the last report.
     reported_ttl: Option<Duration>,
     reports: VecDeque<Report>,
     burst: Burst,
 }
 
-/// Lists since a time.
+/// Counts the lists read since a point in time.
 #[derive(Debug, Clone, Copy)]
 struct Burst {
     since: Instant,
     lists: u32,
-    /// Whether a notification has arrived since the last one.
+    /// Whether a notification has arrived since the last list.
     is_changed: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
 enum Connection {
-    /// Until the next attempt.
+    /// Disconnected until the next attempt.
     Closed { retry_at: Instant },
-    /// Connected. An operation that fails or exceeds its time-out closes the connection.
+    /// Connected, until an operation fails or times out.
     Open { list_at: Instant, announce_at: Instant, listed_at: Option<Instant> },
 }
 
-/// Whether a missing entry shows that its node is silent.
+/// Whether a missing entry can be taken to mean that its node is silent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum StoreHealth {
-    /// Until the first list.
+    /// Lasts until the first list.
     Starting,
-    /// A missing entry counts. Until an outage, or until the next list is late.
+    /// Missing entries count. Lasts until there is an outage or the next list is late.
     Working { listed_at: Instant },
-    /// Until a list follows an announcement that succeeded. Without a local node, until any list.
+    /// Lasts until a list follows a successful announcement. Without a local node, any list will do.
     Outage,
-    /// Until all nodes had the time to notice the outage, to connect again, and to renew their entries.
+    /// Lasts until every node has had time to notice the outage, reconnect and renew its entry.
     Recovering { until: Instant },
 }
 
@@ -120,13 +120,12 @@ impl Protocol {
         }
     }
 
-    /// Whether there is a list, and everything succeeded since the last failure.
+    /// Whether we have a list, and have recovered from the last failure.
     pub(super) fn works(&self) -> bool {
         self.failures == 0 && self.health != StoreHealth::Starting
     }
 
-    /// Returns the name of the local node and the incarnation of its entry, if a later incarnation has written that
-    /// entry.
+    /// If a later incarnation has written the local node's entry, returns the node's name and that incarnation.
     pub(super) fn rival(&self) -> Option<(&NodeName, u64)> {
         self.local.as_ref().map(Node::name).zip(self.rival)
     }
@@ -138,7 +137,7 @@ impl Protocol {
 
     // Inputs
 
-    /// Handles the local node: `None` while it is not part of the cluster.
+    /// Handles a change to the local node, which is `None` while it isn't part of the cluster.
     pub fn handle_local(&mut self, local: Option<Node>, now: Instant) {
         if let Some(local) = &local {
             let is_other = |node: &mut Node| node.name() != local.name();
@@ -157,10 +156,10 @@ impl Protocol {
         self.connection = Connection::Open { list_at: now, announce_at: now, listed_at: None };
     }
 
-    /// Handles a failed operation, or the loss of the connection. `random` is between 0 and 1, as everywhere.
+    /// Handles a failed operation or a lost connection. As everywhere, `random` is between 0 and 1.
     ///
-    /// Returns whether the store has an outage. A single failure is none, unless it is a time-out: servers
-    /// and proxies close idle connections.
+    /// Returns whether the store is having an outage. A single failure doesn't count unless it's a timeout, because
+    /// servers and proxies close idle connections.
     pub fn handle_failure(&mut self, is_timeout: bool, now: Instant, random: f64) -> bool {
         let is_outage = is_timeout || !self.works();
         self.failures = self.failures.saturating_add(1);
@@ -186,7 +185,7 @@ impl Protocol {
         self.former = None;
     }
 
-    /// Handles a notification of the store.
+    /// Handles a notification from the store.
     pub(super) fn handle_change(&mut self, now: Instant) {
         self.burst.is_changed = true;
         if let Connection::Open { list_at, listed_at, .. } = &mut self.connection {
@@ -208,7 +207,7 @@ impl Protocol {
         let (since, lists) = if is_over { (now, 0) } else { (self.burst.since, self.burst.lists) };
         self.burst = Burst { since, lists: lists + 1, is_changed: false };
         if self.local.is_none() {
-            // Otherwise, the store also has to accept the announcement.
+            // With a local node, the store also has to accept its announcement.
             self.failures = 0;
         }
         let is_first = self.health == StoreHealth::Starting;
@@ -227,9 +226,9 @@ impl Protocol {
         self.rival = nodes.iter().find(is_rival).and_then(Node::incarnation);
         let (upserts, removals) = self.compare(nodes, now);
         let ttl = self.ttl(now);
-        // Changes without nodes do not change the time to live.
+        // Empty changes don't update the TTL, so that takes a view.
         if is_first || (upserts.is_empty() && ttl != self.reported_ttl) {
-            // The list has no crashed nodes. A complete view would remove them.
+            // Crashed nodes are missing from the list, and a complete view would remove them.
             let mut view = View::partial(upserts.iter().cloned());
             view.ttl = ttl;
             self.reports.push_back(Report::Reset(view));
@@ -240,13 +239,13 @@ impl Protocol {
         self.reports.push_back(Report::Apply(changes));
     }
 
-    /// Returns the living nodes of a list, and those that have left since the previous list.
+    /// Returns the live nodes in a list, and the ones that have left since the previous list.
     fn compare(&mut self, nodes: Vec<Node>, now: Instant) -> (Vec<Node>, Vec<Node>) {
         let is_working = matches!(self.health, StoreHealth::Working { .. });
         let (mut living, mut left) = (Vec::new(), Vec::new());
         for node in nodes {
             let known = self.peers.get(node.name());
-            // If the entries were lost, the earlier of two processes with one name can write its entry first.
+            // If the store lost its entries, the older of two processes with the same name may write its entry first.
             let is_displaced = |(known, at): &(Node, Instant)| {
                 has_priority(known, &node) && (!is_working || now < *at + self.entry_ttl())
             };
@@ -257,7 +256,7 @@ impl Protocol {
             if node.has_left() {
                 left.extend(is_changed.then(|| node.clone()));
             } else {
-                // A store may list an expired entry until the next renewal of another node, as `postgres` does.
+                // Some stores, such as `postgres`, keep listing an expired entry until another node's next renewal.
                 living.push(node.clone().with_lease(self.entry_ttl() + self.interval));
             }
             self.peers.insert(node.name().clone(), (node, now));
@@ -267,11 +266,10 @@ impl Protocol {
         (living, left)
     }
 
-    /// Returns the time to live of a report: the time from the last renewal of a node until the node is
-    /// silent.
+    /// Returns the TTL for a report: how long after its last renewal a node counts as silent.
     ///
-    /// A node is reported until its entry expires. So if an entry is missing, its part of that time is
-    /// already over.
+    /// A node keeps being reported until its entry expires, so once an entry is missing, that part of the
+    /// time has already passed.
     fn ttl(&self, now: Instant) -> Option<Duration> {
         let has_missing = self.peers.values().any(|(node, at)| !node.has_left() && *at < now);
         let ttl = if has_missing { self.grace_period() } else { self.entry_ttl() + self.grace_period() };
@@ -303,7 +301,7 @@ impl Protocol {
         }
     }
 
-    /// Returns the next operation of a node that leaves. It connects again only if the store has no outage.
+    /// Returns the next operation for a node that is leaving. It only reconnects if the store isn't having an outage.
     pub fn leave(&self) -> Option<StoreOperation> {
         let local = self.local.clone().or_else(|| self.announced.clone())?;
         match (self.connection, self.health) {
@@ -322,7 +320,7 @@ impl Protocol {
         self.reports.pop_front()
     }
 
-    /// Returns when the next list is so late that nodes would soon be silent.
+    /// Returns the time at which the next list is so overdue that nodes are about to go silent.
     pub(super) fn report_at(&self) -> Option<Instant> {
         let StoreHealth::Working { listed_at } = self.health else { return None };
         Some(listed_at + self.grace_period().saturating_sub(REPORT_DELAY))
@@ -342,20 +340,18 @@ impl Protocol {
         self.interval * INTERVALS_MAX
     }
 
-    /// Returns the time for which a node may be missing from the lists: enough for an operation that hangs,
-    /// and for the next attempt.
+    /// Returns how long a node may be missing from the list: enough for one hung operation and the next attempt.
     fn grace_period(&self) -> Duration {
         OPERATION_TIMEOUT + self.interval * INTERVALS_MAX
     }
 
-    /// Returns an interval that is up to a fifth shorter, so that nodes do not use the store at the same
-    /// time.
+    /// Returns the interval shortened by up to a fifth, so that nodes don't all hit the store at once.
     fn vary(&self, random: f64) -> Duration {
         self.interval.mul_f64(0.8 + 0.2 * random.clamp(0.0, 1.0))
     }
 }
 
-/// Whether `entry` belongs to a later incarnation of `node`, which has not left.
+/// Whether `entry` belongs to a later incarnation of `node` that hasn't left.
 fn has_priority(entry: &Node, node: &Node) -> bool {
     entry.name() == node.name()
         && !entry.has_left()

@@ -1,4 +1,4 @@
-//! Runs the operations of a store.
+//! Runs a registry's store operations.
 
 use std::{future::Future, pin::Pin, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::{
     local::LocalNode,
 };
 
-/// Longest duration of an operation after the topology was stopped.
+/// The timeout for an operation once the topology has been stopped.
 const LAST_OPERATION_TIMEOUT: Duration = Duration::from_secs(1);
 const SKIPPED_HELP: &str = "correct or delete the entry in the store";
 
@@ -27,16 +27,16 @@ struct NoAnswer(Duration);
 
 struct RunningRegistry {
     ctx: Context,
-    /// Name of the cluster.
+    /// The cluster's name.
     cluster: String,
     protocol: Protocol,
-    /// Why entries of the last list were skipped.
+    /// Why entries in the last list were skipped.
     skipped: Option<Reason>,
     stopping: Pin<Box<dyn Future<Output = StopReason>>>,
     stopped: Option<StopReason>,
 }
 
-/// Runs until the topology stops. Errors of the store are reported, and do not end the instance.
+/// Runs until the topology stops. Store errors are reported, but don't end the instance.
 pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<()> {
     let protocol = Protocol::new(R::interval(&config), Instant::now().into_std());
     let mut session = RunningRegistry {
@@ -137,7 +137,7 @@ impl RunningRegistry {
         Ok(())
     }
 
-    /// Waits for the result of an operation. If that takes long, the outage is reported meanwhile.
+    /// Waits for an operation's result, reporting an outage in the meantime if it takes too long.
     async fn attempt<T>(&mut self, operation: impl Future<Output = Result<T>>) -> Result<T> {
         let mut operation = Box::pin(operation);
         let began = Instant::now();
@@ -159,7 +159,7 @@ impl RunningRegistry {
         }
     }
 
-    /// Waits until something is to be done.
+    /// Waits until there is something to do.
     async fn wait<R: Registry>(&mut self, store: &mut Option<R>) {
         let until = Instant::from_std(self.protocol.poll_timeout());
         let is_changed = self.protocol.is_changed();
@@ -245,8 +245,8 @@ fn now() -> std::time::Instant {
     Instant::now().into_std()
 }
 
-/// Returns the valid nodes of a list, and why the other entries are skipped. The daemon refuses a complete
-/// report if one of its nodes is invalid.
+/// Returns the valid nodes in a list, and why the other entries were skipped. A single invalid node would make the
+/// daemon reject the whole report.
 fn valid_nodes(entries: Vec<Result<Node>>) -> (Vec<Node>, Option<Reason>) {
     let (mut nodes, mut errors) = (Vec::new(), Vec::new());
     for entry in entries {

@@ -1,4 +1,4 @@
-//! Sources for the values of placeholders.
+//! Sources of placeholder values.
 
 use std::{
     borrow::Cow,
@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::Value;
 
-/// Values of one node by placeholder.
+/// Supplies one node's value for each placeholder.
 ///
 /// # Examples
 ///
@@ -42,7 +42,7 @@ pub trait TemplateValues {
     fn value(&self, placeholder: &str) -> Option<Cow<'_, str>>;
 }
 
-/// Pairs of names and values. The first one with a name is used.
+/// Name-value pairs. If a name appears more than once, the first pair wins.
 impl<K: AsRef<str>, V: AsRef<str>> TemplateValues for [(K, V)] {
     fn value(&self, placeholder: &str) -> Option<Cow<'_, str>> {
         let found = self.iter().find(|(name, _)| name.as_ref() == placeholder);
@@ -74,7 +74,8 @@ impl<S: BuildHasher> TemplateValues for HashMap<String, String, S> {
     }
 }
 
-/// JSON object. Dots in a name select a key of a nested object. Strings, numbers and booleans are values.
+/// A JSON object. Dots in a placeholder select keys in nested objects. Only strings, numbers and booleans
+/// count as values.
 impl TemplateValues for Value {
     fn value(&self, placeholder: &str) -> Option<Cow<'_, str>> {
         let found = self

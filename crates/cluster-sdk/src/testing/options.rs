@@ -1,4 +1,4 @@
-//! Options for the host of a test.
+//! Options for the test host.
 
 use std::{marker::PhantomData, sync::Arc};
 
@@ -13,7 +13,7 @@ use crate::{
     host::{InstanceArgs, LoadedPlugin, PluginError},
 };
 
-/// Options of a [`TestHost`].
+/// Options for starting a [`TestHost`].
 ///
 /// ```
 /// use std::time::Duration;
@@ -49,21 +49,21 @@ use crate::{
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct TestOptions {
-    /// Name of the topology.
+    /// The topology's name.
     pub topology: String,
-    /// Local node, as [`Context::local`](crate::Context::local) returns it. A registry announces it.
+    /// The local node that [`Context::local`](crate::Context::local) returns, and that a registry announces.
     pub local: LocalNode,
-    /// Most verbose level of the recorded log lines.
+    /// The most verbose log level to record.
     pub log_level: LevelFilter,
-    /// Maximum number of nodes in a report. A larger one fails with
+    /// The most nodes that a report may contain. Larger reports fail with
     /// [`ReportError::TooMany`](crate::ReportError::TooMany).
     pub members_max: usize,
-    /// Whether to use a fake clock: see [`TestOptions::with_fake_clock`].
+    /// Whether to use a fake clock. See [`TestOptions::with_fake_clock`].
     pub fake_clock: bool,
 }
 
 impl Default for TestOptions {
-    /// Returns the options for a topology `test` and a local node `test@127.0.0.1`, with all log lines.
+    /// Returns options with a topology named `test`, a local node named `test@127.0.0.1`, and every log level recorded.
     fn default() -> Self {
         let local = LocalNode {
             cluster: "test".to_owned(),
@@ -88,11 +88,13 @@ impl TestOptions {
         with_members_max(members_max: usize),
     }
 
-    /// Returns the default options with a fake clock. Time passes only while the test waits for something,
-    /// and then immediately. Hours therefore take no time, and their duration is exact.
+    /// Returns the default options, but with a fake clock.
     ///
-    /// Time does not wait for the network, except for `cluster_sdk::http`. Other requests to a server time
-    /// out.
+    /// Time only passes while the test is waiting for something, and then it skips ahead. You can simulate hours in an
+    /// instant, and durations are exact.
+    ///
+    /// The clock doesn't wait for the network, so requests to a server time out unless they go through
+    /// `cluster_sdk::http`.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -121,7 +123,7 @@ impl TestOptions {
     /// host.run_for(Duration::from_secs(3600))?;
     /// let status = host.status().unwrap();
     /// assert_eq!(status.reason, Some("the service is down".into()));
-    /// // The delay grows from one second to the interval.
+    /// // The delay grows from half a second to the interval.
     /// assert!((60..100).contains(&status.counters["tries"]));
     /// assert_eq!(host.elapsed(), Duration::from_secs(3600));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -134,7 +136,7 @@ impl TestOptions {
     /// Starts a [`Strategy`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn strategy<S: Strategy>(&self, config: Value) -> Result<TestHost, PluginError> {
         self.start(LoadedPlugin::of_this_build::<OfStrategy<S>>(), ExportKind::Strategy, S::NAME, config)
     }
@@ -142,7 +144,7 @@ impl TestOptions {
     /// Starts a [`Discover`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn discover<D: Discover>(&self, config: Value) -> Result<TestHost, PluginError> {
         self.start(LoadedPlugin::of_this_build::<OfDiscover<D>>(), ExportKind::Strategy, D::NAME, config)
     }
@@ -150,7 +152,7 @@ impl TestOptions {
     /// Starts a [`Registry`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn registry<R: Registry>(&self, config: Value) -> Result<TestHost, PluginError> {
         self.start(LoadedPlugin::of_this_build::<OfRegistry<R>>(), ExportKind::Strategy, R::NAME, config)
     }
@@ -158,15 +160,15 @@ impl TestOptions {
     /// Starts a [`Connector`].
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid.
+    /// Returns a [`PluginError`] if the config is invalid.
     pub fn connector<C: Connector>(&self, config: Value) -> Result<TestHost, PluginError> {
         self.start(LoadedPlugin::of_this_build::<OfConnector<C>>(), ExportKind::Connector, C::NAME, config)
     }
 
-    /// Starts a strategy or connector of a plugin, which is linked or was loaded.
+    /// Starts a strategy or connector from a linked or loaded plugin.
     ///
     /// # Errors
-    /// [`PluginError`] if the config is not valid, or the plugin has no such strategy or connector.
+    /// Returns a [`PluginError`] if the config is invalid, or the plugin has no such strategy or connector.
     pub fn plugin(
         &self,
         entry: &'static PluginEntry,

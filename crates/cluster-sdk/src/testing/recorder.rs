@@ -1,4 +1,4 @@
-//! Records the reports of an instance for a test.
+//! Records what an instance reports during a test.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -15,28 +15,29 @@ use crate::{
     host::{ConnectionChange, Exit, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome},
 };
 
-/// Maximum number of log lines in an error.
+/// How many log lines an error includes.
 const LINES_SHOWN_MAX: usize = 20;
 
-/// Event that the instance has logged with `tracing`.
+/// An event that the instance logged with `tracing`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LogLine {
-    /// Level of the line.
+    /// The log level.
     pub level: Level,
-    /// Module that wrote the line.
+    /// The module that logged the line.
     pub target: String,
-    /// Message with its fields as `key=value`.
+    /// The message, followed by its fields as `key=value`.
     pub message: String,
 }
 
-/// Error: an expected event did not happen in time. The message contains the last status and the log.
+/// The error returned when an expected event doesn't happen in time. The message includes the latest status
+/// and the log.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct WaitError(String);
 
 impl fmt::Debug for WaitError {
-    /// Same as `Display`, for `unwrap`.
+    /// Same as `Display`, so that `unwrap` prints a readable message.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
@@ -60,7 +61,7 @@ pub(super) struct Recorder {
     members_max: usize,
     events: Mutex<Events>,
     changed: Condvar,
-    /// Fake clock whose step ends when something is recorded.
+    /// The fake clock, whose current step ends whenever something is recorded.
     clock: Option<std::sync::Arc<crate::clock::FakeClock>>,
 }
 

@@ -10,9 +10,9 @@ use tokio::time::{sleep, timeout};
 use super::WAIT_MAX;
 use crate::{Registry, config};
 
-/// Time to live of the entries that must outlast the test.
+/// The TTL for entries that must outlast the test.
 const LONG_TTL: Duration = Duration::from_secs(300);
-/// Time to live of the entry that must expire. Some stores count only whole seconds.
+/// The TTL for the entry that must expire. Some stores only count whole seconds.
 const SHORT_TTL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -36,7 +36,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// ```
 ///
 /// # Errors
-/// The first rule that the registry breaks, with the cause.
+/// Returns the first rule that the registry breaks, along with the cause.
 pub fn check_registry<R: Registry>(config: Value) -> Result<()> {
     // The caller may be an async test, whose thread already has a runtime.
     let checked = thread::spawn(move || {
@@ -69,7 +69,7 @@ async fn check<R: Registry>(config: &R::Config) -> Result<()> {
     })
     .await?;
 
-    // The name begins with that of the first cluster, which catches a careless prefix search in the next step.
+    // The other cluster's name starts with this one's, which catches a careless prefix search in the next step.
     let stranger = Node::try_new("stranger@10.0.0.9")?.with_incarnation(1);
     step("clusters with different names must not see each other", async {
         let mut other = connect::<R>(config, &format!("{cluster}-other")).await?;
@@ -105,7 +105,7 @@ async fn check<R: Registry>(config: &R::Config) -> Result<()> {
         let mortal = Node::try_new("carol@10.0.0.3")?.with_incarnation(1);
         second.announce(&mortal, SHORT_TTL).await?;
         while entry(&mut second, &mortal).await?.is_some() {
-            // A store may remove expired entries only when a living node renews its own.
+            // Some stores only remove expired entries when a live node renews its own.
             first.announce(&alice, LONG_TTL).await?;
             sleep(POLL_INTERVAL).await;
         }
@@ -120,7 +120,7 @@ async fn step<T>(rule: &'static str, work: impl Future<Output = Result<T>>) -> R
     result.unwrap_or_else(|_| Err(anyhow!("this didn't happen within {WAIT_MAX:?}"))).context(rule)
 }
 
-/// Connects to a cluster without any node, and lists it as the daemon would.
+/// Connects to a cluster that has no nodes yet, and lists it as the daemon would.
 async fn connect<R: Registry>(config: &R::Config, cluster: &str) -> Result<R> {
     let mut store = R::connect(config, cluster).await.context("`connect` failed")?;
     let entries = store.list().await.context("`list` failed")?;
@@ -128,7 +128,7 @@ async fn connect<R: Registry>(config: &R::Config, cluster: &str) -> Result<R> {
     Ok(store)
 }
 
-/// Returns the listed entry with the name of `node`.
+/// Returns the listed entry that has the same name as `node`.
 async fn entry(store: &mut impl Registry, node: &Node) -> Result<Option<Node>> {
     let nodes = store.list().await?.into_iter().collect::<Result<Vec<_>>>()?;
     Ok(nodes.into_iter().find(|listed| listed.name() == node.name()))

@@ -1,4 +1,4 @@
-//! Verification of server certificates by the rules of older TLS libraries.
+//! Verifies server certificates by the rules of older TLS libraries.
 
 use rustls::{
     CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
@@ -27,41 +27,41 @@ use x509_cert::{
     },
 };
 
-/// Verifier for protocols whose usual clients check less than rustls does (feature `tls-lenient`).
+/// A verifier for protocols whose usual clients are less strict than rustls (feature `tls-lenient`).
 ///
-/// It always checks the signature of the handshake, which proves that the server has the private key. rustls
-/// also does the other checks, except for three forms that it refuses and OpenSSL accepts:
+/// It always checks the handshake signature, which proves that the server holds the private key. The remaining checks
+/// are left to rustls, except for three cases that rustls rejects but OpenSSL accepts:
 ///
-/// - a certificate of X.509 version 1, if a trusted CA has signed it directly
-/// - a trusted CA certificate as the certificate of the server
-/// - a host name that is only in the common name
+/// - an X.509 version 1 certificate that is signed directly by a trusted CA
+/// - a trusted CA certificate that is used as the server certificate
+/// - a host name that only appears in the common name
 ///
-/// [The manual of PostgreSQL](https://www.postgresql.org/docs/15/ssl-tcp.html#SSL-CERTIFICATE-CREATION)
-/// creates all three.
+/// Following [the PostgreSQL manual](https://www.postgresql.org/docs/15/ssl-tcp.html#SSL-CERTIFICATE-CREATION) produces
+/// all three.
 #[derive(Debug)]
 pub struct LenientVerifier {
-    /// Trusted CA certificates. `None` accepts any certificate.
+    /// The trusted CA certificates, or `None` to accept any certificate.
     authorities: Option<Vec<CertificateDer<'static>>>,
     verifies_name: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl LenientVerifier {
-    /// Creates a verifier that accepts any certificate, like `sslmode=require` of libpq and `verify_none` of
-    /// Erlang. The connection is encrypted, but the server is not authenticated.
+    /// Creates a verifier that accepts any certificate, like libpq's `sslmode=require` and Erlang's `verify_none`. The
+    /// connection is encrypted, but the server isn't authenticated.
     #[must_use]
     pub fn any_certificate() -> Self {
         let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
         Self { authorities: None, verifies_name: false, algorithms }
     }
 
-    /// Creates a verifier that accepts any name in a certificate of these CAs, like `sslmode=verify-ca`.
+    /// Creates a verifier that accepts a certificate from these CAs for any host name, like `sslmode=verify-ca`.
     #[must_use]
     pub fn any_name(authorities: Vec<CertificateDer<'static>>) -> Self {
         Self { authorities: Some(authorities), ..Self::any_certificate() }
     }
 
-    /// Creates a verifier that requires a certificate of these CAs for the host, like `sslmode=verify-full`.
+    /// Creates a verifier that requires a certificate from these CAs that matches the host, like `sslmode=verify-full`.
     #[must_use]
     pub fn new(authorities: Vec<CertificateDer<'static>>) -> Self {
         Self { verifies_name: true, ..Self::any_name(authorities) }
@@ -100,7 +100,7 @@ impl ServerCertVerifier for LenientVerifier {
             }
         }
         if self.verifies_name {
-            // rustls applies the name constraints of a CA only to alternative names.
+            // rustls only applies a CA's name constraints to subject alternative names.
             let is_unconstrained =
                 |der| parse(der).is_ok_and(|ca| !has_extension(&ca, ID_CE_NAME_CONSTRAINTS));
             match certificate {
@@ -154,7 +154,7 @@ impl ServerCertVerifier for LenientVerifier {
 }
 
 impl LenientVerifier {
-    /// Verifies that a trusted CA has signed a certificate. There is no search for a longer chain.
+    /// Verifies that a trusted CA signed the certificate directly. Longer chains aren't considered.
     fn verify_issuer(
         &self,
         certificate: &Certificate,
