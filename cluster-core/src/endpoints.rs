@@ -1,5 +1,12 @@
 //! Endpoints of a service: the instances that should receive its requests.
 //!
+//! Usually those are simply the instances that are up. But a daemon that has just started, or is cut off, may see none
+//! although they're fine, and an empty answer would make proxies drop all their servers. So it falls back on instances
+//! that are recovering, terminating or recently lost, or says that the endpoints are [`Unknown`].
+//!
+//! A *role*, such as `primary`, is like a tag that an instance holds only while it passes that role's check. It never
+//! falls back on lost instances, because a former primary must not get requests.
+//!
 //! DNS, the API, the metrics and the library all return the result of one pure function, [`Selected::new`]. Its `match`
 //! is the table in `docs/guides/proxies.md`.
 
@@ -54,6 +61,7 @@ pub struct Selected<'a> {
 #[derive(Default)]
 struct Groups<'a> {
     up: Vec<&'a Member>,
+    /// Instances that answer again, and are down only because of flap damping.
     recovering: Vec<&'a Member>,
     /// Instances that their source reports as terminating, but that still serve.
     terminating: Vec<&'a Member>,
@@ -125,7 +133,8 @@ impl<'a> Selected<'a> {
             && sources.clone().any(|it| it.seeds_answer == Some(false) && it.health == Health::Degraded);
         let is_complete = !has_no_seed && sources.clone().all(|status| status.answered);
 
-        // After a start, the local node is up before all others. It is no answer until they have had their chance.
+        // After a start, the local node is up before any other. Answering with it alone would send it all the requests,
+        // so wait until the others have had a chance to answer.
         let is_starting = reach.connected_at.is_none() && !has_no_seed && snapshot.up().all(|it| it.is_self);
         let scope = Scope {
             members: &members,
@@ -142,13 +151,15 @@ impl<'a> Selected<'a> {
         let last_lost = groups.last_lost(now);
         let Groups { up, recovering, mut terminating, .. } = groups;
 
-        // An instance that its source has dropped only bridges the moment until its successors have answered.
+        // An instance that its source has already dropped is about to stop, so only use it while we're waiting for its
+        // successors to answer.
         if unknown != Some(Unknown::Pending) {
             terminating.retain(|member| !is_dropped(snapshot, member));
         }
 
         let chosen = match unknown {
-            // Contact has just been made, and the instances return one after the other.
+            // Contact has just been made, and the instances are returning one by one. Keep those that were cut off, or
+            // the first one back would get all the requests.
             Some(Unknown::Pending) if !is_role && !cut_off.is_empty() => [up, cut_off].concat(),
 
             // Some instances are known to work.
@@ -158,10 +169,11 @@ impl<'a> Selected<'a> {
 
             // As in kube-proxy, instances that are about to end are better than none.
             _ if up.is_empty() && !terminating.is_empty() => terminating,
-            // The first of their successors needn't wait for the others.
+            // A successor is up, so switch to it without waiting for the others.
             Some(Unknown::Pending) if !terminating.is_empty() => up,
 
-            // A role is never stale. After an error, a proxy would keep a former primary, so that is rare too.
+            // Nobody is known to hold the role, and a former holder must not get requests. Answer with an empty list
+            // where we can, because after an error a proxy would keep using the former primary.
             None | Some(Unknown::Isolated) if is_role && !may_have_moved => Vec::new(),
             _ if is_role => return Err(Unknown::Pending),
 
@@ -222,8 +234,11 @@ fn is_dropped(snapshot: &Snapshot, member: &Member) -> bool {
 
 /// Whether a name must be treated as a role among the instances of a service.
 ///
-/// A role hides a tag, because one that someone forgot would be a second primary. A name that none of them has may be a
-/// role that its holder has just given up, as a primary does when it is cut off. An error would make proxies keep it.
+/// If a role and a tag share the name, the role wins, or an instance with a leftover tag would act as a second primary.
+///
+/// A name that no instance has also counts as a role, once any of them has been up. Its holder may have just given it
+/// up, as a primary does when it's cut off. Treating it as a tag could yield an error, and proxies would then keep the
+/// former holder.
 fn is_role(instances: &[&Member], name: &str) -> bool {
     let is_listed_in = |key| instances.iter().any(|member| member.attributes.lists(key, name));
     is_listed_in(ROLES_ATTRIBUTE)
@@ -253,7 +268,8 @@ impl<'a> Groups<'a> {
         let reach = &snapshot.reach;
         let is_cut_off = |outage: Outage| {
             let lasts = snapshot.is_isolated && reach.is_cut_off_from(outage);
-            // After a restart, it takes witnesses to tell an instance that has left from one that is unreachable.
+            // After a restart, we can't tell an instance that has left from an unreachable one until the failure
+            // detector has heard from other daemons.
             let is_undecided = reach.is_settling(now) && self.up.is_empty();
             reach.began_with_cut(outage)
                 && now < outage.since + STALE_MAX

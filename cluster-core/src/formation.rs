@@ -1,7 +1,15 @@
 //! Decides whether an instance founds a cluster or joins one. This is the rule behind `cluster-host form`.
 //!
-//! Each data directory, a *disk*, has one [`Ballot`]. Its instance saves the ballot, and only then publishes it.
+//! On its first start, a program such as etcd must be told whether to create a cluster or join one. If two machines
+//! both decide to create one, you end up with two clusters. So the first N instances, the *founders*, have to agree on
+//! the list of founders before any of them starts. N is the `--expect` option in `docs/guides/forming.md`.
+//!
+//! They agree by voting, in numbered *rounds*. Each data directory, a *disk*, has one [`Ballot`]. Its instance saves
+//! the ballot, and only then publishes it, so a crash can't make it forget a vote that others have seen.
 //! [`Ballot::step`] compares it with the ballots of the others, which may be out of date or missing altogether.
+//!
+//! A disk is *undecided* while it has no vote, *bound* while it waits for the outcome of its vote, and *started* once
+//! the program has been started on it.
 //!
 //! ```text
 //!                 votes for a list                 every founder has cast that vote
@@ -16,8 +24,9 @@
 //! # Why there is only one cluster
 //!
 //! A list wins only if all of its N founders have voted for it in the same round. A founder takes its vote back only
-//! when it knows that the list can't win, so no disk is ever on two winning lists. And among at most 2N − 1 disks, any
-//! two lists share a disk. Neither time nor the failure detector has a part in this argument.
+//! when it knows that the list can't win, so no disk is ever on two winning lists. Two clusters would therefore need 2N
+//! disks, and can't form as long as at most 2N − 1 ever take part. Neither time nor the failure detector has a part in
+//! this argument.
 //!
 //! `tests/simulation/tests/formation.rs` checks it by visiting every reachable state.
 
@@ -102,6 +111,7 @@ impl Ballot {
         !self.started && !self.founders.is_empty()
     }
 
+    /// Returns a bound disk's next step: found the cluster, keep waiting, or withdraw a vote that can't win.
     fn count_votes(&self, outlook: Outlook<'_>) -> Step {
         let is_heeded =
             |other: &&Self| self.founders.contains(&other.disk) && !self.lost.contains(&other.disk);
@@ -147,6 +157,7 @@ impl Ballot {
         is_founder && outlook.is_settled && self.other_founders_without(outlook, agrees).is_empty()
     }
 
+    /// Returns an undecided disk's next step: vote for a list, abstain, or wait.
     fn vote(&self, outlook: Outlook<'_>) -> Step {
         let mut candidates = Vec::from_iter(outlook.ballots.iter().chain([self]));
         candidates.retain(|it| !outlook.lost.contains(&it.disk));
@@ -158,7 +169,8 @@ impl Ballot {
             return waiting;
         }
 
-        // Instances that see the same candidates choose the same ones.
+        // Choose the lowest disk ids among the instances that answer, so that everyone who sees the same candidates
+        // votes for the same list.
         candidates.retain(|it| it.expect == self.expect);
         candidates.retain(|it| it.disk == self.disk || outlook.answering.contains(&it.disk));
         candidates.sort_by_key(|it| it.disk);
@@ -195,6 +207,7 @@ impl Ballot {
         self.round == other.round && self.founders == other.founders && self.hosts == other.hosts
     }
 
+    /// Returns a ballot without a vote, which tells the others that this disk won't vote in `round` or before.
     fn abstention(&self, round: u32) -> Self {
         Self { disk: self.disk, expect: self.expect, round, ..Self::default() }
     }

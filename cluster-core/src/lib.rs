@@ -9,6 +9,21 @@
 //! - [`formation`] decides whether an instance of a clustered program founds a cluster or joins one.
 //!
 //! The last four need the default feature `membership`, which plugins leave out.
+//!
+//! # Terms
+//!
+//! `docs/guides/concepts.md` introduces nodes, members, strategies and connectors, and `docs/reference/membership.md`
+//! has the rules that this crate implements. The comments also use these words:
+//!
+//! - A *source* is where a strategy finds nodes, such as DNS or Kubernetes. It may have several *parts*, such as DNS
+//!   names or namespaces, which answer separately.
+//! - A *heartbeat* is a report that comes from the node itself: a gossip announcement, or the renewal of its entry in a
+//!   registry. A node whose heartbeats have stopped is *silent*.
+//! - A node *answers* when its daemon replies to the failure detector. A source answers by reporting a list.
+//! - A node's *description* is what it says about itself in an answer or a heartbeat: its addresses, its attributes and
+//!   whether it's serving.
+//! - An *incarnation* is one run of a node. Its number grows with each restart.
+//! - A daemon is *isolated* when it has lost contact with all other members, so that the fault may well be its own.
 
 #![cfg_attr(
     not(feature = "membership"),

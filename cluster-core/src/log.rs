@@ -1,5 +1,9 @@
 //! The event log. All subscribers share it, and each keeps its own position.
 //!
+//! Subscribers read at their own pace, and may reconnect and pick up where they left off. Each event has a *revision*,
+//! which counts up within an [`Epoch`], and a [`Cursor`] combines the two into a position. A subscriber that can't
+//! continue from its cursor gets a *resync*: a snapshot of the whole state, in place of the events that it missed.
+//!
 //! ```text
 //! publish ──> [ segment ][ segment ][ segment ····]   + the snapshot after the last event
 //!                 ^             ^          ^

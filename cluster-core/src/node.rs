@@ -209,8 +209,8 @@ impl Node {
         Some((address.parse().ok()?, topology))
     }
 
-    /// Marks a heartbeat in [`Changes::upserts`](crate::Changes::upserts) that may be a recording. It has no effect
-    /// until the failure detector at [`Node::daemon`] answers under this name.
+    /// Marks a heartbeat in [`Changes::upserts`](crate::Changes::upserts) that may be a replay. It has no effect until
+    /// the failure detector at [`Node::daemon`] answers under this name.
     #[must_use]
     pub fn with_candidate(self) -> Self {
         self.with_entry(CANDIDATE, "")
@@ -252,8 +252,8 @@ impl Node {
     /// Marks a node that its source knows to be unable to take requests, although it lists the node as ready or as
     /// leaving. An example is a pod that fails its readiness probe, in a Service with `publishNotReadyAddresses`.
     ///
-    /// The mark changes no state. But a leaving node with it is no endpoint of last resort, and a starting daemon doesn't
-    /// wait to reach such a node.
+    /// The mark changes no state. But a leaving node that has it won't be used as an endpoint even when the service has
+    /// no other, and a starting daemon doesn't wait to reach such a node.
     #[must_use]
     pub fn with_not_serving(self) -> Self {
         self.with_entry(NOT_SERVING, "")

@@ -46,7 +46,7 @@ pub enum Observation {
 }
 
 impl Observation {
-    /// Returns whether the daemon answers.
+    /// Returns the verdict alone, without the description or the incarnation.
     #[must_use]
     pub fn liveness(&self) -> Liveness {
         match self {

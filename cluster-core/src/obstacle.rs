@@ -1,4 +1,7 @@
 //! Nodes that keep `disconnect_after` from closing connections.
+//!
+//! That option closes Erlang's connections to a dead machine early, but only if all connected nodes agree. See
+//! `docs/guides/dead-machines.md`.
 
 use crate::name::NodeName;
 

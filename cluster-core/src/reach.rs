@@ -1,4 +1,8 @@
 //! What a daemon knows about the members that it can't reach, and about its own network.
+//!
+//! A member that is down may be dead, or the daemon may be the one that's cut off. [`endpoints`](crate::endpoints)
+//! needs to tell the two apart, so we record each *outage*: a member that would serve if we had contact with it. The
+//! daemon itself has *contact* while it reaches other members. See *Isolation* in `docs/reference/membership.md`.
 
 use std::time::{Duration, Instant};
 
@@ -10,11 +14,10 @@ use crate::{member::Member, name::NodeName};
 /// failure detector's first probes, and its witnesses' verdicts.
 const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// How long a single fault may take to bring down every member it affects. Without the failure detector, that is up to
-/// two
-/// gossip intervals.
+/// two gossip intervals.
 pub(crate) const LOSS_SPREAD_MAX: Duration = Duration::from_secs(10);
 
-/// The part of a [`Snapshot`](crate::Snapshot) from which its endpoints are selected, next to the members.
+/// What a [`Snapshot`](crate::Snapshot) needs besides its members in order to select endpoints.
 ///
 /// All of its times are monotonic, so setting the clock changes no endpoint. Events don't contain it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -49,6 +52,7 @@ pub(crate) struct Outage {
     pub(crate) is_nearby: bool,
 }
 
+/// Why the daemon has no contact with a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OutageKind {
     /// The first probe or connection attempt hasn't ended.
@@ -79,7 +83,8 @@ impl Reach {
         !(self.reaches_remote || (outage.is_nearby && self.reaches_nearby))
     }
 
-    /// Whether an outage began with the last loss of all contact, or later.
+    /// Whether an outage began around the time when the daemon last lost all contact, or later. If so, the same fault
+    /// may have caused it.
     pub(crate) fn began_with_cut(&self, outage: Outage) -> bool {
         self.cut_off_at <= Some(outage.since + LOSS_SPREAD_MAX)
     }

@@ -82,7 +82,8 @@ impl Snapshot {
         serving.filter(|member| is_peer(member)).collect()
     }
 
-    /// Returns the names of all services with members, in lower case.
+    /// Returns the names of all services with members, in lower case. For a member without a `service` attribute, each
+    /// of its topologies counts as a service.
     #[must_use]
     pub fn services(&self) -> BTreeSet<String> {
         let mut names = BTreeSet::new();

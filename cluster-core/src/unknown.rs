@@ -1,6 +1,7 @@
 //! Tells a list that is really empty from one that the daemon doesn't know yet.
 //!
-//! A proxy that receives an empty list removes all its servers. After an error, it keeps them.
+//! A proxy that receives an empty list removes all its servers, whereas after an error it keeps them. So a daemon that
+//! has just started or is cut off must answer with an error. See *Unknown members* in `docs/guides/proxies.md`.
 
 use std::time::Instant;
 
@@ -44,7 +45,7 @@ pub struct Scope<'a> {
 }
 
 impl Scope<'_> {
-    /// Returns why the list may lack members that are up.
+    /// Returns why the list may lack members that are up, or `None` if it can be trusted.
     #[must_use]
     pub fn unknown(&self, snapshot: &Snapshot, now: Instant) -> Option<Unknown> {
         let reach = &snapshot.reach;

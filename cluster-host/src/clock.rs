@@ -1,10 +1,10 @@
-//! Reads the clocks. All other code of `cluster-host` gets the time from here.
+//! Reads the clocks. All other code in `cluster-host` gets the time from here.
 
 use std::time::{Instant, SystemTime};
 
 use cluster_core::Now;
 
-/// Returns the current time of the monotonic clock and of the wall clock.
+/// Reads both the monotonic clock and the wall clock.
 #[expect(clippy::disallowed_methods, reason = "all other code gets the time from this function")]
 #[must_use]
 pub(crate) fn now() -> Now {

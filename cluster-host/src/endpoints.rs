@@ -1,4 +1,4 @@
-//! Endpoints of a running daemon, in the form of the API.
+//! A running daemon's endpoints, as the API presents them.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use crate::clock;
 
-/// Longest delay of a change without an event, such as the end of a time limit.
+/// How long it can take to notice a change that has no event, such as an expired timeout.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Returns the current endpoints.
@@ -37,7 +37,7 @@ pub(crate) fn current(log: &EventLog, query: &ServiceQuery) -> Result<Endpoints,
     })
 }
 
-/// Returns the current result, and then each different one, until the log ends. A slow reader skips results.
+/// Yields the current result and then every change, until the log closes. A slow reader skips results.
 pub(crate) fn follow(log: EventLog, query: ServiceQuery) -> impl Stream<Item = Result<Endpoints, Unknown>> {
     stream::unfold((log, query, None), |(log, query, last)| async move {
         loop {

@@ -1,8 +1,8 @@
 //! Finds the nodes of a cluster, connects them, and reports which nodes join and leave.
 //!
-//! A [`Host`] loads strategies and connectors from plugins, connects the nodes that they find, and sends each
-//! change of the cluster to its subscribers. The `cluster-host` command is this library with a command line.
-//! A Rust service can embed it:
+//! A [`Host`] loads strategies and connectors from plugins, connects the nodes that they find, and sends every change
+//! in the cluster to its subscribers. The `cluster-host` command is a CLI around this library, which you can also embed
+//! in a Rust service:
 //!
 //! ```no_run
 //! use cluster_host::{Config, Host, PluginRegistry, config::ConfigErrors};
@@ -60,7 +60,7 @@ pub use host::{Host, HostBuilder, HostHandle, RETENTION_EVENTS_MAX};
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
 pub use status::{Counters, NotReady, PluginUse, Ready};
 
-/// Pages of the guide whose Rust examples are compiled and run as tests.
+/// Guide pages whose Rust examples run as doctests.
 #[cfg(doctest)]
 mod pages {
     #[doc = include_str!("../../docs/guides/embedding.md")]

@@ -16,8 +16,7 @@ use std::{
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
-/// `OPEN_MAX` of macOS. The hard limit there is infinite, but the kernel can refuse a soft limit above this
-/// one.
+/// `OPEN_MAX` on macOS. The hard limit there is unlimited, but the kernel can refuse a soft limit above this value.
 const MACOS_FILES_MAX: u64 = 10_240;
 
 /// Returns the path of the running program. On Linux, it stays valid if the file is replaced.
@@ -25,14 +24,14 @@ pub(crate) fn this_program() -> io::Result<PathBuf> {
     if IS_LINUX { Ok("/proc/self/exe".into()) } else { env::current_exe()?.canonicalize() }
 }
 
-/// Hides the memory of this process from other processes of its user. macOS does that by default.
+/// Hides this process's memory from the same user's other processes. macOS does that by default.
 pub(crate) fn protect_memory() -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?;
     Ok(())
 }
 
-/// Raises the limit of open files as far as the system allows.
+/// Raises the open file limit as far as the system allows.
 pub(crate) fn raise_files_limit() -> io::Result<()> {
     let files = getrlimit(Resource::Nofile);
     let current = if IS_LINUX { files.maximum } else { macos_files_limit(files) };
@@ -55,15 +54,14 @@ pub(crate) fn boot_id() -> io::Result<String> {
     }
 }
 
-/// Returns the inodes of the TCP sockets that listen at a port, from the tables in `proc_net(5)`. On macOS, it
-/// returns none.
+/// Returns the inodes of the TCP sockets listening on `port`, according to `proc_net(5)`. Always empty on macOS.
 pub(crate) fn listening_sockets(port: u16) -> BTreeSet<u64> {
     const LISTEN: &str = "0A";
     let (suffix, mut inodes) = (format!(":{port:04X}"), BTreeSet::new());
     for file in ["/proc/self/net/tcp", "/proc/self/net/tcp6"].into_iter().flat_map(fs::File::open) {
         for line in BufReader::new(file).lines().map_while(Result::ok).skip(1) {
             let fields: Vec<_> = line.split_whitespace().collect();
-            // The listening sockets come first. A busy server has many others.
+            // Listening sockets come first, so stop at the first other one. A busy server has many.
             let [_, address, _, LISTEN, _, _, _, _, _, inode, ..] = fields[..] else { break };
             if address.ends_with(&suffix) {
                 inodes.extend(inode.parse::<u64>().ok());
@@ -73,7 +71,7 @@ pub(crate) fn listening_sockets(port: u16) -> BTreeSet<u64> {
     inodes
 }
 
-/// Returns the resident memory, if the system reports it in a file. macOS does not.
+/// Returns the resident set size, if the system exposes it in a file. macOS doesn't.
 #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only a metric uses it"))]
 pub(crate) fn resident_bytes() -> Option<u64> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
@@ -82,7 +80,7 @@ pub(crate) fn resident_bytes() -> Option<u64> {
     kilobytes.checked_mul(1_024)
 }
 
-/// Returns the address of a Unix socket without a file.
+/// Returns the address of an abstract Unix socket, which has no file.
 #[cfg(target_os = "linux")]
 pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
     use std::os::linux::net::SocketAddrExt as _;
@@ -94,8 +92,10 @@ pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "abstract sockets need Linux; use the path of a file"))
 }
 
-/// Lets a connection end with a reset. On Linux, the reset replaces the last packet of the handshake, so the connection
-/// never enters the listen queue. The TCP checks of `HAProxy` do the same. A failure only loses this effect.
+/// Makes a connection close with a reset, as `HAProxy`'s TCP checks do.
+///
+/// On Linux, the reset replaces the handshake's final packet, so the connection never enters the listen queue. Errors
+/// are ignored, because they only cost this effect.
 pub(crate) fn keep_half_open(socket: &impl AsFd) {
     let socket = socket2::SockRef::from(socket);
     drop(socket.set_linger(Some(Duration::ZERO)));
@@ -111,7 +111,7 @@ pub(crate) struct IcmpErrors(
 
 #[cfg(target_os = "linux")]
 impl IcmpErrors {
-    /// Begins to collect the errors. For TCP, this needs Linux 5.8.
+    /// Starts collecting errors. For TCP, this needs Linux 5.8.
     pub(crate) fn of(socket: &impl AsFd, is_ipv6: bool) -> Option<Self> {
         use nix::sys::socket::{setsockopt, sockopt};
         if is_ipv6 {
@@ -139,7 +139,7 @@ impl IcmpErrors {
     }
 }
 
-/// Returns the new soft limit. `None` is infinite.
+/// Returns the new soft limit. `None` means unlimited.
 fn macos_files_limit(files: Rlimit) -> Option<u64> {
     let allowed = files.maximum.unwrap_or(u64::MAX).min(MACOS_FILES_MAX);
     files.current.map(|current| current.max(allowed))

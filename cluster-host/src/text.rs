@@ -2,12 +2,12 @@
 
 use std::fmt::Display;
 
-/// Returns a number with its noun: `1 member`, `2 members`.
+/// Formats a count with its noun: `1 member`, `2 members`.
 pub(crate) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
-/// Returns the first names of a list: `a, b, c, d and 2 more`.
+/// Lists the first few names: `a, b, c, d and 2 more`.
 pub(crate) fn few(names: impl IntoIterator<Item: Display>) -> String {
     const SHOWN_MAX: usize = 4;
 

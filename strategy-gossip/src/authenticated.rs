@@ -3,8 +3,9 @@
 //! Datagrams for libcluster use a key derived the way libcluster does it. The daemon's own messages have a
 //! different prefix and key, so the two can't be confused.
 //!
-//! A daemon derives its nonces from the plaintext, while libcluster's are random. That's how we recognize a
-//! datagram in libcluster's format that came from a daemon.
+//! A daemon also sends a [copy](crate::message) of each heartbeat in libcluster's format, which other daemons
+//! must ignore. That format has no room for a marker, so the nonce serves as one: a daemon derives its nonces
+//! from the plaintext, while libcluster's are random.
 
 use crate::gcm::GcmCipher;
 

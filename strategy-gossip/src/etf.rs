@@ -19,8 +19,8 @@ const SMALL_ATOM: u8 = 115;
 const ATOM_UTF8: u8 = 118;
 const SMALL_ATOM_UTF8: u8 = 119;
 
-/// The key as we write it. Erlang never uses the long encoding for a short atom, so it marks a heartbeat as the copy
-/// that a daemon sends for libcluster.
+/// The key `node`, in the long encoding. Erlang never uses that for a short atom, so it marks a heartbeat as
+/// the [copy](crate::message) that a daemon sends for libcluster, which other daemons ignore.
 const KEY_OF_COPY: &[u8] = b"\x76\0\x04node";
 
 /// Reads a heartbeat. Returns the node's name, whether a daemon has sent it, and the remaining bytes.

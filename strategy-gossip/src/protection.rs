@@ -128,7 +128,8 @@ impl Protection {
         matches!(self.0, Ciphers::Authenticated(_))
     }
 
-    /// Encodes a message. Each message needs a different timestamp.
+    /// Turns a message into a datagram, encrypted if there is a secret. Each message needs a different
+    /// timestamp.
     pub(crate) fn seal(&self, message: &Message<'_>, timestamp: u64) -> Vec<u8> {
         let sealed = match &self.0 {
             Ciphers::None => Some(message.encode()),

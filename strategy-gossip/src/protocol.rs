@@ -5,6 +5,17 @@
 //! received    datagram -> protection -> message -> peers -> changes
 //! sent        schedule -> message -> protection -> datagram, to all multicast groups
 //! ```
+//!
+//! # Terms
+//!
+//! - Members are *monitored* while the daemon's failure detector watches all of them. Heartbeats then only
+//!   have to find new nodes, so they become *rare*. Otherwise they are also the sign of life, and stay
+//!   *frequent*.
+//! - A node is *silent* once its heartbeats have been missing for its timeout.
+//! - An *answer* is an extra heartbeat that lets a new node hear of us without waiting for the next regular
+//!   one.
+//! - A *recording* is an old datagram that someone sends again, in a replay attack.
+//! - A *namesake* is another sender that uses our node's name.
 
 mod monitoring;
 mod peers;
@@ -192,7 +203,7 @@ impl Protocol {
         let (node, sender) = match content {
             Content::ForLibcluster => return Received::ForLibcluster,
             Content::Unknown => return Received::Unknown,
-            // A recording of this message can only cause heartbeats, so its timestamp doesn't matter.
+            // This needs no replay check, because a recording of it can only make us send heartbeats.
             Content::Listening(sender) => {
                 self.serve(now.instant, Some(*sender), false);
                 return Received::Probe;
@@ -230,7 +241,9 @@ impl Protocol {
                 self.serve(now, sender, false);
                 Received::Unproven
             }
-            // The heartbeats have already shown a wrong clock, or the failure detector delivers the leave.
+            // Only a heartbeat reports a wrong clock. For a leave message, either the node's heartbeats have
+            // done so already, or both daemons run the failure detector, which delivers the leave whatever
+            // the clocks say.
             Err(ReplayError::ClockSkew) if !node.has_left() => Received::ClockSkew,
             Err(_) => Received::Late,
         }
@@ -241,7 +254,9 @@ impl Protocol {
         if incarnation.is_none_or(|it| it == self.local.incarnation) {
             return Received::Own;
         }
-        // The others ignore our incarnation until a while after the namesake stops, so keep reminding them.
+        // If the namesake has a later incarnation, the others ignore our heartbeats until
+        // `EARLIER_IGNORED_FOR` after it stops. Keep ours frequent, so that they hear from us soon after
+        // that.
         self.schedule.keep_frequent(now + EARLIER_IGNORED_FOR);
         Received::Namesake
     }
@@ -254,7 +269,9 @@ impl Protocol {
         node: Node,
         sender: Option<Sender<'_>>,
     ) -> Received {
-        // A timestamp proves that a heartbeat followed the leave message, whatever its incarnation is.
+        // After a leave message, heartbeats with the same incarnation are normally dropped as delayed. But
+        // this one has passed the timestamp check, so it was sent after the leave, and the node really is
+        // back.
         if self.is_authenticated() && sender.is_some() {
             self.peers.forget_leave(node.name());
         }
@@ -270,7 +287,9 @@ impl Protocol {
         };
 
         if sender.is_none() {
-            // libcluster may have taken over the name of a daemon, and hasn't been sent its copies so far.
+            // Answer the first libcluster node even if we know its name. It may have taken that name over
+            // from a daemon, and while we only heard daemons, we may have sent nothing in libcluster's
+            // format.
             is_new |= !self.has_libcluster(now);
             self.libcluster_at = Some(now);
         }
@@ -328,11 +347,13 @@ impl Protocol {
             self.monitoring.end_delay(now.instant);
         }
         if self.monitoring.handle_timeout(now.instant) && self.schedule.is_settled() {
-            // The other daemons must end their rare heartbeats too.
+            // We have just started asking for frequent heartbeats. Tell the other daemons now, because our
+            // next rare heartbeat may be a long way off.
             self.schedule.request(now.instant);
         }
 
-        // While the members are monitored, each has a daemon. Only a new node may need the copy for libcluster.
+        // Monitored members all have a daemon, so skip the copy in libcluster's format. It's still needed
+        // while we start, in case a libcluster node doesn't know us yet, and once we have heard such a node.
         let is_monitored = self.monitoring.is_announced();
         let has_copy =
             self.record.is_some() && (!is_monitored || self.schedule.is_initial() || has_libcluster);
@@ -360,8 +381,8 @@ impl Protocol {
         datagrams
     }
 
-    /// Returns the leave message of the local node, if it has a name. Send it several times, because datagrams
-    /// can be lost.
+    /// Returns the local node's leave message, or `None` if it has no name or the protection isn't set yet.
+    /// Send it several times, because datagrams can be lost.
     pub fn leave_message(&mut self, now: Now) -> Option<Vec<u8>> {
         self.local.name.as_ref()?;
         self.seal(now, Content::Leave)
@@ -375,6 +396,8 @@ impl Protocol {
 
     /// Returns the changes to report now.
     pub fn poll_changes(&mut self, now: Instant) -> Option<Changes> {
+        // Nodes that haven't responded to our request for frequent heartbeats are silent now. Otherwise they
+        // would stay up for the long timeout of their last rare heartbeat.
         if let Some(since) = self.monitoring.take_deadline(now) {
             return Some(Changes::default().with_silent(self.peers.rare_and_silent(since)));
         }

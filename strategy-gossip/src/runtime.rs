@@ -22,8 +22,8 @@ use crate::config::{Config, StrategyKind};
 /// Runs until the topology stops.
 pub(crate) async fn run(config: Config, kind: StrategyKind, ctx: &Context) -> Result<()> {
     let mut stopping = pin!(ctx.stopping());
-    // We haven't heard anyone yet. This gives the members from before a restart one timeout to send a
-    // heartbeat.
+    // Start with an empty, partial list, since we haven't heard anyone yet. Members from before a restart
+    // aren't removed by it, and get one timeout to send a heartbeat.
     ctx.report(View::partial([]).with_ttl(config.heartbeat_timeout.get()))?;
     let mut session = RunningTopology::new(config, kind, ctx.clone(), now());
 

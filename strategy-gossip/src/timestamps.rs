@@ -1,4 +1,8 @@
 //! Replay protection for `authenticated_gossip`, based on timestamps as in libcluster.
+//!
+//! Encryption doesn't stop an attacker from recording a datagram and sending it again, for example to make a
+//! dead node look alive. So each datagram has a timestamp, which is only accepted once, and only while it's
+//! recent.
 
 use std::{
     collections::HashMap,
@@ -65,7 +69,8 @@ impl<K: Eq + Hash> ReplayGuard<K> {
             return Err(ReplayError::ClockSkew);
         }
 
-        // The clock may have been ahead at the start.
+        // If our clock was ahead at the start and has been set back since, every datagram would seem to
+        // predate the start.
         self.started_at = self.started_at.min(now);
         // Timestamps outside the allowed skew are rejected anyway, so there's no need to remember them.
         if now.abs_diff(self.cleaned_at) > self.clock_skew_max_ms {

@@ -38,13 +38,15 @@ pub(crate) struct Condition {
     pub(crate) terminating: bool,
 }
 
-/// Status of an included pod in the topology.
+/// What a pod's condition means for its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PodStatus {
+    /// The pod counts as ready under the `include` option, so its node is connected.
     Member,
-    /// Existing connections stay, and no new ones are made. Without a connector, the member is down.
+    /// The pod doesn't count as ready. Existing connections stay, and no new ones are made. Without a
+    /// connector, the member is down.
     NotReady,
-    /// Existing connections stay, and no new ones are made.
+    /// The pod is terminating. Existing connections stay, and no new ones are made.
     Leaving,
 }
 

@@ -30,7 +30,7 @@ pub(crate) enum ErrorKind {
     /// HTTP 410: the watch cannot continue, so all objects must be listed again. This is normal after a
     /// restart of the API server.
     Expired,
-    /// A watch event was unreadable and is lost, so we have to list again.
+    /// The watch sent an unreadable event or an unexpected error. A change may be lost, so we have to list again.
     InvalidEvent,
     /// There is no connection to the API server.
     Unreachable,
@@ -62,6 +62,7 @@ impl ApiError {
                 error => error,
             },
             watcher::Error::WatchError(status) => match Self::of_status(Verb::Watch, status) {
+                // Resuming from the same version could run into the same error forever.
                 error if error.kind == ErrorKind::Failed => Self { kind: ErrorKind::InvalidEvent, ..error },
                 error => error,
             },

@@ -4,6 +4,10 @@
 //! client ─► watcher (one per namespace: list, watch, poll) ─► reporter (one per topology) ─► daemon
 //!                                                              pod_table: objects ─► nodes
 //! ```
+//!
+//! An *object* is an API object that lists pods: an EndpointSlice (*slice* for short), an Endpoints object,
+//! or a Pod. *Endpoint* and *watcher* have their Kubernetes meanings in this crate: an address in such an
+//! object, and the task that follows the objects.
 
 mod client;
 mod config;

@@ -1,4 +1,7 @@
-//! Merges what many objects say into one node per pod.
+//! Turns the API server's objects (EndpointSlices, Endpoints or Pods) into one node per pod.
+//!
+//! Several objects can list the same pod, and they disagree while an update is under way. So the table keeps
+//! each object's *observation* of a pod, and derives the pod's state from all of them.
 //!
 //! ```text
 //! object (slice, Endpoints, pod) ──has──► pod (or an address without a pod) ──is──► node, by its name
@@ -27,7 +30,7 @@ use crate::{
     policy::Policy,
 };
 
-/// The set of objects that one list covers completely.
+/// The objects that one list request covers: those in all namespaces, or in one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Scope {
     All,
@@ -119,9 +122,11 @@ impl PodTable {
         self.objects.keys().any(|key| scope.has(key))
     }
 
-    /// Returns the IP family that node names use if these objects only have the other one, since accepting
-    /// them would rename every node. Names use a family if it's configured, or if the scope's known pods have
-    /// it.
+    /// Checks whether accepting these objects would rename every node, because they only have addresses of
+    /// the wrong IP family. If so, returns the family that they lack.
+    ///
+    /// That's only a risk if node names contain addresses, and if the preferred family is either configured
+    /// or in use by the scope's known pods.
     pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
         let wanted = Some(self.policy.prefer);
         let mut endpoints = objects.iter().flat_map(|object| object.clone().into_endpoints(None)).peekable();
@@ -195,7 +200,7 @@ impl PodTable {
         if is_truncated { View::partial(nodes) } else { View::complete(nodes) }
     }
 
-    /// Returns a note about pods that cannot be used, with a suggested fix.
+    /// Returns a note for the operator if some pods are misnamed, or if there is no ready node.
     pub(crate) fn note(&self) -> Option<Reason> {
         let states = || self.misnamed.iter().filter_map(|pod| Some(&self.pods.get(pod)?.state));
         // Only one note is shown, so check the most serious cause first.

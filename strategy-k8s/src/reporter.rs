@@ -140,8 +140,9 @@ impl<H: ReportSink> Reporter<H> {
         self.show(state);
     }
 
-    /// Reports every namespace's view. Those not yet listed go first, so that their nodes don't count as
-    /// missing.
+    /// Reports every namespace's full list of nodes. Namespaces that haven't been listed yet go first, as
+    /// empty partial views. Otherwise the daemon would take the other views for the whole topology, and count
+    /// the remaining nodes as missing.
     fn report_all(&self, state: &mut State) {
         let (listed, unlisted): (Vec<_>, Vec<_>) =
             state.watchers.values().partition(|watcher| watcher.is_listed);
@@ -157,9 +158,12 @@ impl<H: ReportSink> Reporter<H> {
         self.show(state);
     }
 
-    /// Reports a change. Nodes that have left are removed at once. Nodes that are merely missing are omitted
-    /// from a complete view instead, so the daemon waits before removing them, in case a Service was deleted
-    /// by accident. The view after an empty one is complete too, because that ends the wait.
+    /// Reports a change, incrementally if possible.
+    ///
+    /// Nodes that have left are removed at once. Nodes that are merely missing are omitted from a complete
+    /// view instead, so that the daemon waits before removing them, in case a Service was deleted by
+    /// accident. After an empty view it waits much longer, until it gets a complete view with nodes, so the
+    /// first node to return is also reported that way.
     fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
         let NodeChanges { changed, left, missing, has_conflict } = update;
         if state.refused.is_some()
@@ -202,7 +206,8 @@ impl<H: ReportSink> Reporter<H> {
 }
 
 impl State {
-    /// Returns the part of the topology that a scope is, if there are several.
+    /// Returns the [`View::part`] for a scope: its namespace if the topology has several, and otherwise
+    /// `None`.
     fn part(&self, scope: &Scope) -> Part {
         match scope {
             Scope::Namespace(namespace) if self.watchers.len() > 1 => Some(Arc::clone(namespace)),

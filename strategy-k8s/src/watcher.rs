@@ -1,6 +1,10 @@
 //! Follows the objects in one namespace, or in all of them, by listing, watching, and listing again when
 //! necessary.
 //!
+//! A Role or a proxy may not allow all of that, so the watcher makes do with what works. If EndpointSlices
+//! are *refused* (403 or 404), it *falls back* to the next kind of object, Endpoints. If it can list but not
+//! watch, it polls. In both cases, it regularly tries the better way again.
+//!
 //! ```text
 //!   ┌────────── 410, invalid event ──────────┐
 //!   ▼                                        │
@@ -76,7 +80,8 @@ pub(crate) struct NamespaceWatcher<H> {
     no_watch: Option<Reason>,
     /// Number of truncated objects in the last list.
     truncated: usize,
-    /// Health of the watcher if the preferred kind of object is refused and the next kind does not help.
+    /// The health to report if the fallback fails too. It describes why the preferred kind of object was
+    /// refused.
     refused: Option<Health>,
     /// Kind of object that was listed last.
     listed: Option<ObjectKind>,
@@ -162,8 +167,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Follows one kind of object, until it's time to start over with the preferred kind and a watch. Returns
-    /// the error if this kind is refused.
+    /// Follows one kind of object. Returns the error if this kind is refused or can't stand in for the
+    /// preferred one, and `None` when it's time to start over with the preferred kind and a watch.
     async fn follow<O: Object>(&mut self) -> Option<ApiError> {
         let mut polls = self.query.poll;
         // A fallback is temporary: at the deadline, we check whether the permission has been granted.
@@ -262,7 +267,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     fn give_up_watching<O: Object>(&mut self, error: &ApiError) -> Duration {
         tracing::debug!(namespace = self.namespace, err = error.message, "cannot watch; polling instead");
 
-        // During a fallback, the Role that its note suggests also permits watches.
+        // A fallback already has a note, and the Role that it suggests permits watches too, so don't add a
+        // second one.
         if self.fallback.is_none() {
             let why = reason::polling(error, O::KIND.resource(), self.namespace.as_deref());
             let interval = self.query.polling_interval;
@@ -371,8 +377,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         true
     }
 
-    /// Returns the node names' IP family if these Endpoints lack it. They only have their Service's primary
-    /// family.
+    /// Returns the IP family that node names use, if these objects are Endpoints that lack it. Unlike slices,
+    /// Endpoints only have addresses of their Service's primary family.
     fn missing_family<O: Object>(&self, objects: &[O]) -> Option<IpFamily> {
         if O::KIND != ObjectKind::Endpoints {
             return None;

@@ -1,5 +1,8 @@
 //! The state machine for the connection to one node. Nothing outside this file changes a connection.
 //!
+//! It reconciles what the topologies want (the [`Demand`]) with what the connector reports. [`State`] says what each
+//! state means, and the [crate documentation](crate#terms) defines heartbeats and incarnations.
+//!
 //! | from | input | to |
 //! |---|---|---|
 //! | `Down` | an attempt is due | `Connecting`; `AwaitingHeartbeat` if the attempt needs a heartbeat first |
@@ -54,7 +57,9 @@ pub(crate) struct Demand {
 /// What the failure detector has found out about an incarnation of the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sighting {
+    /// This incarnation answers.
     Answers(u64),
+    /// This incarnation's machine can't be reached.
     Unreachable(u64),
 }
 
@@ -91,6 +96,7 @@ pub(crate) enum Wanted {
     /// Each attempt needs a fresh heartbeat, as in libcluster. Otherwise it could reach a node from another cluster
     /// that has taken over a crashed node's name.
     AfterHeartbeat,
+    /// Connect the node, and keep retrying.
     Yes,
 }
 
@@ -113,6 +119,7 @@ pub(crate) enum Reachability {
     /// There is no connector, or it hasn't finished an attempt since it started.
     Unknown,
     Up,
+    /// There is no connection.
     Down {
         since: Now,
     },
@@ -467,7 +474,8 @@ impl Connection {
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
         let has_moved = context.spec.uses_addresses && self.is_dialled() && self.has_moved();
-        // A connection of the daemon's own is simply replaced. One that the application uses may still work.
+        // If we can't tell whether a connection leads to the current incarnation, we replace it. One that persists is
+        // spared, because the application uses it and it may still work.
         let is_outdated = !context.spec.connections_persist
             && self.doubt.as_ref().is_some_and(|it| it.incarnation.is_none());
         let must_end =

@@ -1,4 +1,8 @@
 //! Tracks one connector's connections, and schedules the operations that open and close them.
+//!
+//! An *operation* is a request to the connector: connect a node, disconnect one, or list all connections. Only so many
+//! may start at once, so the rest wait in queues. A connector begins a new *generation* whenever it starts over, which
+//! voids what it has reported so far.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,6 +46,7 @@ pub(crate) struct Connector {
     pub(crate) is_draining: bool,
     pub(crate) dials: Dials,
     pub(crate) is_running: bool,
+    /// The latest generation that the connector has reported, or 0 if there is none yet.
     pub(crate) generation: u64,
     random: fastrand::Rng,
     connections: BTreeMap<NodeName, Connection>,

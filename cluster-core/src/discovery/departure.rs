@@ -1,4 +1,8 @@
-//! Sources that remove a node from their lists before it stops, as Nomad does.
+//! Notices that a node is about to stop from its disappearing from a list.
+//!
+//! Some sources, such as Nomad, remove a node from their lists before it stops. A missing node normally keeps its state
+//! until it's removed, so it would go on getting requests while it shuts down. With `prune.leaving`, it becomes
+//! `leaving` right away instead. See rule 2 in `docs/reference/membership.md`.
 
 use super::reported_node::{Absence, Parts, ReportedNode, Status};
 
@@ -8,13 +12,15 @@ use super::reported_node::{Absence, Parts, ReportedNode, Status};
 pub(crate) struct Departures {
     /// See [`Membership::set_missing_is_leaving`](crate::Membership::set_missing_is_leaving).
     pub(crate) is_enabled: bool,
-    /// Parts whose last list contained the local node. Unlike in the topology, an empty list removes its part.
+    /// The source's parts whose last list contained the local node. Unlike in `Topology::local_parts`, an empty list
+    /// takes its part out of this set.
     local_parts: Parts,
     /// Whether the local node has disappeared from the last of them, while that list contained other nodes.
     is_local_missing: bool,
 }
 
 impl Departures {
+    /// Whether a node counts as leaving because it has dropped out of a list that still has other nodes.
     pub(crate) fn is_leaving(&self, node: &ReportedNode) -> bool {
         let Status::Unconfirmed { absence: Absence::Missing { others_since }, since } = node.status else {
             return false;

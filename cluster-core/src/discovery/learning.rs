@@ -1,8 +1,9 @@
 //! Members that we learn from other daemons rather than from the strategy.
 //!
-//! The answers of such a member to the failure detector take the place of heartbeats. It is confirmed while it
-//! answers, and silent afterwards. So it is dialed and removed by the same rules as a gossip member, and neither a
-//! failed seed nor a failed source can remove it.
+//! A daemon that joins through a seed hears of nodes that its strategy never reports (see `docs/strategies/seeds.md`).
+//! Such a *learned* member sends us no heartbeats, so its answers to the failure detector take their place: it's
+//! confirmed while it answers, and silent afterwards. That way it's dialed and removed by the same rules as a gossip
+//! member, and neither a failed seed nor a failed source can remove it.
 
 use super::{reported_node::Status, topology::Topology};
 use crate::{name::NodeName, node::Node, observation::Observation, reason::Reason, time::Now};
@@ -10,8 +11,11 @@ use crate::{name::NodeName, node::Node, observation::Observation, reason::Reason
 /// What a daemon has found out about a topology with seeds, apart from new members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SeedEvent {
-    /// Whether a seed answers, or why none does. Report it when the members that the seeds have named have had their
-    /// first probe. The topology counts as answered from then on, unless it has found nothing.
+    /// Whether a seed answers, or why none does.
+    ///
+    /// Report this once the members that the seeds named have had their first probe, because it marks the topology as
+    /// [`answered`](crate::TopologyStatus::answered). A topology without members only gets that mark if a seed answers
+    /// and the daemon has a node of its own.
     Status(Result<(), Reason>),
     /// A member still answers the failure detector, but doesn't belong to the topology any more.
     Moved(NodeName, Reason),
@@ -24,7 +28,8 @@ impl Topology {
         self.spec.uses_failure_detector || self.get(name).is_some_and(|node| node.is_learned)
     }
 
-    /// Handles a result of the failure detector. If the node `is_candidate` for this topology, an answer adds it.
+    /// Handles a result from the failure detector. If another daemon has named the node as a member of this topology,
+    /// it `is_candidate`, and an answer adds it.
     pub(crate) fn handle_observation(
         &mut self,
         name: &NodeName,
@@ -35,7 +40,8 @@ impl Topology {
         if let Observation::Alive(node) = observation {
             let is_due = match self.get(name) {
                 None => is_candidate && !node.has_left(),
-                // Heartbeats can be of a later incarnation than the answer, so they keep their place.
+                // The strategy already confirms the node, perhaps with heartbeats from a later incarnation. Learning
+                // the answer would overwrite those.
                 Some(known)
                     if known.status == Status::Confirmed && !known.is_learned && self.watches(name) =>
                 {
@@ -59,7 +65,8 @@ impl Topology {
 
     /// Sets whether a seed answers, or why none does.
     pub(crate) fn set_seeds(&mut self, result: Result<(), Reason>, has_local_node: bool) {
-        // A watcher can't tell a cluster without nodes from one that hasn't found it yet.
+        // Without members, a working seed is only enough for a daemon that has a node. A watcher has none, and can't
+        // tell an empty cluster from one whose nodes haven't found it yet.
         self.has_answered |= !self.nodes.is_empty() || (result.is_ok() && has_local_node);
         self.seeds = Some(result);
     }

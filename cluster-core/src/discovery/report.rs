@@ -1,5 +1,8 @@
 //! Compares a strategy's reports with the nodes we already know. A report is validated in full before it changes
 //! anything.
+//!
+//! A report is either a list or incremental changes, and covers one part of the source. The [parent module](super)
+//! describes what becomes of a node that a report confirms or lacks.
 
 use std::sync::Arc;
 
@@ -35,7 +38,7 @@ pub enum ReportRefused {
     TooManyParts,
 }
 
-/// Result of a report.
+/// What a valid report has changed.
 #[derive(Debug, Default)]
 pub(crate) struct Accepted {
     pub(crate) changes: Vec<NodeChange>,
@@ -149,7 +152,8 @@ impl Topology {
         }
         let new = self.confirm_known(listed, confirmation, &mut accepted);
         if is_complete {
-            // Nodes that were already unconfirmed may be settled by this answer too.
+            // Nodes that were already unconfirmed are missing from this answer too, which may start their removal
+            // timer.
             let unconfirmed: Vec<_> = self.unconfirmed.iter().cloned().collect();
             accepted.changes.extend(unconfirmed.iter().filter_map(|name| self.miss(name, without)));
         }
@@ -216,7 +220,8 @@ impl Topology {
             return Err(ReportRefused::ChangesBeforeList);
         }
         let mut upserts = decode(&changes.upserts)?;
-        // A candidate's heartbeat may be a replay, so only the failure detector can make it a member.
+        // A heartbeat that is marked as a candidate may be a replay, so only an answer to the failure detector can make
+        // its node a member.
         upserts.retain(|node| !node.is_candidate());
         let removals = decode(&changes.removals)?;
         let silent = decode(&changes.silent)?;
@@ -231,7 +236,7 @@ impl Topology {
         if removals.iter().any(|node| Some(node.name()) == local) {
             self.local_parts &= !left_parts;
             if self.local_parts == 0 {
-                // The other daemons remove the node immediately.
+                // The other daemons remove our node immediately, so stop showing it as up here too.
                 self.local = self.local.take().map(|local| local.with_not_ready().with_not_serving());
             }
         }
@@ -334,7 +339,8 @@ impl Topology {
             }
 
             known.reported_at = now.instant;
-            // An unconfirmed node's parts were only those that might still report it.
+            // An unconfirmed node's `parts` may be only a guess at which parts have it, so replace them instead of
+            // adding to them.
             known.parts = if absence.is_some() { part } else { known.parts | part };
             known.status = Status::Confirmed;
             if absence.is_some() {
@@ -413,7 +419,7 @@ fn decode(nodes: &NodeList) -> Result<Vec<Node>, NodeError> {
     nodes.iter().map(|record| record.to_node()).collect()
 }
 
-/// Returns whether a new description of a known node shows that it has recovered.
+/// Returns how a known node has recovered according to its new description, or [`Recovery::None`] if it hasn't.
 fn recovery(known: &ReportedNode, node: &Node) -> Recovery {
     let incarnations = known.node.incarnation().zip(node.incarnation());
     if incarnations.is_some_and(|(old, new)| old != new) {

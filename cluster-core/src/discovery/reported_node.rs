@@ -25,7 +25,8 @@ pub(crate) struct ReportedNode {
     pub(crate) node: Node,
     /// Whether the node sent that report itself. After a change of strategy, a topology can hold both kinds.
     pub(crate) is_heartbeat: bool,
-    /// Whether the last report was an answer to the failure detector, which never expires. See the module `learning`.
+    /// Whether the last report was an answer to the failure detector, which never expires. See
+    /// [`learning`](super::learning).
     pub(super) is_learned: bool,
     /// See [`Node::with_unauthenticated`].
     pub(crate) is_unauthenticated: bool,
@@ -47,18 +48,17 @@ pub(crate) struct ReportedNode {
 /// Whether a source confirms a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Status {
+    /// The source currently reports the node.
     Confirmed,
-    /// The next report of the node confirms it again.
-    Unconfirmed {
-        absence: Absence,
-        since: Now,
-    },
+    /// The source used to report the node, but doesn't now. Its next report of the node confirms it again.
+    Unconfirmed { absence: Absence, since: Now },
 }
 
 /// Why a source does not confirm a node that it reported before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Absence {
-    /// Complete answers lack the node. Since `others_since`, they have had other nodes in them.
+    /// The source's complete lists lack the node. `others_since` is when the first one with other nodes in it arrived,
+    /// or `None` if they have all been empty.
     Missing { others_since: Option<Now> },
     /// No heartbeat arrived in time.
     Silent,

@@ -1,4 +1,8 @@
 //! One topology's nodes, and the timers that silence and remove them.
+//!
+//! A node goes *silent* when it isn't reported again within its time to live (TTL). The membership decides when to
+//! remove a node, and this file keeps that deadline. Both timers pause while the strategy is stopped or the daemon is
+//! frozen, so that our own failure never removes a node. The [parent module](super) has the states of a node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -224,15 +228,18 @@ impl Topology {
                 Some(bare.with_attributes(local.attributes()))
             }
             Some(local) => Some(local.clone()),
-            // Most lists may well leave out the local node. Only one that also decides who is leaving is complete.
+            // Most lists are free to leave out the local node, so its absence means nothing. It only counts with a
+            // source whose missing nodes are leaving.
             None if !self.departures.is_enabled => None,
             // Without this, a starting node would be up until the first list says that it isn't ready.
             None if !self.has_answered && !has_connector => Some(bare.with_not_ready()),
+            // The source lists the service's other instances but not this one, so the other daemons don't see it as up.
             None => self.has_namesake(name).then(|| bare.with_not_ready()),
         }
     }
 
-    /// Whether the source lists a node with the same basename. If it doesn't, it is about other services.
+    /// Whether the source lists a node with the same basename (the part before the `@`). If it doesn't, it lists other
+    /// services, and has no reason to include the local node.
     fn has_namesake(&self, name: &NodeName) -> bool {
         // Names are sorted, so it's enough to look at the two neighbors.
         let before = self.nodes.range::<NodeName, _>(..name).next_back();
@@ -397,7 +404,8 @@ impl Topology {
         (0..self.answers.len()).fold(0, |parts, index| parts | 1 << index)
     }
 
-    /// Handles a known node that a complete answer lacks.
+    /// Handles a known node that a complete answer lacks. Returns the change, unless another part still has the node or
+    /// its status stays the same.
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
         let CompleteAnswer { part, is_empty, at } = answer;
         let known_parts = self.known_parts();
@@ -412,7 +420,8 @@ impl Topology {
             return None;
         }
 
-        // The source announced this by reporting the node as not ready or terminating, so there is no need to wait.
+        // The source had already reported the node as not ready or terminating, so its absence is no glitch and needs
+        // no grace period.
         if !node.is_heartbeat && node.node.readiness() != Readiness::Ready {
             self.remove(name);
             return Some(NodeChange::left(name));
@@ -492,8 +501,10 @@ impl Topology {
         }
     }
 
-    /// Makes a dead node silent until its next heartbeat. Without a time to live or a lease, a strategy need not report
-    /// a living node again, so nothing changes.
+    /// Makes a dead node silent until its next heartbeat.
+    ///
+    /// If its reports have neither a time to live nor a lease, the node stays confirmed. Such a strategy need not
+    /// report a live node again, so the silence might never end.
     pub(crate) fn expire_heartbeat(&mut self, name: &NodeName, now: Now) {
         let has_ttl = self.get(name).is_some_and(|node| self.expires_at(node).is_some());
         let Some(node) = self.nodes.get_mut(name).filter(|node| node.is_heartbeat) else { return };
@@ -512,7 +523,8 @@ impl Topology {
         {
             let name = node.node.name();
             let change = match node.status {
-                // Only a node that has said goodbye is due the moment it falls silent.
+                // A silent node normally stays for an hour. If it was due the moment it fell silent, it had said
+                // goodbye.
                 Status::Unconfirmed { absence: Absence::Silent, since } if node.removed_at == Some(since) => {
                     NodeChange::left(name)
                 }

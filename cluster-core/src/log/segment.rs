@@ -1,8 +1,8 @@
 //! Stores the retained events in segments, which only grow while no reader holds them.
 //!
-//! A reader takes a reference to a segment and reads it without a lock, while the publisher moves on to a new one.
-//! Neither waits for the other, and a reader that has fallen behind gets many events at once. In a benchmark, delivery
-//! took less than half as long as with one `OnceLock` per event.
+//! A slow subscriber must not hold up the publisher, so a reader takes a reference to a segment and reads it without a
+//! lock, while the publisher moves on to a new one. Neither waits for the other, and a reader that has fallen behind
+//! gets many events at once. In a benchmark, delivery took less than half as long as with one `OnceLock` per event.
 
 use std::{collections::VecDeque, fmt, sync::Arc};
 

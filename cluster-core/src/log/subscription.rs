@@ -147,8 +147,8 @@ impl<E, S: Clone> Subscription<E, S> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
-    /// Returns the next events or the next snapshot without waiting. Returns `None` if there is nothing new,
-    /// or if the log is closed.
+    /// Returns the next events or the next snapshot without waiting. Returns `None` if there is nothing new, whether or
+    /// not the log is closed.
     pub fn try_next(&mut self) -> Option<Delivery<E, S>> {
         if self.is_current() {
             return None;

@@ -1,4 +1,8 @@
 //! Acts on the decision about a node whenever its evidence changes: dials it, schedules its removal and emits events.
+//!
+//! [`decide`] only says what should be true of a member. This file compares that with the current member, and carries
+//! out the difference. Rule numbers refer to `docs/reference/membership.md`, and the [crate documentation](crate#terms)
+//! defines the terms.
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
@@ -87,7 +91,8 @@ impl Membership {
         true
     }
 
-    /// Rule 9: if several machines are lost together, or the last members are, the fault probably isn't theirs.
+    /// Rule 9: ends flap damping if several machines are lost together, or the last members are. The fault probably
+    /// isn't theirs, so they shouldn't be kept down once they answer again.
     fn end_damping_of_common_loss(&mut self, now: Now) {
         let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
         let lost = Vec::from_iter(self.records.iter_mut().filter(|(_, record)| record.is_lost_since(since)));
@@ -183,8 +188,9 @@ impl Membership {
         recovery
     }
 
-    /// Drops an overruled heartbeat from a later incarnation, which would otherwise revive the dead member. If it was
-    /// genuine, another one will follow.
+    /// Expires a heartbeat that claims a later incarnation, but that the member's answers have
+    /// [overruled](Record::overrules) so far. Now that the answers have stopped, it would revive the dead member. If it
+    /// was genuine, another one will follow.
     fn expire_overruled(&mut self, name: &NodeName, record: &Record, now: Now) {
         for topology in self.topologies.values_mut() {
             let report = topology.get(name);
@@ -194,8 +200,10 @@ impl Membership {
         }
     }
 
-    /// Rule 9, when the failure detector stops watching a member: its last result replaces the last heartbeat.
-    /// A rare heartbeat can be minutes old, and would keep a dead member up for minutes more.
+    /// Rule 9: lets the failure detector's last result stand in for the last heartbeat when it stops watching a member.
+    ///
+    /// Heartbeats are rare while the detector watches. The last one can be minutes old, and would otherwise keep a dead
+    /// member up for minutes more.
     fn hand_over_to_heartbeats(&mut self, name: &NodeName, last: ProbeStatus, now: Now) {
         for topology in self.topologies.values_mut() {
             match last {

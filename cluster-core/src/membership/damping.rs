@@ -1,4 +1,5 @@
-//! Flap damping for the failure detector (rule 9): a member that keeps becoming unreachable stays down for a while.
+//! Flap damping for the failure detector: a member that keeps becoming unreachable stays down for a while.
+//! This is part of rule 9 in `docs/reference/membership.md`.
 
 use std::time::{Duration, Instant};
 
@@ -19,14 +20,16 @@ pub(super) struct Damping {
 
 #[derive(Debug, Clone, Copy, Default)]
 enum DampingState {
-    /// A flap leads to `Unreachable`.
+    /// The member isn't damped. A flap leads to `Unreachable`.
     #[default]
     Off,
-    /// An answer leads to `Answering`. After the `limit` or a long outage, it leads to `Off`.
+    /// The member has flapped, and hasn't answered since. An answer leads to `Answering`, or to `Off` after a long
+    /// outage or past the `limit`. That is the latest time for its release, which its first answer sets.
     Unreachable { limit: Option<Instant> },
-    /// A loss leads to `Unreachable`, and the time `until` to `Due`.
+    /// The member answers again, but stays down. A loss leads back to `Unreachable`, and reaching `until` to `Due`.
     Answering { until: Instant, limit: Instant },
-    /// A loss leads to `Unreachable`, and an answer to `Off`.
+    /// The wait is over, but the member may have just died again, so it takes one more answer to reach `Off`. A loss
+    /// leads back to `Unreachable`.
     Due { limit: Instant },
 }
 

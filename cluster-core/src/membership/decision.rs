@@ -2,6 +2,9 @@
 //!
 //! Sources decide which nodes exist. Answers, heartbeats and connections decide which of them are alive. The node
 //! itself decides whether it is serving.
+//!
+//! [`decide`] takes the [`Evidence`] about one member, and returns its state, whether to dial it and when to remove it.
+//! Rule numbers refer to that page, and the [crate documentation](crate#terms) defines the terms.
 
 use super::evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source};
 use crate::{
@@ -60,9 +63,11 @@ pub(super) enum Contact {
 /// How much evidence there is that a member is alive, from weakest to strongest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Life {
+    /// Nothing shows that the member is alive.
     Unsupported,
     /// Evidence may arrive soon. Until then, the member keeps its state.
     Awaited,
+    /// An answer, a heartbeat or a connection shows that it's alive, or it's listed and no failure detector checks it.
     Supported,
 }
 
@@ -75,7 +80,8 @@ pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
     let is_unconfirmed = state == MemberState::Up && !is_confirmed(evidence);
     let contact = contact(evidence, death);
 
-    // An outage is something that a network fault could explain. The endpoints may bridge those.
+    // An outage means that the member is down for a reason that a network fault could explain, so it may still serve as
+    // an endpoint for a while.
     let outage = match state {
         MemberState::Up | MemberState::Leaving => None,
         _ if is_withdrawn(evidence) => None,
@@ -116,7 +122,7 @@ fn is_withdrawn(evidence: &Evidence<'_>) -> bool {
     !evidence.sources.iter().any(|it| serves(it.service, it) && serves(evidence.description, it))
 }
 
-/// Returns how the daemon has lost a member that is not up.
+/// Returns how the daemon has lost a member that is not up, or `None` if lost contact isn't the reason.
 fn outage(
     evidence: &Evidence<'_>,
     death: Option<Liveness>,
@@ -161,7 +167,8 @@ fn state(
     let has_connector = evidence.has_connector();
     let failure = sources.iter().find_map(|source| source.service.failure).or(description.failure);
     let has_left = description.readiness == Readiness::Left;
-    // A connection can be faster than the first answer, which shows whether the node serves.
+    // A connection can come up before the first answer, which tells us whether the node serves. Wait for it, or a node
+    // that is failing its check would briefly be up.
     let is_awaited = if has_connector {
         *probe == ProbeStatus::Pending && is_connected(evidence) && !is_sending(evidence)
     } else {
@@ -170,8 +177,9 @@ fn state(
     let left = || Some(ReasonCode::Left.because("the node left"));
 
     match (death, failure) {
-        // Kubernetes evicts the pods of a dead machine, but they aren't handing over any work. A daemon that has merely
-        // stopped is part of an ordinary termination.
+        // Kubernetes marks the pods of a dead machine as terminating. They aren't handing over any work, so they must
+        // show as down rather than `leaving`. `Stopped` is left out, because a daemon also stops in an ordinary
+        // termination.
         (Some(death @ (Liveness::Unreachable | Liveness::Frozen)), _) if !probe.answers() && !has_left => {
             (not_up, death_reason(*probe, death))
         }
@@ -289,7 +297,8 @@ fn is_confirmed(evidence: &Evidence<'_>) -> bool {
     })
 }
 
-/// Returns what a member tells us about the daemon's own connectivity, which is how isolation is detected.
+/// Returns what a member tells us about the daemon's own connectivity, or `None` if it tells us nothing. This is how
+/// isolation is detected.
 fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> {
     let of_source = |source: &Source<'_>| match (source.connection.map(|it| it.reachability), source.claim) {
         _ if connection(evidence, source).is_some() => Some(Contact::Reached),

@@ -1,4 +1,7 @@
 //! Evidence about one member: the input of [`decide`](super::decision::decide).
+//!
+//! It borrows from the topologies, the connections and the member's record, and is gathered afresh for each decision.
+//! The [crate documentation](crate#terms) defines sources, heartbeats and descriptions.
 
 use crate::{
     connections::Reachability,

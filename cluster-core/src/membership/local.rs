@@ -2,7 +2,7 @@
 //!
 //! The daemon has no doubt that its own node lives, so no probe or connection is involved. But the other daemons also
 //! judge the node by what its sources say, such as that its pod isn't ready. This daemon does the same, so that all of
-//! them agree.
+//! them agree. What the sources say about the local node is called its *listing*.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -56,7 +56,8 @@ impl Membership {
     }
 
     fn merged_listing(&self, local: &Node) -> Option<Node> {
-        // An earlier start of the node may have been about to end, but this one isn't.
+        // A saved listing only applies to the same node. If it says that the node is leaving, it must be the same
+        // incarnation too, or a restarted node would start out as `leaving`.
         let is_current = |saved: &Node| {
             saved.name() == local.name()
                 && (!saved.is_leaving() || saved.incarnation() == local.incarnation())
@@ -76,7 +77,8 @@ impl Membership {
             readiness => readiness,
         };
 
-        // A restart restores the node's hold and roles from its member, so no list may add those.
+        // After a restart, the daemon reads its maintenance hold and its roles back from the saved member. If a list
+        // could add these attributes, they would be mistaken for the node's own.
         let listed = listings.iter().rev().flat_map(Node::attributes);
         let attributes = listed.filter(|(key, _)| ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE].contains(key));
         let merged = Node::new(local.name().clone()).with_attributes(attributes).with_readiness(readiness);

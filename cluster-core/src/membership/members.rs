@@ -1,4 +1,7 @@
 //! Collects the evidence about a node, and turns the decision into a member.
+//!
+//! These are the steps before and after [`decide`](super::decision::decide). A member merges what every topology
+//! reports with the node's own [description](crate#terms), which takes precedence.
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -82,7 +85,8 @@ impl Membership {
         if !topology.departures.is_leaving(reported) {
             reported.node.readiness()
         } else if self.is_selected(reported.node.name()) {
-            // From now on, only the other Service can vouch for the pod.
+            // The pod has dropped out of this Service, but another one still selects it. So it isn't leaving, but only
+            // the other Service can make it ready.
             Readiness::NotReady
         } else {
             Readiness::Leaving
@@ -108,8 +112,8 @@ impl Membership {
         self.connectors.get(&topology.spec.connector?)
     }
 
-    /// Returns a report's addresses. If it's an overruled heartbeat, or one from another incarnation, the member's own
-    /// description stands in for it.
+    /// Returns a report's addresses. If it's an [overruled](Record::overrules) heartbeat, or one from another
+    /// incarnation, the member's own description stands in for it.
     pub(super) fn addresses<'a>(&'a self, reported: &'a ReportedNode) -> impl Iterator<Item = &'a str> {
         let record = self.records.get(reported.node.name());
         let is_overruled = record.is_some_and(|it| it.overrules(reported));
@@ -174,7 +178,7 @@ impl Membership {
         member.evidence.origins = origins::save(&member, lists, heartbeats, description);
 
         if member.has_connector() && member.evidence.readiness == Readiness::NotReady {
-            // The connection decides, so the readiness must cause no event.
+            // With a connector, `NotReady` doesn't affect the state. Storing it would only cause a needless event.
             member.evidence.readiness = Readiness::Ready;
         }
         if let Some(old) = old {
@@ -197,7 +201,7 @@ impl Membership {
 
         let readiness = match self.stated_readiness(topology, reported) {
             _ if reported.is_heartbeat => Readiness::Ready,
-            // The connection decides, so the readiness must cause no event.
+            // With a connector, `NotReady` doesn't affect the state. Storing it would only cause a needless event.
             Readiness::NotReady if connection != ConnectionState::None => Readiness::Ready,
             readiness => readiness,
         };

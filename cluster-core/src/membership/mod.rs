@@ -1,4 +1,7 @@
-//! Decides which nodes are in the cluster, and which of them are up. The rules are in `docs/reference/membership.md`.
+//! Decides which nodes are in the cluster, and which of them are up.
+//!
+//! The rules are in `docs/reference/membership.md`, and the [crate documentation](crate#terms) defines the terms.
+//! [`Membership`] is a state machine without I/O, which you drive like this:
 //!
 //! - **Configuration:** [`Membership::add_topology`], [`Membership::add_connector`], and similar methods.
 //! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`],
@@ -160,7 +163,7 @@ pub struct Membership {
 }
 
 impl Membership {
-    /// Creates a membership whose only member is the local node.
+    /// Creates a membership with the local node and any saved members, but no topologies or connectors yet.
     #[must_use]
     pub fn new(options: MembershipOptions, now: Now) -> Self {
         let MembershipOptions { local, revision, members, is_isolated, seed } = options;
@@ -422,12 +425,14 @@ impl Membership {
         result
     }
 
-    /// Removes a node that is gone. Returns the topologies that had the node. A list or a registry that still reports the
-    /// node keeps it, because its next answer would bring it back.
+    /// Removes a node that is gone, at an operator's request. Returns the topologies that it was removed from.
+    ///
+    /// A list or a registry that still reports the node keeps it, because its next answer would bring it back.
     pub fn forget(&mut self, node: &NodeName, now: Now) -> Vec<TopologyName> {
         let is_dead = self.members.get(node).is_some_and(|member| member.evidence.liveness.is_some())
             && !self.records.get(node).is_some_and(|record| record.probe().answers());
-        // Heartbeats are rare while the failure detector watches, so the last one outlives its sender by minutes.
+        // Heartbeats are rare while the failure detector watches, so a dead node's last one stays valid for minutes.
+        // Don't make the operator wait for it to expire.
         let is_gone = |reported: &ReportedNode| {
             reported.absence().is_some()
                 || (is_dead && reported.is_heartbeat && reported.node.lease().is_none())
@@ -576,8 +581,10 @@ impl Membership {
         std::mem::take(&mut self.effects)
     }
 
-    /// Returns the members that need a new [`Alive`](crate::Observation::Alive), and removes them. The failure detector has
-    /// to ping them for that. Either their flap damping has run out, or another member has claimed one of their roles.
+    /// Takes the members that the failure detector must ping, because we need a fresh
+    /// [`Alive`](crate::Observation::Alive) from them.
+    ///
+    /// Either their flap damping has run out, or another member has claimed one of their roles.
     #[must_use]
     pub fn take_confirmations(&mut self) -> Vec<NodeName> {
         std::mem::take(&mut self.confirmations)

@@ -1,4 +1,8 @@
 //! Cluster-wide facts that follow from the decisions about individual members, such as whether we're isolated.
+//!
+//! A daemon that loses every member may be the one that is cut off. To notice that, we track which members we reach and
+//! which we have lost, separately for other machines and for our own. See *Isolation* in
+//! `docs/reference/membership.md`.
 
 use std::{sync::Arc, time::Instant};
 
@@ -101,7 +105,8 @@ impl Overview {
         let is_none_lost = self.remote.lost.is_empty() && self.nearby.lost.is_empty();
         let is_isolated = match contact {
             _ if self.has_contact() => false,
-            // Only a fresh loss begins an isolation.
+            // Only a fresh loss begins an isolation. Otherwise, any update to a long-dead member would begin one after
+            // the others have left cleanly.
             Some(Contact::Lost) if !was_lost => true,
             // The last lost member has left after all, or an operator has removed it.
             None if was_lost && is_none_lost && !has_expired => false,
@@ -113,7 +118,10 @@ impl Overview {
         }
     }
 
-    /// Only another machine shows that the network works. Without one, the cluster doesn't need the network.
+    /// Whether the daemon is in contact with its cluster.
+    ///
+    /// Only another machine shows that the network works. A member on this machine is therefore only enough while no
+    /// remote member is lost, as in a cluster that runs on a single machine.
     fn has_contact(&self) -> bool {
         self.reach.reaches_remote || (self.reach.reaches_nearby && self.remote.lost.is_empty())
     }

@@ -1,5 +1,11 @@
 //! The evidence about a member that doesn't belong to any topology: the failure detector's results, and the node's
 //! latest description of itself.
+//!
+//! A node describes itself through two channels, its heartbeats and its answers to the failure detector. They can
+//! disagree, and around a restart they can even come from different incarnations. The [`Record`] picks the description
+//! to believe, and keeps the detector's results tied to that incarnation.
+//!
+//! Rule numbers refer to `docs/reference/membership.md`, and the [crate documentation](crate#terms) defines the terms.
 
 use std::{
     net::IpAddr,
@@ -41,19 +47,20 @@ pub(super) struct Record {
     pub(super) unreachable_hosts: Arc<[IpAddr]>,
 }
 
+/// What the failure detector last found out about the current incarnation.
 #[derive(Debug, Clone, Copy, Default)]
 enum LastResult {
+    /// There is no result yet, or the failure detector doesn't watch the member.
     #[default]
     None,
+    /// The incarnation has never answered.
     Unanswered,
     /// The incarnation has answered, in this run of the daemon or in the previous one.
     Answered,
-    /// It has not answered the first probe after that.
+    /// It answered before the daemon restarted, but has missed the first probe since.
     UnansweredSinceRestart,
-    Dead {
-        liveness: Liveness,
-        since: Now,
-    },
+    /// It has stopped answering, and was first found dead at `since`.
+    Dead { liveness: Liveness, since: Now },
 }
 
 impl Record {
@@ -108,7 +115,8 @@ impl Record {
             (Some(answer), Some(heartbeat)) if heartbeat.incarnation() > answer.incarnation() && !is_dead => {
                 self.adopt(heartbeat.clone());
             }
-            // A daemon that has just restarted does not know the incarnation of its node yet.
+            // A daemon that has just restarted doesn't know its node's incarnation yet. Adopting its answer would look
+            // like a change of incarnation.
             (Some(answer), _) if answer.incarnation().is_none() && self.incarnation().is_some() => {}
             (Some(answer), _) => self.adopt(answer),
             (None, Some(heartbeat)) => self.adopt(heartbeat.clone()),
@@ -157,7 +165,8 @@ impl Record {
                 self.answer = Some(answer);
                 self.damping.handle_answer(now.instant);
             }
-            // The heartbeats come from another incarnation, which may have no failure detector.
+            // The verdict is about another incarnation than the one that sends heartbeats, so it must not take that one
+            // down. The sender may simply have no failure detector.
             Observation::Dead { incarnation, .. }
                 if self.heartbeat == self.description
                     && self.heartbeat.is_some()
@@ -214,8 +223,8 @@ impl Record {
         self.unreachable_hosts = Arc::default();
     }
 
-    /// Handles a member without heartbeats. Its description can only be kept current if it has answered the failure
-    /// detector.
+    /// Handles a member without heartbeats. Unless it has answered the failure detector, nothing could keep its
+    /// description current, so we drop it.
     pub(super) fn drop_heartbeats(&mut self) {
         if !self.has_answered() {
             self.description = None;
@@ -272,6 +281,7 @@ impl Record {
         !matches!(self.last, LastResult::None | LastResult::Unanswered)
     }
 
+    /// Returns the evidence that the member is alive, which protects it from outdated or forged leave messages.
     pub(super) fn living(&self, now: Instant) -> Living {
         let lives = self.answers() || self.saved_until.is_some_and(|until| now < until);
         Living {
@@ -280,7 +290,7 @@ impl Record {
         }
     }
 
-    /// Whether a report has no effect, because any machine could have sent it.
+    /// Whether to ignore a report, because any machine could have sent it and the member's own answers take precedence.
     pub(super) fn overrules(&self, report: &ReportedNode) -> bool {
         report.is_unauthenticated && self.is_protected()
     }

@@ -1,9 +1,9 @@
-//! Access rules of the API on a port.
+//! Access control for the API on a TCP port.
 //!
-//! Web pages in a browser on this machine can send requests to a loopback port. By DNS rebinding, where the
-//! name of the page suddenly resolves to 127.0.0.1, they could also read the responses. The headers `Host`
-//! and `Origin` show such requests. On other ports, a browser sends its client certificate for any page, and
-//! only `Origin` shows the page.
+//! Any web page open in a local browser can send requests to a loopback port. With DNS rebinding, where the page's host
+//! name suddenly resolves to 127.0.0.1, it could also read the responses. The `Host` and `Origin` headers give such
+//! requests away. On other ports, a browser sends its client certificate on behalf of any page, and only `Origin`
+//! reveals which.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -20,7 +20,7 @@ use axum::{
 use super::problem::{Problem, ProblemKind};
 use crate::net::Access;
 
-/// Access rules of one listener.
+/// One listener's access rules.
 #[derive(Debug, Clone)]
 pub(super) struct Guard {
     pub(super) access: Access,
@@ -28,7 +28,7 @@ pub(super) struct Guard {
     pub(super) is_loopback: bool,
 }
 
-/// Rejects requests of other web sites.
+/// Rejects cross-site requests.
 pub(super) async fn check_host_and_origin(
     State(guard): State<Guard>,
     request: Request,
@@ -40,7 +40,7 @@ pub(super) async fn check_host_and_origin(
     }
 }
 
-/// Rejects requests without a valid token, and those that write if clients may only read.
+/// Rejects requests that lack a valid token, and writes if the port is read-only.
 pub(super) async fn authorize(State(guard): State<Guard>, request: Request, next: Next) -> Response {
     match guard.check_permission(request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
@@ -109,7 +109,7 @@ fn forbidden(detail: String) -> Problem {
     Problem::of(ProblemKind::Forbidden, detail)
 }
 
-/// Returns the value of a header. Two values are an error, because proxies could read the other one.
+/// Returns a header's value. A duplicate header is an error, because a proxy might have read the other value.
 fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>, Problem> {
     let mut values = headers.get_all(name).iter();
     match (values.next(), values.next()) {
@@ -121,7 +121,7 @@ fn single<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a st
     }
 }
 
-/// Whether `HOST[:PORT]` is a loopback address or `localhost`. DNS rebinding needs another name.
+/// Whether `HOST[:PORT]` is a loopback address or `localhost`. DNS rebinding requires some other name.
 fn is_loopback(authority: &str) -> bool {
     if let Some(rest) = authority.strip_prefix('[') {
         let Some((address, port)) = rest.split_once(']') else {

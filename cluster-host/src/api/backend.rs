@@ -1,4 +1,4 @@
-//! The data that the API serves. Tests replace the running host by a fake one.
+//! The data that the API serves. Tests replace the running host with a fake.
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
@@ -14,10 +14,10 @@ use crate::{
     status::{Counters, NotReady, PluginUse, Ready},
 };
 
-/// Future that a [`Backend`] returns.
+/// The future type that a [`Backend`] returns.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// Data source of the API. [`HostHandle`](crate::HostHandle) implements it.
+/// The API's data source. [`HostHandle`](crate::HostHandle) implements it.
 ///
 /// # Examples
 ///
@@ -57,19 +57,19 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async {})
     }
 
-    /// Returns the counters of the API.
+    /// Returns the API's counters.
     fn api_counters(&self) -> &Arc<ApiCounters>;
 
-    /// Returns the name of the local node, if it is known.
+    /// Returns the local node's name, if known.
     fn node(&self) -> Option<NodeName>;
 
-    /// Returns the topologies in the order of their names.
+    /// Returns the topologies, sorted by name.
     fn topologies(&self) -> Vec<Topology>;
 
-    /// Returns the hooks in the order of their names.
+    /// Returns the hooks, sorted by name.
     fn hooks(&self) -> Vec<Hook>;
 
-    /// Returns the version and the files of the daemon.
+    /// Returns the daemon's version and file paths.
     fn daemon(&self) -> BoxFuture<'_, Daemon> {
         Box::pin(async { Daemon::default() })
     }
@@ -84,7 +84,7 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async { Vec::new() })
     }
 
-    /// Returns the health of the state directory.
+    /// Returns the state directory's health.
     fn state(&self) -> StateHealth {
         StateHealth::Off
     }
@@ -92,8 +92,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns what is known about a node, or `None` if it is unknown.
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>>;
 
-    /// Removes a node from the topologies that do not report it any more. Returns `None` if the node is
-    /// unknown.
+    /// Removes a node from the topologies that no longer report it. Returns `None` if the node is unknown.
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>>;
 
     /// Drains the local node, or changes its attributes.
@@ -105,15 +104,15 @@ pub trait Backend: Send + Sync + 'static {
     /// Reloads the configuration and the plugins, or returns what a reload would change.
     fn reload(&self, dry_run: bool) -> BoxFuture<'_, Result<Reloaded, ReloadError>>;
 
-    /// Returns whether the controller works. If it hangs, the future does not complete.
+    /// Returns whether the controller is running. If it hangs, the future never completes.
     fn alive(&self) -> BoxFuture<'_, bool>;
 
     /// Checks whether the host is ready.
     ///
     /// # Errors
-    /// The conditions that do not hold.
+    /// Returns the conditions that aren't met.
     fn ready(&self) -> Result<Ready, NotReady>;
 
-    /// Returns the counters of the host.
+    /// Returns the host's counters.
     fn counters(&self) -> &Counters;
 }

@@ -22,31 +22,33 @@ use tokio::{
 use super::problem::{Problem, ProblemKind};
 use crate::net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Socket, Tls};
 
-/// Wait after a failed `accept`. The most frequent cause is a lack of file descriptors.
+/// How long to pause after `accept` fails, which usually means that file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Size of the buffers of a connection, and maximum size of the header of a request.
+/// The size of a connection's buffers, which also limits the size of the request headers.
 const BUFFER_BYTES_MAX: usize = 16 * 1024;
-/// Maximum number of connections of a process that may open enough files.
+/// The connection limit, provided that the process may open enough files.
 const CONNECTIONS_MAX: usize = 4_096;
-/// Connections beyond [`Limits::connections_max`] that receive an error. Others are closed immediately.
+/// How many connections beyond [`Limits::connections_max`] get an error response. Any more are closed immediately.
 const REJECTIONS_MAX: usize = 16;
 
-/// Receiver that reports the shutdown of the server: its sender is dropped, and never sends.
+/// Signals server shutdown. The sender never sends; it is just dropped.
 pub(super) type Shutdown = watch::Receiver<()>;
 
-/// Limits of the API.
+/// The API's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum number of connections. Another one receives the status 503. Event streams use at most 15 of 16
-    /// connections, so that other requests find a free one. Default: 4,096, and at most half of the files
-    /// that this process may open.
+    /// The maximum number of connections. Any more receive status 503.
+    ///
+    /// Event streams may take up 15 of every 16 connections, which leaves room for other requests. Defaults to 4,096,
+    /// capped at half the process's open file limit.
     pub connections_max: usize,
-    /// Time for the header of a request, and for an idle connection.
+    /// The timeout for reading request headers, and for idle connections.
     pub header_read_timeout: Duration,
-    /// Interval of comments in event streams. They let both sides detect a lost connection. The default is
-    /// below the time-out of 5 s that some clients have, such as httpx.
+    /// How often event streams send a keep-alive comment, which lets both sides detect a lost connection.
+    ///
+    /// The default is below the 5 s timeout of some clients, such as httpx.
     pub keep_alive_interval: Duration,
-    /// Time for requests in progress when the server stops.
+    /// The grace period for in-flight requests when the server stops.
     pub drain_max: Duration,
 }
 
@@ -63,23 +65,23 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Returns the maximum number of event streams. Another one receives the status 503.
+    /// Returns the maximum number of event streams. Any more receive status 503.
     pub(super) fn subscribers_max(&self) -> usize {
         self.connections_max.saturating_sub(self.connections_max.div_ceil(16))
     }
 }
 
-/// Behaviour if the connections exceed [`Limits::connections_max`].
+/// What to do with connections beyond [`Limits::connections_max`].
 #[derive(Debug)]
 pub(super) enum Overload {
-    /// The new connection receives the status 503.
+    /// The new connection receives status 503.
     RejectNew,
-    /// The oldest connection is closed. So clients that keep their connections cannot lock out others.
+    /// The oldest connection is closed, so clients can't lock others out by holding connections open.
     CloseOldest(VecDeque<AbortHandle>),
 }
 
-/// Serves a router until `shutdown` is ready. Then it closes the listener and the event streams. Other
-/// requests have [`Limits::drain_max`] to finish.
+/// Serves a router until `shutdown` completes, then closes the listener and the event streams. Other requests get
+/// [`Limits::drain_max`] to finish.
 pub(super) async fn serve_router(
     listener: Listener,
     router: impl FnOnce(&Shutdown) -> Router,
@@ -149,7 +151,7 @@ impl Acceptor {
             Self::Unix(listener) => Ok(Socket::Unix(listener.accept().await?.0)),
             Self::Tcp(listener) => {
                 let stream = listener.accept().await?.0;
-                // Events are sent immediately, not in full packets.
+                // Send events immediately rather than waiting to fill a packet.
                 stream.set_nodelay(true)?;
                 Ok(Socket::Tcp(stream))
             }
@@ -172,7 +174,7 @@ impl Connections {
                 Ok(socket) => {
                     failure = None;
                     self.admit(socket);
-                    // During a flood, a request is handled before its connection is the oldest one.
+                    // Let the request be handled before a flood makes its connection the oldest.
                     yield_now().await;
                 }
                 Err(error) if affects_one_connection(&error) => {}
@@ -213,7 +215,7 @@ impl Connections {
         }
     }
 
-    /// Logs an overload once. The next one is logged after half of the connections have ended.
+    /// Logs an overload once, and not again until the connection count has fallen to half the limit.
     fn log_overload(&mut self, is_overloaded: bool) {
         let connections_max = self.limits.connections_max;
         if is_overloaded && !self.is_overload_logged {
@@ -249,7 +251,7 @@ impl Connection {
             }
         };
         if let Err(error) = ended {
-            // Usually the client disconnected. An operator cannot do anything about it.
+            // Usually the client just disconnected, which an operator can do nothing about.
             tracing::debug!(err = %error, "API connection failed");
         }
     }

@@ -1,4 +1,4 @@
-//! Counters of requests and subscribers of the API.
+//! Counts API requests and subscribers.
 
 use std::{
     collections::BTreeMap,
@@ -11,7 +11,7 @@ use std::{
 use axum::http::StatusCode;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// Counters of the API.
+/// The API's request and subscriber counters.
 ///
 /// # Examples
 ///
@@ -44,7 +44,7 @@ pub struct ApiCounters {
     requests: [AtomicU64; Outcome::ALL.len()],
 }
 
-/// Result of a request.
+/// The outcome of a request.
 ///
 /// # Examples
 ///
@@ -57,11 +57,11 @@ pub struct ApiCounters {
 pub enum Outcome {
     /// The request succeeded.
     Succeeded,
-    /// The request was invalid, or its object does not exist.
+    /// The request was invalid, or referred to something that doesn't exist.
     Rejected,
-    /// The client has no access.
+    /// The client was denied access.
     Denied,
-    /// The daemon is overloaded, or failed.
+    /// The daemon was overloaded or failed.
     Failed,
 }
 
@@ -72,7 +72,7 @@ struct Subscribers {
     next_id: u64,
 }
 
-/// Registration of a subscriber. Dropping it removes the subscriber.
+/// Keeps a subscriber registered until dropped.
 #[derive(Debug)]
 pub(super) struct SubscriberGuard {
     counters: Arc<ApiCounters>,
@@ -82,26 +82,26 @@ pub(super) struct SubscriberGuard {
 }
 
 impl ApiCounters {
-    /// Returns the number of subscribers of the events.
+    /// Returns the number of event subscribers.
     #[must_use]
     pub fn subscribers(&self) -> usize {
         self.lock().revisions.len()
     }
 
-    /// Returns how many events the slowest subscriber is behind a revision.
+    /// Returns how many events the slowest subscriber lags behind `revision`.
     #[must_use]
     pub fn lag_max(&self, revision: u64) -> u64 {
         let slowest = self.lock().revisions.values().map(|sent| sent.load(Ordering::Relaxed)).min();
         slowest.map_or(0, |slowest| revision.saturating_sub(slowest))
     }
 
-    /// Returns the number of requests by result.
+    /// Returns the number of requests by outcome.
     #[must_use]
     pub fn requests(&self) -> [(Outcome, u64); Outcome::ALL.len()] {
         Outcome::ALL.map(|outcome| (outcome, self.counter(outcome).load(Ordering::Relaxed)))
     }
 
-    /// Adds a subscriber that received all events up to a revision.
+    /// Registers a subscriber that has received all events up to `revision`.
     pub(super) fn subscribe(
         self: &Arc<Self>,
         revision: u64,
@@ -136,10 +136,10 @@ impl ApiCounters {
 }
 
 impl Outcome {
-    /// All results.
+    /// All outcomes.
     pub const ALL: [Self; 4] = [Self::Succeeded, Self::Rejected, Self::Denied, Self::Failed];
 
-    /// Returns the label of the metric.
+    /// Returns the metric label.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -161,7 +161,7 @@ impl Outcome {
 }
 
 impl SubscriberGuard {
-    /// Records that the subscriber received all events up to a revision.
+    /// Records that the subscriber has received all events up to `revision`.
     pub(super) fn sent(&self, revision: u64) {
         self.revision.store(revision, Ordering::Relaxed);
     }

@@ -1,4 +1,4 @@
-//! The endpoints of a service, as server-sent events.
+//! A service's endpoints, as server-sent events.
 
 use std::{convert::Infallible, task::Poll, time::Duration};
 
@@ -13,7 +13,7 @@ use tokio::{
 
 use super::{connections::Shutdown, problem::Problem};
 
-/// Sends each result as an event `endpoints` or `unknown`, and comments in between, until the server stops.
+/// Sends each result as an `endpoints` or `unknown` event, with keep-alives in between, until the server stops.
 pub(super) fn body(
     results: impl Stream<Item = Result<Endpoints, Unknown>> + Send + 'static,
     shutdown: Shutdown,
@@ -24,7 +24,7 @@ pub(super) fn body(
     keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let chunks = stream::poll_fn(move |cx| {
         let _held_until_the_end = &permit;
-        // `Connection::serve` waits for the shutdown, and then polls this stream.
+        // No waker is needed: `Connection::serve` waits for the shutdown, and then polls this stream.
         if shutdown.has_changed().is_err() {
             return Poll::Ready(None);
         }

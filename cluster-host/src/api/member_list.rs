@@ -1,5 +1,4 @@
-//! Lists of all members, written in chunks: a list of 100,000 members never needs the memory of its complete
-//! text.
+//! Writes member lists in chunks, so that even a list of 100,000 members is never serialized in memory all at once.
 
 use std::{
     convert::Infallible,
@@ -15,13 +14,13 @@ use serde::Serialize;
 
 use super::response::CHUNK_BYTES;
 
-/// The members of a snapshot between a beginning and an end.
+/// A snapshot's members, wrapped in a head and a tail.
 pub(super) struct MemberList {
     format: ListFormat,
-    /// Text before the first member, until it is written.
+    /// The text before the first member. Empty once written.
     head: Vec<u8>,
     snapshot: Snapshot,
-    /// Last member that is written.
+    /// The last member written so far.
     last: Option<NodeName>,
     tail: Vec<u8>,
 }
@@ -30,12 +29,12 @@ pub(super) struct MemberList {
 enum ListFormat {
     /// JSON objects, separated by commas.
     Json,
-    /// One line `STATE NAME` per member.
+    /// One `STATE NAME` line per member.
     Text,
 }
 
 impl MemberList {
-    /// Creates the response of `/v1/members`.
+    /// Creates the response to `/v1/members`.
     pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
         let (epoch, revision) = (cursor.epoch, cursor.revision);
         let (complete, isolated) = (snapshot.is_complete(), snapshot.is_isolated);
@@ -62,11 +61,11 @@ impl MemberList {
         list
     }
 
-    /// Splits the JSON of a value at its empty list `members`, where the members of the snapshot are written.
+    /// Splits a value's JSON at its empty `members` list, so that the snapshot's members can be written there.
     fn between(value: &impl Serialize, snapshot: Snapshot) -> Self {
         const MEMBERS: &str = r#""members":["#;
         let text = serde_json::to_string(value).unwrap_or_default();
-        // The first match is the key: quotes inside of strings are escaped.
+        // The first match is the key: quotes inside strings are escaped.
         let (head, tail) = text.split_once(MEMBERS).unwrap_or((&text, ""));
         let head = [head, MEMBERS].concat().into_bytes();
         Self { format: ListFormat::Json, head, snapshot, last: None, tail: tail.as_bytes().to_vec() }

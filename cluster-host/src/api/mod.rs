@@ -8,7 +8,7 @@
 //! ```
 //!
 //! **Invariant:** a client cannot slow down the host. Responses are written when the connection has room, and
-//! everything that clients can increase has a limit: see [`Limits`].
+//! everything that clients can make grow is bounded: see [`Limits`].
 
 mod auth;
 mod backend;

@@ -15,11 +15,10 @@
 //!          Last-Event-ID └── after a lost connection            └── /v1/topologies, after a change of a topology
 //! ```
 //!
-//! After the first resync, one more request reads the earlier events. They appear only in the list of events.
+//! After the first resync, one more request reads the earlier events. They appear only in the event list.
 //!
-//! Each frame updates only the elements that have changed, and each list has a limit. So the page stays fast
-//! with thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send
-//! a token.
+//! Each frame updates only the elements that have changed, and each list is capped, so the page stays fast with
+//! thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send a token.
 //!
 //! **Invariant:** data from a node appears in the document only as text. The content security policy enforces
 //! this: the browser runs only this script, creates no elements from strings, and sends no requests to other
@@ -39,13 +38,12 @@ use axum::{
 };
 use sha2::{Digest as _, Sha256};
 
-/// Content security policy of the page. The script sets single style properties, which the policy always
-/// allows.
+/// The page's content security policy. The script only sets individual style properties, which a policy always allows.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
                       require-trusted-types-for 'script'; trusted-types 'none'";
 
-/// Headers of each file. With `no-cache`, the browser checks at each visit whether the file has changed.
+/// The headers sent with every file. `no-cache` makes the browser revalidate the file on each visit.
 const HEADERS: [(HeaderName, HeaderValue); 5] = [
     (CACHE_CONTROL, HeaderValue::from_static("no-cache")),
     (CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
@@ -54,7 +52,7 @@ const HEADERS: [(HeaderName, HeaderValue); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), HeaderValue::from_static("same-origin")),
 ];
 
-/// A file of the page.
+/// One of the page's files.
 #[derive(Debug, Clone, Copy)]
 struct File {
     content_type: &'static str,
@@ -68,7 +66,7 @@ const STYLE: File =
 const SCRIPT: File =
     File { content_type: "text/javascript; charset=utf-8", content: include_bytes!("page/page.js") };
 
-/// Returns the routes of the page. They need no token, because the files contain no data.
+/// Returns the page's routes. They need no token, because the files contain no data.
 pub(super) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
     Router::new()
         .route("/", get(async |headers: HeaderMap| DOCUMENT.respond(&headers)))
@@ -91,7 +89,7 @@ impl File {
         (tag, HEADERS, content_type, self.content).into_response()
     }
 
-    /// Returns a hash of the content. It is computed for each request, because the page is rarely opened.
+    /// Returns a hash of the content. The page is opened too rarely for caching it to be worthwhile.
     fn etag(self) -> String {
         let hash = Sha256::digest(self.content);
         let hex: Vec<String> = hash.iter().take(16).map(|byte| format!("{byte:02x}")).collect();

@@ -1,5 +1,6 @@
-//! Probes and metrics: `/healthz`, `/ready` and `/metrics`. The responses contain no names and no addresses
-//! of nodes. Therefore they need no token, and can have a listener that other machines reach.
+//! Probes and metrics: `/healthz`, `/ready` and `/metrics`.
+//!
+//! The responses contain no node names or addresses, so they need no token and can be exposed to other machines.
 //!
 //! | path | response |
 //! |---|---|
@@ -19,13 +20,13 @@ use super::{
 };
 use crate::net::Listener;
 
-/// Longest response time of a controller that works.
+/// How long a healthy controller may take to respond.
 const CONTROLLER_RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// Maximum number of connections.
 const CONNECTIONS_MAX: usize = 64;
 
-/// Serves only the probes and metrics until `shutdown` is ready. If there are too many connections, the
-/// oldest one is closed.
+/// Serves only the probes and metrics until `shutdown` completes. At the connection limit, the oldest connection is
+/// closed.
 ///
 /// # Examples
 ///
@@ -57,7 +58,7 @@ const CONNECTIONS_MAX: usize = 64;
 /// ```
 ///
 /// # Errors
-/// The listener cannot be used.
+/// Fails if the listener is unusable.
 pub async fn serve_probes(
     listener: Listener,
     backend: Arc<dyn Backend>,

@@ -1,4 +1,4 @@
-//! Errors of the API as `application/problem+json` (RFC 9457).
+//! API errors as `application/problem+json` (RFC 9457).
 
 use axum::{
     http::{
@@ -9,14 +9,14 @@ use axum::{
 };
 use cluster_core::Unknown;
 
-/// Beginning of the `type` of each problem. The name of its [`ProblemKind`] follows.
+/// The prefix of every problem's `type`, followed by the name of its [`ProblemKind`].
 const TYPE_PREFIX: &str = "urn:problem-type:cluster-host:";
 
-/// Why a request is rejected.
+/// Why a request was rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Problem {
     pub(super) kind: ProblemKind,
-    /// Description of the error.
+    /// What went wrong.
     pub(super) detail: String,
     /// Suggested fix.
     pub(super) help: Option<&'static str>,
@@ -24,7 +24,7 @@ pub(super) struct Problem {
 
 macro_rules! kinds {
     ($($kind:ident = $name:literal, $status:ident;)*) => {
-        /// Kind of a problem. Programs rely on the names.
+        /// The kinds of problems. Programs rely on their names.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub(super) enum ProblemKind { $($kind),* }
 
@@ -32,12 +32,12 @@ macro_rules! kinds {
             #[cfg(test)]
             pub(super) const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// Name of the kind in JSON.
+            /// Returns the name used in JSON.
             pub(super) const fn as_str(self) -> &'static str {
                 match self { $(Self::$kind => $name),* }
             }
 
-            /// HTTP status of the kind.
+            /// Returns the HTTP status to respond with.
             pub(super) const fn status(self) -> StatusCode {
                 match self { $(Self::$kind => StatusCode::$status),* }
             }
@@ -76,7 +76,7 @@ impl Problem {
         Self { help: Some(help), ..self }
     }
 
-    /// Returns the problem of a request for this path.
+    /// Returns the JSON body for a request to `path`.
     pub(super) fn json(&self, path: Option<&str>) -> cluster_client::Problem {
         let status = self.kind.status();
         cluster_client::Problem {
@@ -89,7 +89,7 @@ impl Problem {
         }
     }
 
-    /// Creates the response to a request for this path.
+    /// Builds the response for a request to `path`.
     pub(super) fn respond(&self, path: Option<&str>) -> Response {
         let status = self.kind.status();
         let body = serde_json::to_vec(&self.json(path)).unwrap_or_default();
@@ -112,7 +112,7 @@ impl From<Unknown> for Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let mut response = self.respond(None);
-        // The outermost middleware knows the path, and creates the response again.
+        // The outermost middleware knows the path, and rebuilds the response with it.
         response.extensions_mut().insert(self);
         response
     }

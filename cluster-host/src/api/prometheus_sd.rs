@@ -1,4 +1,4 @@
-//! Lists the members as scrape targets for the HTTP service discovery of Prometheus (`http_sd_configs`).
+//! Lists the members as scrape targets for Prometheus's HTTP service discovery (`http_sd_configs`).
 
 use std::collections::BTreeMap;
 
@@ -7,19 +7,19 @@ use cluster_core::{Member, MemberState, Snapshot, TopologyName};
 
 use crate::net::host_and_port;
 
-/// Beginning of the labels. Prometheus removes those with `__meta_` after relabelling.
+/// The label prefix. Prometheus drops `__meta_` labels after relabelling.
 const PREFIX: &str = "__meta_cluster_";
 
 /// Parameters of `/v1/prometheus/targets`.
 #[derive(Debug, Default)]
 pub(super) struct TargetsQuery {
-    /// Port of the targets, instead of that of the address.
+    /// Overrides the port in each target's address.
     port: Option<u16>,
     pub(super) filter: MemberFilter,
 }
 
 impl TargetsQuery {
-    /// Reads `port` and the filters. Without `state`, only members that are up are targets.
+    /// Parses `port` and the filters. Without `state`, only members that are up are targets.
     pub(super) fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
         let mut query = Self::default();
         for (name, value) in parameters {
@@ -38,9 +38,9 @@ impl TargetsQuery {
         Ok(query)
     }
 
-    /// Returns one target per member, in the order of their names.
+    /// Returns one target per member, sorted by name.
     pub(super) fn targets(&self, snapshot: &Snapshot) -> Vec<Target> {
-        // A topology with databases must not make the local node a target of their job.
+        // A topology of databases, say, must not add the local node to their scrape job.
         let includes_self = |name| snapshot.topologies.get(name).is_some_and(|status| status.includes_self);
         let has_self = self.filter.topologies.iter().all(includes_self);
         let members = snapshot.members.values().filter(|member| self.filter.matches(member));
@@ -68,18 +68,17 @@ impl TargetsQuery {
     }
 }
 
-/// Formats names as `,a,b,`, so that a regular expression can search for `,a,`. Prometheus does the same with
-/// its lists.
+/// Formats names as `,a,b,`, so that a regular expression can match `,a,`. Prometheus formats its own lists this way.
 fn list<'a>(names: impl Iterator<Item = &'a TopologyName>) -> String {
     names.fold(",".to_owned(), |list, name| list + name.as_str() + ",")
 }
 
-/// Replaces the characters that the name of a label cannot contain.
+/// Replaces characters that aren't allowed in a label name.
 fn label(key: &str) -> String {
     key.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect()
 }
 
-/// Returns `HOST:PORT`, with the port of the address if no other one is set.
+/// Returns `HOST:PORT`, falling back to the address's own port if `port` is `None`.
 fn with_port(address: &str, port: Option<u16>) -> String {
     let (host, own) = host_and_port(address);
     let port = port.or(own).map(|port| format!(":{port}")).unwrap_or_default();

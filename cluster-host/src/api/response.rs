@@ -15,10 +15,10 @@ use super::problem::{Problem, ProblemKind};
 pub(super) const JSON: &str = "application/json";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
-/// Size at which a part of a long response is sent. The last event or member in it may exceed the size.
+/// The size at which a chunk of a long response is sent. Its last event or member may take it over this size.
 pub(super) const CHUNK_BYTES: usize = 8 * 1024;
 
-/// Creates a response that no cache stores.
+/// Creates a response that must not be cached.
 pub(super) fn respond(content_type: &'static str, body: impl Into<Body>) -> Response {
     let headers = [
         (CONTENT_TYPE, HeaderValue::from_static(content_type)),

@@ -1,4 +1,4 @@
-//! Handlers of the paths below `/v1`.
+//! Handlers for the paths under `/v1`.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -39,13 +39,13 @@ use crate::{
     status::plugin_list,
 };
 
-/// Description of the API. A test creates it from the types.
+/// The API description, which a test generates from the types.
 const OPENAPI: &str = include_str!("openapi.json");
 const LAST_EVENT_ID: &str = "last-event-id";
-/// Cursor of a member list in text format.
+/// The header that carries the cursor of a plain-text member list.
 const X_CURSOR: &str = "x-cursor";
 const BODY_BYTES_MAX: usize = 64 * 1024;
-/// Time limit for the body of a request, so that a client cannot occupy a connection.
+/// The timeout for reading a request body, so that a client can't tie up a connection.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// State that the handlers share.
@@ -58,7 +58,7 @@ pub(super) struct AppState {
     pub(super) keep_alive_interval: Duration,
 }
 
-/// Returns the paths with their methods. A test compares them with the description of the API.
+/// Returns the paths with their methods. A test compares them with the API description.
 pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
     [
         ("/v1/status", get(status)),
@@ -90,7 +90,7 @@ pub(super) fn with_counters(router: Router, counters: &Arc<ApiCounters>) -> Rout
     router.layer(middleware::from_fn_with_state(Arc::clone(counters), count_request))
 }
 
-/// Counts a request by its result, and adds its path to a problem.
+/// Counts a request by outcome, and adds the request path to any problem response.
 async fn count_request(State(counters): State<Arc<ApiCounters>>, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
     let mut response = next.run(request).await;
@@ -101,8 +101,7 @@ async fn count_request(State(counters): State<Arc<ApiCounters>>, request: Reques
     response
 }
 
-/// Query parameters of a request. Each `T` rejects unknown ones, so that a wrong filter does not select
-/// everything.
+/// A request's query parameters. Every `T` rejects unknown ones, so that a mistyped filter doesn't match everything.
 struct Parameters<T>(T);
 
 #[derive(Debug, Deserialize)]
@@ -143,7 +142,7 @@ async fn members(
     }
     let (cursor, mut snapshot) = state.backend.log().latest();
     require_topologies(&snapshot, &filter)?;
-    // Unlike JSON, the text cannot show that the list is incomplete.
+    // Unlike JSON, plain text cannot show that the list is incomplete.
     if format == MembersFormat::Text && !snapshot.members.values().any(|member| filter.matches(member)) {
         require_known(&snapshot, &filter)?;
     }
@@ -174,7 +173,7 @@ fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), 
     }
 }
 
-/// Fails if members that match a filter may be missing. The local node alone is no answer.
+/// Fails if members that match a filter may be missing. The local node alone doesn't count as an answer.
 fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
     let mut in_any_state = filter.clone();
     in_any_state.states.clear();
@@ -192,7 +191,7 @@ fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Probl
 }
 
 impl MembersFormat {
-    /// Returns the format for the header `accept`: text only if it names text and not JSON.
+    /// Picks the format from the `accept` header: text only if it lists text but not JSON.
     fn accepted(headers: &HeaderMap) -> Self {
         let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let types: Vec<_> = accepted
@@ -362,7 +361,7 @@ async fn events(
         }
     }
     require_topologies(&log.latest().1, &filter)?;
-    // A browser that reconnects sends the first URL again, and adds the header with the last event.
+    // A reconnecting browser repeats the original URL and adds this header, so the header takes precedence.
     let last_event = headers.get(LAST_EVENT_ID).map(HeaderValue::to_str).transpose();
     let last_event =
         last_event.map_err(|_error| bad_request(format!("{LAST_EVENT_ID} is not a valid cursor")))?;
@@ -425,8 +424,8 @@ fn subscriber_permit(state: &AppState) -> Result<OwnedSemaphorePermit, Problem> 
     })
 }
 
-/// Waits until the member list is complete, or the server stops. Without saved state, the first list after a
-/// restart would name the local node alone.
+/// Waits until the member list is complete, or the server stops. Without saved state, the first list after a restart
+/// would contain only the local node.
 fn complete_list(state: &AppState) -> BoxFuture<'static, ()> {
     let (backend, mut shutdown) = (Arc::clone(&state.backend), state.shutdown.clone());
     Box::pin(async move {

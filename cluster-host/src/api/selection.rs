@@ -1,5 +1,5 @@
-//! Filters of an event stream. A client also receives the event with which a member leaves the filter, so that it can
-//! keep a copy of the selected members.
+//! Filters an event stream. The client also receives the event that makes a member stop matching, so that it can keep
+//! its own copy of the matching members.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,12 @@ use cluster_core::{Cursor, Delivery, Event, EventKind, EventLog, NodeName, Snaps
 
 pub(super) struct Selection {
     filter: MemberFilter,
-    /// Members that are certainly not in the copy of the client.
+    /// Members that are known not to be in the client's copy.
     excluded: BTreeSet<NodeName>,
 }
 
 impl Selection {
-    /// Creates the selection of a stream that continues at `since`. Returns `None` if the filter selects all members.
+    /// Creates the selection for a stream that resumes at `since`. Returns `None` if the filter matches every member.
     pub(super) fn new(filter: MemberFilter, log: &EventLog, since: Option<Cursor>) -> Option<Self> {
         if filter == MemberFilter::default() {
             return None;
@@ -32,7 +32,7 @@ impl Selection {
         Some(selection)
     }
 
-    /// Removes the other members from the snapshot of a resync.
+    /// Removes the members that don't match from a resync's snapshot.
     pub(super) fn restrict(&mut self, snapshot: &mut Snapshot) {
         let others = snapshot.members.values().filter(|member| !self.filter.matches(member));
         self.excluded = others.map(|member| member.name.clone()).collect();
@@ -41,7 +41,7 @@ impl Selection {
         }
     }
 
-    /// Returns whether the client receives the next event.
+    /// Returns whether to send `event` to the client.
     pub(super) fn admits(&mut self, event: &Event) -> bool {
         match (&event.node, &event.member) {
             (Some(node), Some(member)) if self.filter.matches(member) => {

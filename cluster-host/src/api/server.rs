@@ -1,4 +1,4 @@
-//! The server of the API: the routes, the web page and the probes, with their access rules.
+//! The API server: the routes, web page and probes, with their access rules.
 
 use std::{io, sync::Arc};
 
@@ -16,8 +16,8 @@ use super::{
 };
 use crate::net::{Listener, ListeningSocket};
 
-/// Serves the API until `shutdown` is ready. Then it closes the listener and the event streams. Other
-/// requests have [`Limits::drain_max`] to finish.
+/// Serves the API until `shutdown` completes, then closes the listener and the event streams. Other requests get
+/// [`Limits::drain_max`] to finish.
 ///
 /// # Examples
 ///
@@ -53,7 +53,7 @@ use crate::net::{Listener, ListeningSocket};
 /// ```
 ///
 /// # Errors
-/// The listener cannot be used. An error of a connection only ends that connection.
+/// Fails if the listener is unusable. An error on a connection only closes that connection.
 pub async fn serve(
     listener: Listener,
     backend: Arc<dyn Backend>,

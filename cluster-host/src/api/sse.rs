@@ -1,7 +1,7 @@
 //! The event stream, as server-sent events.
 //!
-//! A chunk is written when the connection has room for it. A slow client therefore costs the memory of one
-//! chunk and does not slow down others: its position in the log is a cursor.
+//! A chunk is written when the connection has room for it. A client's position in the log is just a cursor, so a slow
+//! client costs one chunk of memory and doesn't hold up the others.
 
 use std::{
     convert::Infallible,
@@ -23,12 +23,12 @@ use super::{
 };
 use crate::clock;
 
-/// A comment. It lets both sides detect a lost connection.
+/// An SSE comment, which lets both sides detect a lost connection.
 const KEEP_ALIVE: &[u8] = b":\n\n";
 
-/// Response of `/v1/events`.
+/// The response to `/v1/events`.
 pub(super) struct EventStream {
-    /// Time at which the first event may be sent.
+    /// Completes when the first event may be sent.
     begin: Option<BoxFuture<'static, ()>>,
     subscription: Subscription<Event, Snapshot>,
     end: End,
@@ -46,10 +46,10 @@ pub(super) enum End {
     Shutdown { shutdown: Shutdown, keep_alive: Interval },
 }
 
-/// Part of the last delivery that is not sent yet.
+/// What remains to be sent of the last delivery.
 enum Unsent {
     Nothing,
-    /// Events of the batch after a cursor, up to a revision.
+    /// The batch's events after the cursor `after`, up to revision `last`.
     Events {
         batch: Batch<Event>,
         after: Cursor,
@@ -59,7 +59,7 @@ enum Unsent {
 }
 
 impl End {
-    /// Sends a comment at this interval until the server stops.
+    /// Keeps the stream open until the server stops, sending a comment every `keep_alive`.
     pub(super) fn shutdown(shutdown: Shutdown, keep_alive: Duration) -> Self {
         let mut keep_alive = interval_at(Instant::now() + keep_alive, keep_alive);
         keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -67,7 +67,7 @@ impl End {
     }
 }
 
-/// Encodes events for all clients. Clients that keep up need the same chunk, so the latest chunk is kept.
+/// Encodes events for all clients. Clients that keep up need the same chunk, so the latest chunk is cached.
 #[derive(Debug, Clone, Default)]
 pub(super) struct EventEncoder(Arc<Mutex<Option<EncodedEvents>>>);
 
@@ -80,7 +80,7 @@ struct EncodedEvents {
 }
 
 impl EventStream {
-    /// Creates a stream of the events after `since`. Without it the stream begins with a resync.
+    /// Creates a stream of the events after `since`. Without a cursor, the stream begins with a resync.
     pub(super) fn new(
         log: &EventLog,
         since: Option<Cursor>,
@@ -96,7 +96,7 @@ impl EventStream {
         Self { selection, ..self }
     }
 
-    /// Sends no event until `begin` is ready.
+    /// Holds back all events until `begin` completes.
     pub(super) fn after(mut self, begin: BoxFuture<'static, ()>) -> Self {
         self.begin = Some(begin);
         self
@@ -146,7 +146,7 @@ impl EventStream {
 }
 
 impl Unsent {
-    /// Takes a delivery that ends at the cursor, without events after the maximum revision.
+    /// Wraps a delivery that ends at `end`, leaving out events after `revision_max`.
     fn new(delivery: Delivery<Event, Snapshot>, end: Cursor, revision_max: u64) -> Self {
         match delivery {
             Delivery::Events(batch) => {
@@ -192,7 +192,7 @@ impl Unsent {
 }
 
 impl EventEncoder {
-    /// Returns a chunk with events after a cursor, at most up to the revision `last`, and moves the cursor.
+    /// Returns a chunk of events after the cursor, up to revision `last` at most, and advances the cursor.
     fn encode(&self, batch: &Batch<Event>, after: &mut Cursor, last: u64) -> Bytes {
         let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         latest.take_if(|encoded| encoded.after != *after || encoded.last > last);
@@ -206,7 +206,7 @@ impl EventEncoder {
     }
 }
 
-/// Writes the admitted events after a cursor until a chunk is full, and moves the cursor.
+/// Writes the admitted events after the cursor until the chunk is full, and advances the cursor.
 fn write_events(
     batch: &Batch<Event>,
     after: &mut Cursor,

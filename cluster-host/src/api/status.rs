@@ -144,7 +144,7 @@ impl Checks {
         let name = Some(&topology.name);
         self.add_for(name, check_health(topology));
 
-        // Any other health has its own warning, with the reason.
+        // Every other unhealthy state already has its own warning, with the reason.
         if topology.status.health == Health::Starting {
             let details = "the strategy hasn't answered yet, so members may be missing";
             self.add_for(name, Check::warn("members", details, "if that lasts, run 'cluster-host doctor'"));

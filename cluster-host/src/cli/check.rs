@@ -1,4 +1,4 @@
-//! `cluster-host check`: the errors in a configuration file.
+//! `cluster-host check`: reports the errors in a config file.
 
 mod snippet;
 
@@ -49,37 +49,37 @@ pub(super) struct CheckArgs {
 #[derive(Debug, Clone, Copy)]
 enum Format {
     Json,
-    /// One line for each error, which programs and editors can read.
+    /// One line per error, for programs and editors to parse.
     Lines,
     Snippets(Colour),
 }
 
-/// JSON output.
+/// The output of `--json`.
 #[derive(Debug, Serialize)]
 struct CheckedJson<'a> {
     /// Whether the daemon accepts the configuration.
     valid: bool,
     /// The errors, sorted by line.
     errors: Vec<DiagnosticJson<'a>>,
-    /// Warnings, only without errors.
+    /// The warnings. Empty if there are errors.
     warnings: Vec<DiagnosticJson<'a>>,
-    /// Content of a valid configuration, otherwise null.
+    /// What the configuration contains, or null if it is invalid.
     summary: Option<Summary<'a>>,
 }
 
 #[derive(Debug, Serialize)]
 struct DiagnosticJson<'a> {
     file: String,
-    /// Line, starting at 1, or null for the complete file.
+    /// The 1-based line number, or null if this is about the whole file.
     line: Option<usize>,
-    /// Key such as `topologies.office.config.hosts[1]`, or null for the complete file.
+    /// A key such as `topologies.office.config.hosts[1]`, or null if this is about the whole file.
     path: Option<&'a str>,
     message: &'a str,
     /// Suggested fix.
     help: Option<&'a str>,
 }
 
-/// Names in a configuration.
+/// The topologies, strategies, connectors and hooks that a configuration names.
 #[derive(Debug, Serialize)]
 struct Summary<'a> {
     topologies: Vec<&'a str>,
@@ -89,7 +89,7 @@ struct Summary<'a> {
 }
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    // Errors of the plugin directory are reported if a topology needs a plugin.
+    // A problem with the plugin directory is only reported if a topology needs a plugin.
     let mut registry = plugins::registry(&args.daemon.directories(Some(&args.config))?)?;
     let format = match (args.json, io::stdout().is_terminal()) {
         (true, _) => Format::Json,

@@ -1,4 +1,4 @@
-//! `cluster-host completions`: completion scripts for shells.
+//! `cluster-host completions`: shell completion scripts.
 
 use std::{io::Write, process::ExitCode};
 
@@ -31,10 +31,10 @@ enum Shell {
 }
 
 pub(super) fn run(args: &CompletionsArgs, mut command: Command, out: &mut dyn Write) -> Result<ExitCode> {
-    // The generators panic if they cannot write, so they write into memory.
+    // The generators panic on write errors, so have them write to a buffer.
     let mut script = Vec::new();
-    // If the name of a program has a hyphen, the bash script of clap_complete 4.6.11 has two names for each
-    // command. Then bash completes no options.
+    // If the program's name contains a hyphen, clap_complete 4.6.11's bash script spells each command in two different
+    // ways, and bash then fails to complete any options.
     let (wrong, right) = ("cluster__subcmd__host", "cluster__host");
     let name = command.get_name().to_owned();
     match args.shell {

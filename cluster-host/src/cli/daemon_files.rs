@@ -1,4 +1,4 @@
-//! Finds the configuration and the plugins of the daemon, for commands without `--config`.
+//! Locates the daemon's config file and plugins, for commands run without `--config`.
 
 use std::{
     os::unix::fs::MetadataExt as _,
@@ -19,13 +19,13 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// Returns the files of the running daemon, or else the usual configuration.
+    /// Returns the running daemon's files, falling back to the default config file.
     pub(super) async fn find(client: Option<&Client>, instance: Option<&Instance>) -> Self {
         let local = Some(PathBuf::from(CONFIG_DEFAULT)).filter(|path| path.exists());
         if let Some(client) = client
             && let Ok(daemon) = client.daemon().await
         {
-            // The daemon at a port may run on another machine.
+            // A daemon reached over TCP may be on another machine.
             let is_here = matches!(client.address(), Address::Unix(_));
             return match daemon.config_file.map(PathBuf::from) {
                 Some(path) if is_here && is_trusted(&path) => Self {
@@ -49,7 +49,7 @@ impl Files {
     }
 }
 
-/// `doctor` runs the commands in a configuration, often as root. So another user must not choose them.
+/// `doctor` runs the commands in a config file, often as root, so another user must not be able to choose them.
 pub(super) fn is_trusted(file: &Path) -> bool {
     let user = rustix::process::geteuid().as_raw();
     let is_own = |path: &Path| path.symlink_metadata().is_ok_and(|it| it.uid() == 0 || it.uid() == user);

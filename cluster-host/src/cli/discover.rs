@@ -55,7 +55,7 @@ pub(super) struct DiscoverArgs {
 /// Runs the command.
 ///
 /// # Errors
-/// The strategy cannot be loaded, its options cannot be read, or `out` cannot be written.
+/// Fails if the strategy can't be loaded, its options can't be read, or writing to `out` fails.
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
     logging::init(LogFormat::default(), args.log_level.clone())?;
     let config = match &args.config {
@@ -89,8 +89,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
 }
 
 fn dry_run(args: &DiscoverArgs, plugin: &dyn Plugin, config: Value) -> Result<DryRunResult> {
-    // The start of a plugin process returns errors of the options only as one string. `validate` returns all
-    // of them.
+    // Starting a plugin process reports invalid options only as a single string, but `validate` returns every error.
     let local = LocalNode::default().with_cluster(args.cluster.clone());
     let errors = plugin.validate(ExportKind::Strategy, &args.name, &config, &local)?;
     if !errors.is_empty() {

@@ -18,7 +18,7 @@ use super::{
     print_error,
 };
 
-/// Time between two checks of whether anyone still reads the output.
+/// How often to check that someone is still reading the output.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Show which members joined, left or changed, one event per line
@@ -58,7 +58,7 @@ pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, C
         } else {
             print(out, event, &event.parse()?, colour)?;
         }
-        // The reader of a pipe needs the line now.
+        // Whoever is reading from a pipe needs the line right away.
         Ok(out.flush()?)
     };
     if !args.follow {
@@ -74,7 +74,7 @@ pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, C
     let mut last_error = None;
     let mut stdout_closed = pin!(stdout_closed());
     loop {
-        // `None` stands for a new connection, which continues after the last event.
+        // `None` means that we have reconnected. The stream resumes after the last event.
         let next = async {
             if events.is_connected() {
                 events.next_message().await.map(Some)
@@ -92,7 +92,7 @@ pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, C
                 last_error = None;
                 print_error(&"connected to the daemon again");
             }
-            // Waiting doesn't help, so a script gets an error.
+            // Retrying won't help, so give scripts an error.
             Err(error) if !error.is_transient() => return Err(error.into()),
             Err(error) => {
                 let message = Some(error.to_string());
@@ -105,8 +105,7 @@ pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, C
     }
 }
 
-/// Waits until the reader of the standard output has exited. Otherwise, the command would notice that only at the next
-/// event.
+/// Waits until whoever reads standard output has exited. Without this, we would only notice at the next event.
 async fn stdout_closed() {
     let mut checks = tokio::time::interval(CHECK_INTERVAL);
     loop {
@@ -115,7 +114,7 @@ async fn stdout_closed() {
         let mut watched = [PollFd::new(&stdout, PollFlags::HUP)];
         let polled = poll(&mut watched, Some(&Timespec::default()));
 
-        // macOS reports `NVAL` for a terminal, which is not its end.
+        // macOS reports `NVAL` for a terminal, which doesn't mean that it's closed.
         let is_closed = |stdout: &PollFd<'_>| stdout.revents().intersects(PollFlags::HUP | PollFlags::ERR);
         if polled.is_ok() && watched.iter().any(is_closed) {
             return;

@@ -1,4 +1,4 @@
-//! `cluster-host explain`: the state of one node in one sentence, and the details below it.
+//! `cluster-host explain`: a node's state in one sentence, followed by the details.
 
 use std::{
     io::{self, Write},
@@ -24,9 +24,9 @@ use crate::{
     host::HostHandle,
 };
 
-/// Limit of the names in a hint.
+/// The maximum number of names that a hint suggests.
 const HINTS_MAX: usize = 3;
-/// Smallest similarity of a name in a hint, between 0 and 1.
+/// How similar a name must be to be suggested, from 0 to 1.
 const SIMILARITY_MIN: f64 = 0.75;
 
 /// Explain why a node is, or is not, in the cluster
@@ -83,7 +83,7 @@ pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, 
     Ok(Exit::Success)
 }
 
-/// Returns what the command prints about a node, without a connection to the daemon.
+/// Returns what the command would print about a node, without connecting to the daemon.
 pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
     let name = match NodeName::try_new(node) {
         Ok(name) => name,
@@ -144,18 +144,18 @@ pub(super) fn print_around(
     Ok(())
 }
 
-/// Returns a hint with similar names, such as `; did you mean app@10.0.0.7?`, or an empty string.
+/// Suggests similar names, as in `; did you mean app@10.0.0.7?`. Returns an empty string if there are none.
 pub(super) async fn hint(client: &Client, name: &str) -> Result<String, CommandError> {
     let members = client.members().await?.members;
     let nearest = nearest(name, members.iter().map(|member| member.name.as_str()));
     Ok(if nearest.is_empty() { String::new() } else { format!("; did you mean {}?", nearest.join(" or ")) })
 }
 
-/// Returns the most similar names, the best match first.
+/// Returns the most similar names, best match first.
 pub(super) fn nearest<'a>(name: &str, members: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let whole = name.contains('@');
     let similarity = |member: &str| {
-        // A name without a host is compared with both parts of each member.
+        // Compare a name without an `@` against both halves of each member's name.
         let halves = match member.split_once('@') {
             Some(halves) if !whole => halves,
             _ => (member, member),
@@ -248,7 +248,7 @@ fn print_failure_detector(out: &mut dyn Write, known: &Explanation, now: SystemT
     Ok(())
 }
 
-/// Returns one sentence with the state, the reason and the next attempt.
+/// Sums up the state, the reason and the next attempt in one sentence.
 fn summary(known: &Explanation, now: SystemTime) -> String {
     let Some(member) = &known.member else {
         return no_member(known);
@@ -375,7 +375,7 @@ fn print_connection(
     Ok(())
 }
 
-/// Returns a time with its age: `2026-01-01T00:00:00Z (5m)`.
+/// Formats a timestamp with its age: `2026-01-01T00:00:00Z (5m)`.
 fn when(time: SystemTime, now: SystemTime) -> String {
     format!("{} ({})", humantime::format_rfc3339_seconds(time), age(time, now))
 }

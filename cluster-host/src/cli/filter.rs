@@ -1,10 +1,10 @@
-//! Options that select members.
+//! The options that filter members.
 
 use clap::Args;
 use cluster_client::{FilterError, MemberFilter};
 use cluster_core::SERVICE_ATTRIBUTE;
 
-// Without a doc comment, which would replace the description of the command.
+// No doc comment here: it would replace the command's description.
 #[derive(Debug, Default, Args)]
 pub(super) struct FilterArgs {
     /// Only members in this state, or in one of several: up,leaving

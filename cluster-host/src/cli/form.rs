@@ -33,14 +33,14 @@ use tokio::{
 use super::{ApiArgs, CommandError, Exit, print_error};
 use crate::clock;
 
-/// Time between two looks at the members.
+/// How often to poll the member list.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
-/// Time for which no instance may come or go before a vote. A daemon that has reached one member of a cluster learns
-/// about the others well within it.
+/// How long the set of instances must be stable before a vote. A daemon that has reached one member of a cluster learns
+/// about the others well within this time.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// Time limit for requests that the program can do without. Only a frozen daemon uses it up.
+/// The timeout for requests that the program can do without. Only a frozen daemon hits it.
 const OPTIONAL_REQUEST_MAX: Duration = Duration::from_secs(2);
-/// Time between two checks by the companion process.
+/// How often the companion process runs its checks.
 const COMPANION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Start a program such as etcd as one cluster with the other instances
@@ -124,7 +124,7 @@ pub(super) async fn run(args: FormArgs) -> Result<Exit, CommandError> {
 }
 
 impl Formation {
-    /// Updates the record as far as that works. Nothing here may keep the program down.
+    /// Updates the record on a best-effort basis. Nothing here may keep the program from starting.
     async fn prepare_restart(&mut self) {
         self.record.note_data();
         match timeout(OPTIONAL_REQUEST_MAX, Survey::take(&self.args.api, &self.record.ballot)).await {
@@ -145,10 +145,10 @@ impl Formation {
 
     /// Waits until the program can start without data, and starts it.
     async fn first_start(mut self) -> Result<Exit, CommandError> {
-        // Two processes that vote with one disk could break its promises. The lock ends with `exec`.
+        // Two processes voting with the same disk could break its promises. `exec` releases the lock.
         let _lock = self.lock().with_context(|| format!("cannot use --data {}", self.args.data.display()))?;
 
-        // As the first process of a container, we would ignore these signals without a handler.
+        // As PID 1 in a container, we would ignore these signals unless we install handlers.
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
         let limit = self.args.timeout.map(ConfigDuration::get);
@@ -167,7 +167,7 @@ impl Formation {
             kind = self.decide() => return Err(self.exec(kind?).into()),
         };
 
-        // The others must not choose an instance that no longer takes part. A vote stays, because they may need it.
+        // The others must not choose an instance that has dropped out. A vote stays, because they may need it.
         if self.record.ballot.founders.is_empty() {
             let _best_effort = timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, None)).await;
         }
@@ -187,7 +187,7 @@ impl Formation {
         }
     }
 
-    /// Follows the rule until it lets the program start. Returns the kind of that start.
+    /// Follows the rule until it lets the program start, and returns the kind of start.
     async fn decide(&mut self) -> Result<&'static str, CommandError> {
         self.status = "waiting for the daemon".into();
         self.record.ballot.expect =
@@ -267,13 +267,13 @@ impl Formation {
 
         self.record.ballot.started = true;
         self.record.write(&self.args.data)?;
-        // If this fails, the companion makes up for it.
+        // If this fails, the companion publishes the ballot later.
         let _best_effort =
             timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, Some(&self.record.ballot))).await;
         Ok(kind)
     }
 
-    /// Returns the hosts of the saved peers.
+    /// Returns the saved peers' hosts.
     fn hosts(&self) -> Vec<&str> {
         self.record.peers.iter().map(|address| host_and_port(address).0).collect()
     }
@@ -313,11 +313,11 @@ impl Formation {
     /// The daemon may start after the program, or restart without its state. Without the ballot, new instances couldn't
     /// tell that a cluster exists.
     async fn accompany(&mut self, parent: u32) {
-        // The parent may have been unable to write that down.
+        // The parent may have failed to save this.
         self.record.ballot.started = true;
 
         while parent_id() == parent {
-            // From now on, an empty directory means that the data is lost, and not that the first start has failed.
+            // From now on, an empty directory means that the data was lost, not that the first start failed.
             if !self.record.has_had_data && matches!(find_data(&self.args.data), Ok(Some(_))) {
                 self.record.note_data();
                 self.save_or_warn();
@@ -341,7 +341,7 @@ impl Formation {
     }
 }
 
-/// Starts this command once more, to run [`Formation::accompany`] next to the program.
+/// Spawns this command again, to run [`Formation::accompany`] alongside the program.
 fn start_companion() -> std::io::Result<process::Child> {
     Command::new(env::current_exe()?)
         .args(["form", "--companion-of", &process::id().to_string()])
@@ -358,7 +358,7 @@ fn parse_format(format: &str) -> Result<String, &'static str> {
     Ok(format.to_owned())
 }
 
-/// Writes an address in a format. An unknown address stays empty.
+/// Fills in `format` with an address. An unknown address yields an empty string.
 fn expand(format: &str, address: &str) -> String {
     if address.is_empty() {
         return String::new();

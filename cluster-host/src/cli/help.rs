@@ -2,7 +2,7 @@
 
 use clap::Command;
 
-/// Every subcommand, under the task that it belongs to.
+/// Every subcommand, grouped by task.
 pub(super) const GROUPS: [(&str, &str); 5] = [
     ("Run the daemon", "run check reload keygen"),
     ("Look at the cluster", "status members services events topologies hooks secrets"),

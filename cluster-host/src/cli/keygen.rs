@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow};
 
-/// The size of the keys that are derived from the secret.
+/// Matches the size of the keys derived from the secret.
 const SECRET_BYTES: usize = 32;
 
 /// Create a random secret for a cluster

@@ -1,5 +1,5 @@
-//! The log on standard error, as text or as JSON. Each line has a short event, and its values in fields such
-//! as `topology=`, `node=` and `err=`.
+//! Logging to standard error, as text or JSON. Each line is a short message, with its values in fields such as
+//! `topology=`, `node=` and `err=`.
 
 use std::{
     fmt,
@@ -38,7 +38,7 @@ pub(crate) enum LogFormat {
     Stdio,
 }
 
-/// A level such as `info`, or levels of modules such as `info,cluster_host::api=debug`.
+/// A level such as `info`, or per-module levels such as `info,cluster_host::api=debug`.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct LogLevel(Targets);
 
@@ -52,7 +52,7 @@ pub(crate) struct LogLevelError(String);
 impl FromStr for LogLevel {
     type Err = LogLevelError;
 
-    /// Rejects a word that is not a level. `Targets` would read it as the name of a module.
+    /// Rejects a bare word that isn't a level, which `Targets` would take for a module name.
     fn from_str(text: &str) -> Result<Self, LogLevelError> {
         let is_level =
             |part: &str| part.contains('=') || (!part.is_empty() && part.parse::<LevelFilter>().is_ok());
@@ -72,7 +72,7 @@ impl fmt::Display for LogLevel {
 /// Starts logging.
 ///
 /// # Errors
-/// The process already has a logger.
+/// Fails if the process already has a logger.
 pub(crate) fn init(format: LogFormat, level: LogLevel) -> Result<(), TryInitError> {
     let colour =
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
@@ -87,17 +87,17 @@ pub(crate) fn init(format: LogFormat, level: LogLevel) -> Result<(), TryInitErro
     Registry::default().with(lines.with_filter(level.0)).try_init()
 }
 
-/// Sends a line of the log to the parent process, with the node that it is about.
+/// Sends a log line to the parent process, along with the node it is about.
 pub(super) fn send_log(level: Level, text: &str, node: Option<&str>) {
     let level = level.as_str().to_ascii_lowercase();
-    // If the parent process has ended, no process needs the line.
+    // If the parent process has exited, nobody needs the line.
     drop(send(&json!({ "type": "log", "level": level, "text": text.trim_end(), "node": node })));
 }
 
-/// Sends the log to the parent process.
+/// Forwards the log to the parent process.
 struct ParentLog;
 
-/// Value of the field `node` in a line of the log.
+/// Captures a log line's `node` field.
 #[derive(Default)]
 struct NodeField(Option<String>);
 

@@ -1,4 +1,4 @@
-//! The table of the members.
+//! The member table.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +13,7 @@ use super::output::{Cell, Colour, Table, age, plain, removal};
 
 const TITLES: [&str; 6] = ["NAME", "STATE", "SINCE", "TOPOLOGIES", "ADDRESSES", "REASON"];
 
-/// Prints the complete table. If the `versions` of daemons are known, they have a column before the reason.
+/// Prints the whole table. If the daemons' `versions` are known, they get a column before the reason.
 pub(super) fn print(
     out: &mut dyn Write,
     members: &[Arc<Member>],
@@ -37,7 +37,7 @@ pub(super) fn print(
     table.print(out, colour)
 }
 
-/// Returns the row of a member.
+/// Returns a member's row.
 fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
     let this = if member.is_self { " (self)" } else { "" };
     [
@@ -50,7 +50,7 @@ fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
     ]
 }
 
-/// Returns `gossip erlang=up`: the topologies, with the state of the connection if there is one.
+/// Lists the topologies, each with its connection state if it has one: `gossip erlang=up`.
 fn topologies(topologies: &[MemberTopology]) -> String {
     let shown = topologies.iter().map(|topology| match topology.connection {
         ConnectionState::None => topology.name.to_string(),
@@ -59,7 +59,7 @@ fn topologies(topologies: &[MemberTopology]) -> String {
     shown.collect::<Vec<_>>().join(" ")
 }
 
-/// Returns the reason of the member, or the reasons of its topologies.
+/// Returns the member's own reason, falling back to its topologies' reasons.
 fn reason(member: &Member, now: SystemTime) -> String {
     if let Some(reason) = &member.reason {
         let removed_at = member.topologies.iter().map(|topology| topology.removed_at).max().flatten();

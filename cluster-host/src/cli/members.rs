@@ -53,7 +53,7 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     if !members.complete {
         warn_about_unanswered(&topologies);
     }
-    // The table shows an isolation itself.
+    // Text output already mentions isolation, below the table.
     let needs_warning = if members.isolated {
         args.json
     } else {
@@ -82,7 +82,7 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
 }
 
 fn warn_about_unanswered(topologies: &[Topology]) {
-    // Gossip finds its nodes immediately, and counts as answered only after a complete interval.
+    // Gossip finds its nodes right away, but only counts as answered after a full interval.
     let has_found_nodes = |it: &Topology| it.members > 0 && it.status.health == Health::Running;
     for topology in topologies.iter().filter(|it| !it.status.answered && !has_found_nodes(it)) {
         let reason = topology.status.reason.as_ref().map(|it| format!(": {}", headline(it.message())));
@@ -93,7 +93,7 @@ fn warn_about_unanswered(topologies: &[Topology]) {
     }
 }
 
-/// Whether there are other members, and none of them has answered since the start of the daemon.
+/// Whether there are other members, but none of them has answered since the daemon started.
 fn has_reached_none(members: &Members) -> bool {
     let mut others = members.members.iter().filter(|member| !member.is_self).peekable();
     others.peek().is_some() && others.all(|member| member.reason_code() == Some(ReasonCode::Unanswered))

@@ -1,5 +1,5 @@
-//! The command line. Commands print results to standard output and errors to standard error. The exit code
-//! shows the kind of an error: see `Exit`.
+//! The command-line interface. Commands print results to standard output and errors to standard error. The exit code
+//! tells what kind of error occurred: see `Exit`.
 
 mod check;
 mod completions;
@@ -149,7 +149,7 @@ pub(super) struct RunArgs {
     pub(super) log_level: LogLevel,
 }
 
-// Without a doc comment, which would replace the description of the command.
+// No doc comment here: it would replace the command's description.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Connection to the daemon")]
 struct ApiArgs {
@@ -186,27 +186,27 @@ impl ApiArgs {
     }
 }
 
-/// Result of a command. Scripts rely on the codes.
+/// A command's exit code. Scripts rely on these values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Exit {
     /// Success.
     Success = 0,
     /// Negative result: the node is unknown, a check failed, or a timeout expired.
     Negative = 1,
-    /// The command cannot run: wrong usage, or `run` or `reload` with an invalid configuration.
+    /// The command can't run: a usage error, or `run` or `reload` with an invalid configuration.
     Usage = 2,
     /// The daemon cannot be reached.
     Unreachable = 3,
 }
 
-/// Returns the definition of the command line, for manual pages.
+/// Returns the command-line definition, for generating man pages.
 #[doc(hidden)]
 #[must_use]
 pub fn command() -> clap::Command {
     help::with_groups(Cli::command())
 }
 
-/// Runs the command in the arguments of the process.
+/// Parses the process's arguments and runs the command they name.
 ///
 /// # Examples
 ///
@@ -232,8 +232,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Runs the command in the arguments of the process, with these built-in plugins instead of only
-/// [`crate::connectors`].
+/// Like `main`, but with these built-in plugins instead of just [`crate::connectors`].
 #[must_use]
 pub fn main_with(plugins: &[&'static PluginEntry]) -> ExitCode {
     plugins::BUILTINS.get_or_init(|| plugins.to_vec());
@@ -303,7 +302,7 @@ fn request(command: impl AsyncFnOnce(&mut dyn Write) -> Result<Exit, CommandErro
     })
 }
 
-/// Prints a response of the daemon, as JSON or as text.
+/// Prints the daemon's response, as JSON or as text.
 fn show(
     out: &mut dyn Write,
     response: &Response,
@@ -326,7 +325,7 @@ pub(super) fn print_error(error: &dyn std::fmt::Display) {
     let _nowhere_to_report = writeln!(io::stderr(), "cluster-host: {error}");
 }
 
-/// Why a command has no result.
+/// Why a command failed.
 #[derive(Debug, thiserror::Error)]
 enum CommandError {
     #[error(transparent)]
@@ -354,7 +353,7 @@ impl CommandError {
             },
             Self::NoResponse(_) => Exit::Unreachable,
             Self::Credentials(_) | Self::Filter(_) | Self::Unusable(_) => Exit::Usage,
-            // The reader of the output has ended, as `head` does.
+            // The reader has exited early, as `head` does.
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Success,
             Self::Output(_) => Exit::Negative,
         }

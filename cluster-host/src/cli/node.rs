@@ -1,4 +1,4 @@
-//! `cluster-host drain` and `cluster-host attributes`: changes of the local node.
+//! `cluster-host drain` and `cluster-host attributes`, which change the local node.
 
 use std::io::Write;
 

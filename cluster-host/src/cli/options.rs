@@ -1,4 +1,4 @@
-//! Tables of options, created from JSON schemas.
+//! Option tables, generated from JSON schemas.
 
 #[cfg(test)]
 mod reference_tests;
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::output::{Cell, Colour, Table};
 
-/// Limit of the nested tables.
+/// How deep to descend into nested tables.
 const NESTING_MAX: usize = 4;
 
 /// The options of a strategy or a connector.
@@ -50,7 +50,7 @@ impl fmt::Display for OptionTable {
     }
 }
 
-/// Returns the row of one option of a table, followed by the rows of the options inside.
+/// Returns the row for one of a table's options, followed by the rows for its nested options.
 fn rows(table: SchemaNode<'_>, key: &str, option: SchemaNode<'_>, nesting: usize) -> Vec<OptionRow> {
     let Some(nesting) = nesting.checked_sub(1) else {
         return Vec::new();
@@ -72,7 +72,7 @@ fn rows(table: SchemaNode<'_>, key: &str, option: SchemaNode<'_>, nesting: usize
         },
         description: description(option),
     }];
-    // An option can be either a table or another value, such as "never".
+    // An option may accept either a table or some other value, such as "never".
     let among_forms = || only(forms(option).into_iter().filter(|form| form.get("properties").is_some()));
     if let Some((inner, sign)) = inner.or_else(|| Some((among_forms()?, ""))) {
         let nested = inner.properties().flat_map(|(key, option)| rows(inner, key, option, nesting));
@@ -81,8 +81,8 @@ fn rows(table: SchemaNode<'_>, key: &str, option: SchemaNode<'_>, nesting: usize
     all
 }
 
-/// Returns the schema of the table if an option is a table or a list of tables, and `[]` for a list. Returns
-/// `None` for other options, and for options that have other forms too.
+/// If an option is a table or a list of tables, returns the table's schema, along with `[]` for a list. Returns `None`
+/// for any other option, including one that also accepts other forms.
 fn only_table(option: SchemaNode<'_>) -> Option<(SchemaNode<'_>, &'static str)> {
     let form = only(forms(option))?;
     match form.child("items") {
@@ -109,8 +109,8 @@ fn only<T>(items: impl IntoIterator<Item = T>) -> Option<T> {
     items.next().is_none().then_some(first)
 }
 
-/// Returns the first paragraph of the description of an option or its type, and the meaning of each possible
-/// value, such as `"private": The private address`.
+/// Returns the first paragraph of the option's (or its type's) description, followed by what each possible value means,
+/// such as `"private": The private address`.
 fn description(option: SchemaNode<'_>) -> String {
     let own = paragraph(option).or_else(|| paragraph(only(option.branches())?));
     let meaning = |form: SchemaNode<'_>| {

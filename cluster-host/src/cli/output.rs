@@ -1,4 +1,4 @@
-//! Text output: tables, durations, colours, and the errors of a configuration.
+//! Text output: tables, durations, colours and config errors.
 
 use std::{
     fmt::{Display, Write as _},
@@ -14,22 +14,22 @@ use crossterm::style::{Attribute, Color, Stylize as _};
 use crate::config::Diagnostic;
 pub(super) use crate::text::{count, few};
 
-/// States in the order of summaries.
+/// The order in which summaries list the states.
 const STATES: [MemberState; 4] =
     [MemberState::Up, MemberState::Discovered, MemberState::Down, MemberState::Leaving];
 
-/// Returns the standard output.
+/// Locks standard output.
 pub(super) fn stdout() -> StdoutLock<'static> {
     io::stdout().lock()
 }
 
-/// Returns all errors, one in each line.
+/// Combines the errors into one, with a line for each.
 pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
     let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
     anyhow::anyhow!("the configuration cannot be used:\n{}", lines.join("\n"))
 }
 
-/// Whether the output has colours.
+/// Whether to colour the output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Colour {
     Always,
@@ -45,14 +45,14 @@ pub(super) struct Table(comfy_table::Table);
 pub(super) struct Cell(comfy_table::Cell);
 
 impl Colour {
-    /// Returns `Always` on a terminal, unless `NO_COLOR` is set.
+    /// Returns `Always` on a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
     pub(super) fn of_stdout() -> Self {
         let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
             && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
         if wanted && io::stdout().is_terminal() { Self::Always } else { Self::Never }
     }
 
-    /// Returns a state, a health, a result or the kind of an event in its colour.
+    /// Colours a word that names a state, health, check result or event kind.
     pub(super) fn word(self, word: &str) -> String {
         match (self, colour_of(word)) {
             (Self::Always, Some(colour)) => word.with(colour).to_string(),
@@ -65,7 +65,7 @@ impl Colour {
     }
 }
 
-/// Returns the colour of a state, a health, a result or the kind of an event.
+/// Returns the colour for a state, health, check result or event kind.
 fn colour_of(word: &str) -> Option<Color> {
     match word {
         "up" | "running" | "node_up" | "pass" => Some(Color::DarkGreen),
@@ -77,7 +77,7 @@ fn colour_of(word: &str) -> Option<Color> {
 }
 
 impl Cell {
-    /// Creates a cell in the colour of a state.
+    /// Creates a cell for a word such as a state, in that word's colour.
     pub(super) fn word(word: &str) -> Self {
         let cell = comfy_table::Cell::new(word);
         Self(match colour_of(word) {
@@ -88,14 +88,14 @@ impl Cell {
 }
 
 impl<T: AsRef<str>> From<T> for Cell {
-    /// An empty text becomes a dash, so that scripts can count the columns.
+    /// Empty text becomes a dash, so that scripts can count columns.
     fn from(text: T) -> Self {
         Self(if text.as_ref().is_empty() { "-" } else { text.as_ref() }.into())
     }
 }
 
 impl Table {
-    /// Creates a table with these titles, or without a line of titles.
+    /// Creates a table with these column titles. If there are none, it has no header row.
     pub(super) fn new<'a>(titles: impl AsRef<[&'a str]>) -> Self {
         let mut table = Self(comfy_table::Table::new());
         table.0.load_style(NOTHING).set_truncation_indicator("…").force_no_tty().style_text_only();
@@ -134,7 +134,7 @@ impl Table {
     }
 }
 
-/// Returns the time since an event in one unit: `12s`, `5m`, `3h`, `2d`.
+/// Formats the time since an event in a single unit: `12s`, `5m`, `3h`, `2d`.
 pub(super) fn age(since: SystemTime, now: SystemTime) -> String {
     span(now.duration_since(since).unwrap_or_default())
 }
@@ -193,12 +193,12 @@ pub(super) fn pairs<V: Display>(pairs: impl IntoIterator<Item = (impl AsRef<str>
     text
 }
 
-/// Replaces control characters, which could change the terminal. A reason can contain text from the network.
+/// Replaces control characters, which could manipulate the terminal. Reasons can contain text from the network.
 pub(super) fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
-/// Returns the first line of a text without control characters. If there are more lines, `…` follows.
+/// Returns the first line of `text` with its control characters replaced, followed by `…` if there are more lines.
 pub(super) fn headline(text: &str) -> String {
     let mut lines = text.trim_end().lines();
     let first = plain(lines.next().unwrap_or_default());

@@ -87,7 +87,7 @@ enum PluginsCommand {
 /// ```
 ///
 /// # Errors
-/// The directory or the configuration cannot be read, or a file or `out` cannot be written.
+/// Fails if the directory or the configuration can't be read, or if writing to a file or to `out` fails.
 pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     match &args.command {
         None => list(&args.list, out),
@@ -129,19 +129,19 @@ fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the table for the config file that pins a plugin.
+/// Returns the TOML table that pins a plugin in the config file.
 fn pin_table(manifest: &PluginManifest, url: Option<String>, sha256: ContentHash) -> String {
     let name = manifest.exports.first().map_or(&manifest.name, |export| &export.name);
     let source = url.map(|url| format!("source = {url:?}\n")).unwrap_or_default();
     format!("[plugins.{name}]\n{source}sha256 = \"{sha256}\"")
 }
 
-/// Returns the name, the version and the exports of a plugin: `strategy-ec2 1.0.0: strategy ec2`.
+/// Formats a plugin's name, version and exports: `strategy-ec2 1.0.0: strategy ec2`.
 fn summary(manifest: &PluginManifest) -> String {
     format!("{} {}: {}", manifest.name, manifest.version, exports(manifest))
 }
 
-/// Returns the names of the strategies and connectors of a plugin: `strategies a, b; connector c`.
+/// Lists a plugin's strategies and connectors: `strategies a, b; connector c`.
 fn exports(manifest: &PluginManifest) -> String {
     let part = |kind, one: &str, many: &str| match &*manifest.names(kind) {
         [] => None,

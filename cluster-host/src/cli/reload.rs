@@ -36,7 +36,7 @@ pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, C
     show(out, &response, args.json, |out| Ok(print(out, &response.json()?)?))
 }
 
-/// Prints one line for each changed topology, and for each node that joins or leaves.
+/// Prints a line for each changed topology, and for each node that joins or leaves.
 fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
     for warning in &reload.warnings {
         writeln!(out, "warning: {}", plain(warning))?;

@@ -1,4 +1,4 @@
-//! `run`: the daemon in the foreground.
+//! `cluster-host run`: runs the daemon in the foreground.
 
 use std::{
     path::{Path, PathBuf},
@@ -38,27 +38,27 @@ use crate::{
     platform,
 };
 
-/// Time between two searches for the address of the machine.
+/// How often to look for the machine's address while waiting for one.
 const ADDRESS_INTERVAL: Duration = Duration::from_millis(500);
-/// Time between two tests whether the machine still has that address.
+/// How often to check that the machine still has that address.
 const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
-/// Time that the interface of the last start gets to receive its address, before another interface is used. It is well
-/// below the 90 s that systemd allows for a start.
+/// How long to wait for the previously used interface to get its address, before falling back to another one. This is
+/// well below systemd's 90 s start timeout.
 const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
-/// Runs the daemon until it receives a signal to stop.
+/// Runs the daemon until a signal stops it.
 pub(super) fn run(args: &RunArgs) -> ExitCode {
     let format = if args.stdio { LogFormat::Stdio } else { args.log_format };
     if let Err(error) = logging::init(format, args.log_level.clone()) {
         print_error(&error);
         return Exit::Usage.into();
     }
-    // Plugin processes of the same user must not read the memory and the environment of the daemon.
+    // Plugin processes running as the same user must not be able to read the daemon's memory or environment.
     if let Err(error) = platform::protect_memory() {
         warn!(err = %error, "cannot protect the memory of cluster-host from other processes of this user");
     }
-    // Each connection of the API, of a strategy and of a connector is an open file.
+    // Every API, strategy and connector connection uses a file descriptor.
     if let Err(error) = platform::raise_files_limit() {
         warn!(err = %error, "cannot raise the limit of open files");
     }
@@ -88,20 +88,20 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
     }
 }
 
-/// A host that can start, with its listening sockets.
+/// A host that is ready to start, with its sockets already bound.
 struct Prepared {
     builder: HostBuilder,
-    /// Addresses of the API and of the probes, for the log.
+    /// The API and probe addresses, for the log.
     addresses: [Option<String>; 2],
-    /// Whether changes of the configuration file take effect immediately.
+    /// Whether to reload as soon as the config file changes.
     watch: bool,
     /// Whether the parent process makes the connections.
     has_own_connections: bool,
-    /// Address of the node, if it comes from an interface of the machine.
+    /// The node's address, if it was derived from a network interface.
     derived_address: Option<DerivedAddress>,
 }
 
-/// Reads the configuration and opens the sockets. Errors that prevent the start are returned here.
+/// Loads the configuration and binds the sockets. Errors that prevent startup surface here.
 fn prepare(
     args: &RunArgs,
     start: Option<StartMessage>,
@@ -132,7 +132,7 @@ fn prepare(
     });
     let watch = config.reload.watch;
     let has_own_connections = config.topologies.values().any(|topology| topology.connect.name() == "stdio");
-    // With `--stdio`, the parent process keeps the members.
+    // With `--stdio`, it's the parent process that remembers the members.
     let state = args.config.as_ref().and_then(|file| {
         let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
         default_state_directory(&|name| std::env::var(name).ok(), &config.cluster, &node)
@@ -155,7 +155,7 @@ fn prepare(
     Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address })
 }
 
-/// Finds a file that was copied for a second service, and still describes the first one.
+/// Detects a config file that was copied for a second service but still describes the first.
 fn check_instance(args: &RunArgs, loaded: &LoadedConfig) -> anyhow::Result<()> {
     if let Some(instance) = &args.instance
         && let Some(service) = loaded.config.node.as_ref().and_then(|it| it.service.as_ref())
@@ -171,13 +171,13 @@ fn check_instance(args: &RunArgs, loaded: &LoadedConfig) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits until the derived address has a successor, or until the saved one is back that it stands in for. Returns `None`
-/// without a derived address.
+/// Waits until the derived address is replaced or, if it's a fallback, until the saved address comes back. Returns
+/// `None` if the address isn't derived.
 async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) -> Option<()> {
     let file = file?;
     let DerivedAddress { address, is_fallback, .. } = derived?;
     let old = address.address.addr();
-    // A virtual IP that was there next to the node's own address doesn't succeed it.
+    // A virtual IP that was already there alongside the node's own address isn't a replacement for it.
     let mut companions = InterfaceAddress::all();
     loop {
         tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
@@ -199,7 +199,7 @@ async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) ->
     }
 }
 
-/// Reads the configuration. At boot, the address of the machine can arrive later, so this waits for it.
+/// Loads the configuration. At boot the machine may not have an address yet, so this waits for one.
 #[expect(clippy::disallowed_methods, reason = "no runtime has started yet")]
 fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let fallback_at = clock::now().instant + INTERFACE_WAIT_MAX;
@@ -223,12 +223,12 @@ fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<Loade
     }
 }
 
-/// Opens the sockets of the API. Hooks use the first one.
+/// Binds the API's sockets. Hooks use the first one.
 fn bind_api(args: &RunArgs, config: &ApiConfig) -> anyhow::Result<Vec<Listener>> {
     let addresses = if args.listen.is_empty() { config.listen.as_slice() } else { &args.listen };
     let bound = addresses.iter().map(|address| Listener::bind_with_access(address, &config.access()));
     let mut listeners = bound.collect::<Result<Vec<_>, _>>()?;
-    // Several processes with `--stdio` can run on a machine, so they use only an explicit address.
+    // A machine can run several `--stdio` processes, so they only listen on an explicit address.
     if args.listen.is_empty() && !args.stdio && !matches!(config.listen, Some(ListenAddress::Unix(_))) {
         match Listener::bind(&ListenAddress::Unix(default_socket(args.instance.as_ref()))) {
             Ok(socket) => listeners.insert(0, socket),
@@ -285,7 +285,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let mut moved = pin!(address_change(args.config.as_deref(), derived_address).fuse());
     let (cause, leaves, exit) = loop {
         tokio::select! {
-            // When the system shuts down, SIGTERM follows SIGQUIT immediately.
+            // During system shutdown, SIGTERM comes right after SIGQUIT.
             biased;
             _ = quit.recv() => break ("SIGQUIT", true, Exit::Success),
             _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
@@ -302,14 +302,14 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
                 });
             }
             Some(exit) = async { Some(parent_exit.as_mut()?.await) } => match exit {
-                // If the application has ended, so have its connections. Otherwise it only restarts the daemon.
+                // If the application has exited, its connections are gone. Otherwise it's just restarting the daemon.
                 Ok(ParentExit::Closed) | Err(_) if has_own_connections => {
                     host.stop_for_restart().await;
                     return Ok(Exit::Success);
                 }
                 _ => break ("the local node leaves", false, Exit::Success),
             },
-            // Removes finished reloads from the set, which would otherwise grow.
+            // Reap finished reloads, or the set would keep growing.
             Some(_ended) = reloads.join_next() => {}
         }
     };
@@ -332,14 +332,14 @@ async fn reload_on_changes(handle: HostHandle) {
     }
 }
 
-/// Returns a name for the state of a daemon without a node. Only their files distinguish the watchers of a machine.
+/// Names a watcher's state. Watchers have no node, so only their config files tell those on one machine apart.
 fn watcher_name(file: &Path) -> String {
     let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
     format!("watcher-{:08x}", crc32fast::hash(file.as_os_str().as_encoded_bytes()))
 }
 
-/// Returns the directory in which a daemon saves its state unless the configuration names another one. Each
-/// node has its own, so that several daemons can run on one machine.
+/// Returns where a daemon saves its state unless the configuration says otherwise. Each node gets its own directory, so
+/// that several daemons can run on one machine.
 fn default_state_directory(
     env: &dyn Fn(&str) -> Option<String>,
     cluster: &str,

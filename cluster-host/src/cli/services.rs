@@ -88,7 +88,7 @@ async fn show_endpoints(
     Ok(if selected.endpoints.is_empty() { Exit::Negative } else { Exit::Success })
 }
 
-/// Whether the daemon can't tell yet who the endpoints are. DNS answers SERVFAIL then, and proxies keep their servers.
+/// Whether the daemon doesn't know the endpoints yet. DNS then answers SERVFAIL, and proxies keep their servers.
 fn is_unknown(error: &ClientError) -> bool {
     error.status() == Some(503)
 }

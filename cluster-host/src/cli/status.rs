@@ -12,9 +12,9 @@ use super::{
     services,
 };
 
-/// Number of services that fit on a screen together with the warnings.
+/// How many services fit on a screen together with the warnings.
 const SERVICES_MAX: usize = 20;
-/// Number of warnings that are printed. In an outage, every service may have one.
+/// The maximum number of warnings to print. During an outage, every service may have one.
 const WARNINGS_MAX: usize = 20;
 
 /// Show this node, the services and every current warning
@@ -69,7 +69,7 @@ fn print_services(out: &mut dyn Write, mut services: Vec<Service>) -> io::Result
         return Ok(());
     }
 
-    // The services in trouble come first, so they are the last to be left out.
+    // Sort the services that are in trouble first, so they are the last to be cut off.
     let total = services.len();
     services.sort_by_key(|service| (service.up > 0, service.not_up.is_empty()));
     services.truncate(SERVICES_MAX);

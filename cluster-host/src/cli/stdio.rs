@@ -1,7 +1,6 @@
-//! `run --stdio`: the process that started the daemon controls it by lines of JSON on standard input and
-//! output.
+//! `run --stdio`: the parent process controls the daemon with JSON lines on standard input and output.
 //!
-//! `docs/guides/child-process.md` describes all messages.
+//! `docs/guides/child-process.md` describes every message.
 
 pub(super) mod start;
 
@@ -30,46 +29,46 @@ use self::start::{FirstRound, OptionPath};
 use super::explain::explain;
 use crate::{clock, host::HostHandle};
 
-/// Version of the protocol. New keys and messages do not change it, because both sides skip them.
+/// The protocol version. Adding keys or messages doesn't change it, because both sides skip what they don't know.
 const PROTOCOL: u32 = 1;
-/// Limit of a line. The first one contains all members.
+/// The maximum line length. It's large because the first line contains every member.
 const LINE_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// Time between two checks whether the first round is over. No event reports that a topology has answered.
+/// How often to check whether the first round is over. We poll because no event says that a topology has answered.
 const FIRST_ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Time between two keep-alives of the parent process.
+/// How often the parent process sends a keep-alive.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of intervals without a keep-alive after which the parent process is frozen. It allows a pause of 3 s.
+/// How many keep-alives the parent process may miss before it counts as frozen. This tolerates a 3 s pause.
 const MISSED_KEEP_ALIVES_MAX: u32 = 5;
 
-/// First line of standard input.
+/// The first line on standard input.
 #[derive(Debug, Deserialize)]
 pub(super) struct StartMessage {
-    /// Configuration with the keys of the configuration file.
+    /// The configuration, with the same keys as the config file.
     pub(super) config: Value,
-    /// Options that are left out if they cause an error.
+    /// Options to drop if they cause an error.
     #[serde(default)]
     pub(super) optional: Vec<OptionPath>,
-    /// Whether the daemon only checks the configuration.
+    /// Whether to only check the configuration.
     #[serde(default)]
     pub(super) check: bool,
-    /// Number that grows with each start of the local node.
+    /// A number that grows each time the local node starts.
     pub(super) incarnation: u64,
-    /// Members from before a restart of the daemon.
+    /// The members from before the daemon restarted.
     #[serde(default)]
     pub(super) members: Vec<Member>,
-    /// Changes of the local node from before a restart of the daemon.
+    /// The changes made to the local node before the daemon restarted.
     #[serde(default)]
     pub(super) update: NodeUpdate,
-    /// Keys of a later version.
+    /// Keys from a newer version.
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,
 }
 
-/// Further line of standard input.
+/// Any later line on standard input.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 enum Message {
-    /// The result of a request of the connector `stdio`.
+    /// The result of a request from the `stdio` connector.
     Result {
         id: u64,
         #[serde(flatten)]
@@ -81,26 +80,26 @@ enum Message {
     ConnectionDown { node: NodeName, reason: String },
     /// All visible Erlang connections, for `disconnect_after`.
     VisibleNodes { nodes: Vec<NodeName> },
-    /// A request for the text of `cluster-host explain`.
+    /// Asks for the output of `cluster-host explain`.
     Explain { node: String },
-    /// A change of the local node. Its JSON is parsed later, so that an invalid one receives an answer.
+    /// Changes the local node. The JSON is parsed later, so that an invalid update still gets a reply.
     Update { update: Value },
-    /// A check that the daemon does not hang.
+    /// Checks that the daemon isn't hung.
     Ping,
     /// The local node is not frozen.
     #[serde(rename = "heartbeat")]
     KeepAlive,
-    /// The local node ends, and the other nodes must know.
+    /// The local node is shutting down, and the other nodes must be told.
     Leave,
-    /// A message of a later version.
+    /// A message from a newer version.
     #[serde(other)]
     Unknown,
 }
 
-/// How the parent process ends the daemon.
+/// How the parent process stops the daemon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ParentExit {
-    /// The local node leaves the cluster.
+    /// The local node is leaving the cluster.
     Leave,
     /// Standard input was closed, usually because the parent process crashed.
     Closed,
@@ -114,7 +113,7 @@ pub(super) fn read_start() -> anyhow::Result<StartMessage> {
     let invalid = "the first line of standard input is invalid";
     let mut keys: Map<String, Value> = serde_json::from_str(&line).context(invalid)?;
     let version = env!("CARGO_PKG_VERSION");
-    // Another protocol can have other keys.
+    // Check this first, because another protocol version may use different keys.
     if let Some(protocols) = keys.remove("protocols") {
         let protocols: Vec<u32> = serde_json::from_value(protocols).context("protocols").context(invalid)?;
         ensure!(
@@ -131,15 +130,15 @@ pub(super) fn read_start() -> anyhow::Result<StartMessage> {
     Ok(start)
 }
 
-/// Reads a line of standard input. It is empty at the end.
+/// Reads a line from standard input. Returns an empty string at end of file.
 fn read_line() -> io::Result<String> {
     let mut line = String::new();
     io::stdin().lock().take(LINE_BYTES_MAX).read_line(&mut line)?;
     Ok(line)
 }
 
-/// Sends the events, and handles the messages of the parent process. Both have their own threads, because a
-/// parent process that does not read must not delay the daemon.
+/// Starts sending events to the parent process and handling its messages. Each runs on its own thread, so that a parent
+/// that stops reading can't stall the daemon.
 pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentExit>> {
     let (exit, exited) = oneshot::channel();
     let (revisions, sent_revision) = watch::channel(0);
@@ -155,7 +154,7 @@ pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentEx
     Ok(exited)
 }
 
-/// Sends the events to the parent process, and the revision of the last one to `revisions`.
+/// Sends events to the parent process, and publishes the last one's revision to `revisions`.
 fn send_events(
     runtime: &Handle,
     host: &HostHandle,
@@ -182,8 +181,8 @@ fn send_events(
     }
 }
 
-/// Waits for the next events. Sends `started` when the first round is over, and the parent process has all of
-/// its events.
+/// Waits for the next events. Also sends `started`, once the first round is over and the parent process has received
+/// all of its events.
 async fn next_delivery(
     host: &HostHandle,
     events: &mut Subscription<Event, Snapshot>,
@@ -202,8 +201,8 @@ async fn next_delivery(
     events.next().await
 }
 
-/// Reports the parent process as frozen while its keep-alives are missing. Intervals are counted instead of time, so
-/// that a pause of both processes is no freeze.
+/// Reports the parent process as frozen while its keep-alives are missing. This counts intervals rather than elapsed
+/// time, so that pausing both processes doesn't look like a freeze.
 async fn watch_parent(host: HostHandle, mut keep_alives: watch::Receiver<()>) {
     while keep_alives.changed().await.is_ok() {
         host.set_frozen(false).await;
@@ -243,7 +242,7 @@ fn handle_messages(
                 let apply =
                     |update| runtime.block_on(host.update_node(update)).map_err(|error| error.to_string());
                 let error = update.and_then(apply).err();
-                // The caller expects its change in the members.
+                // The caller expects the members to reflect its change, so send the events before the reply.
                 let revision = host.members().revision;
                 drop(runtime.block_on(sent_revision.wait_for(|sent| *sent >= revision)));
                 drop(send(&json!({ "type": "updated", "error": error })));
@@ -266,7 +265,7 @@ fn handle_messages(
     ParentExit::Closed
 }
 
-/// Sends a message of this type. With `disconnect_after`, it has the nodes that prevent a closing.
+/// Sends a message of type `kind`. With `disconnect_after`, it lists the nodes that prevent disconnecting.
 async fn send_status(host: &HostHandle, kind: &str) -> io::Result<()> {
     match host.disconnect_obstacles().await {
         Some(obstacles) => send(&json!({ "type": kind, "disconnect_obstacles": obstacles })),

@@ -39,7 +39,7 @@ struct OfferRow<'a> {
     name: &'a str,
     plugin: &'a str,
     version: &'a str,
-    /// Plugin file. `null` for a plugin that is linked into this program.
+    /// The plugin file, or `null` for a plugin that is linked into this program.
     file: Option<String>,
 }
 
@@ -68,7 +68,7 @@ struct OfferRow<'a> {
 /// ```
 ///
 /// # Errors
-/// The directory cannot be read, the plugin cannot be loaded, or `out` cannot be written.
+/// Fails if the directory can't be read, the plugin can't be loaded, or writing to `out` fails.
 pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let registry = args.daemon.registry(None)?;
     match &args.name {
@@ -110,7 +110,7 @@ fn rows(registry: &PluginRegistry, kind: ExportKind) -> Vec<OfferRow<'_>> {
         .collect()
 }
 
-/// Prints the options of a strategy or a connector. If both have the same name, both are described.
+/// Prints a strategy's or connector's options. If there is one of each with this name, both are described.
 fn describe(registry: &PluginRegistry, name: &str, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
     let sources = match find(registry, name) {
         Ok(sources) => sources,
@@ -160,7 +160,7 @@ fn find<'a>(registry: &'a PluginRegistry, name: &str) -> Result<Vec<Source<'a>>,
         }
         (strategy, connector) => {
             let (strategy, connector) = (strategy?, connector?);
-            // A plugin with both is described once.
+            // A plugin that provides both is only described once.
             let same = strategy.to_string() == connector.to_string();
             if same { vec![strategy] } else { vec![strategy, connector] }
         }

@@ -36,7 +36,7 @@ pub(super) async fn run(args: TopologiesArgs, out: &mut dyn Write) -> Result<Exi
     })
 }
 
-/// Prints a table, and the details of each topology below it.
+/// Prints a table, followed by each topology's details.
 pub(super) fn print(
     out: &mut dyn Write,
     topologies: &[Topology],
@@ -104,7 +104,7 @@ fn isolation(topology: &Topology) -> String {
     }
 }
 
-/// Prints the suggested fix of a topology. The lines are not indented, so that a manifest can be copied.
+/// Prints a topology's suggested fix. It isn't indented, so that a manifest can be copied as it is.
 fn print_help(out: &mut dyn Write, topology: &Topology, colour: Colour) -> io::Result<()> {
     let Some(help) = topology.status.reason.as_ref().and_then(Reason::help) else {
         return Ok(());

@@ -17,11 +17,11 @@ use super::{
 };
 use crate::clock;
 
-/// Time between two attempts to reach the daemon.
+/// How long to wait between attempts to reach the daemon.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Time limit for the health of the topologies after the timeout.
+/// How long to wait for the topologies' health after the command has timed out.
 const HEALTH_REQUEST_MAX: Duration = Duration::from_secs(2);
-/// Limit of the names in the line about missing members.
+/// The maximum number of missing members to name.
 const NAMED_MAX: usize = 10;
 
 /// Wait until a number of members are up
@@ -55,7 +55,7 @@ pub(super) struct WaitArgs {
     api: ApiArgs,
 }
 
-/// Result of the command.
+/// The command's result.
 #[derive(Debug, Default, PartialEq, Serialize)]
 pub(super) struct WaitResult {
     reached: bool,
@@ -81,10 +81,10 @@ struct UnhealthyTopology {
     reason: Option<String>,
 }
 
-/// Follows the current members.
+/// Tracks the current members.
 #[derive(Debug, Default)]
 pub(super) struct MembershipTracker {
-    /// For each member, whether it counts, or its state and the reason.
+    /// For each member, `Ok` if it counts, and otherwise its state and the reason.
     members: BTreeMap<NodeName, Result<(), (String, Option<String>)>>,
     /// Whether it's enough for a member's daemon to answer.
     counts_peers: bool,
@@ -103,7 +103,7 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
     };
     let reached = match reached {
         Ok(reached) => reached.map(|()| true)?,
-        // Without a response of the daemon, the members are unknown.
+        // If the daemon isn't responding, we don't know the members.
         Err(_elapsed) => match waiting.state {
             WaitState::Connecting => return Err(CommandError::NoResponse(client.address().clone())),
             WaitState::Failed(error) => return Err(error.into()),
@@ -132,11 +132,11 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
     Ok(if reached { Exit::Success } else { Exit::Negative })
 }
 
-/// State of the connection to the daemon.
+/// The state of the connection to the daemon.
 enum WaitState {
     /// The daemon has not responded yet.
     Connecting,
-    /// The daemon sends events.
+    /// The daemon is sending events.
     Following,
     /// The last attempt to connect failed, or the connection was lost.
     Failed(ClientError),
@@ -150,7 +150,7 @@ struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
-    /// Follows the events, also through restarts of the daemon.
+    /// Follows the events until enough members are up, even across daemon restarts.
     async fn until_reached(&mut self, members: &mut MembershipTracker) -> Result<(), ClientError> {
         loop {
             let error = match self.client.members().await {
@@ -172,8 +172,8 @@ impl Waiting<'_> {
         }
     }
 
-    /// Returns whether enough members are up. Otherwise, it waits until that may be so. Only the list shows
-    /// which members are unconfirmed, so it has the last word.
+    /// Returns whether enough members are up. If not, it first waits until that may have changed. Only the member list
+    /// shows which members are unconfirmed, so it has the last word.
     async fn follow(&self, current: &Members, members: &mut MembershipTracker) -> Result<bool, ClientError> {
         members.replace(&current.members, self.filter);
         for name in &current.unconfirmed {
@@ -259,8 +259,8 @@ impl MembershipTracker {
     }
 }
 
-/// Returns whether a member is up, or its state and the reason. A member with an unknown connection is not
-/// up: its connector has just started.
+/// Returns `Ok` if a member is up, and otherwise its state and the reason. A member whose connection is unknown doesn't
+/// count as up: its connector has only just started.
 fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, Option<String>)> {
     if let Some((key, value)) = filter.missing_attribute(member) {
         return Err((format!("without {key}={value}"), None));
@@ -292,7 +292,7 @@ fn is_certain(connection: ConnectionState) -> bool {
 }
 
 impl WaitResult {
-    /// Returns the result in one line, with the missing members and the reasons.
+    /// Formats the result as one line, including which members are missing and why.
     pub(super) fn line(&self, timeout: Duration, states: &str) -> String {
         let is_up = |number: usize| format!("{} {states}", if number == 1 { "is" } else { "are" });
         let others = format!("; not {states}: ");

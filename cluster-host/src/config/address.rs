@@ -1,4 +1,4 @@
-//! Chooses the node's address among those of the machine, so that it stays the same across restarts.
+//! Chooses one of the machine's addresses for the node, in a way that is stable across restarts.
 //!
 //! The daemon saves its choice as `ADDRESS/PREFIX INTERFACE`, in a file next to its state. The file can't be inside the
 //! node's own state directory, because the name of that directory contains the address.
@@ -18,15 +18,15 @@ use crate::{
     net::{InterfaceAddress, host_and_port},
 };
 
-/// `StateDirectory` of the systemd service. That of a further instance has `@NAME` appended.
+/// The systemd service's `StateDirectory`. Additional instances append `@NAME` to it.
 const SERVICE_STATE: &str = "/var/lib/cluster-host";
 
 /// What guides the choice, apart from `interface`.
 #[derive(Debug, Default)]
 pub(super) struct AddressHints {
-    /// File with the choice of the last start. `None` if no state is saved.
+    /// The file that records the last start's choice. `None` if no state is saved.
     file: Option<PathBuf>,
-    /// Entries of `unicast`.
+    /// The `unicast` entries.
     seeds: Vec<String>,
     /// `$POD_IP`, the address at which Kubernetes lists this pod.
     pod_ip: Option<IpAddr>,
@@ -36,8 +36,8 @@ pub(super) struct AddressHints {
 #[derive(Debug, Clone)]
 pub(crate) struct DerivedAddress {
     pub(crate) address: InterfaceAddress,
-    /// Whether it only stands in for the saved address, which may just be late. That is the case for an
-    /// address on another interface, such as a VPN's, and for a virtual IP, which has no subnet.
+    /// Whether this is only a stand-in for the saved address, which may just be late. That applies to an address on
+    /// another interface, such as a VPN's, and to a virtual IP, which has no subnet.
     pub(crate) is_fallback: bool,
     pub(crate) file: Option<PathBuf>,
 }
@@ -66,7 +66,7 @@ impl AddressHints {
     /// Chooses among the addresses that a selector accepts.
     ///
     /// # Errors
-    /// The candidates, if there are none, or several on a first start.
+    /// Returns the candidates if there are none, or if there are several on a first start.
     pub(super) fn choose<'a>(
         &self,
         all: &'a [InterfaceAddress],
@@ -118,7 +118,7 @@ impl AddressHints {
         Ok(DerivedAddress { address, is_fallback, file: self.file.clone() })
     }
 
-    /// Returns the candidate from which the kernel would send to the first seed that it has a route to.
+    /// Finds the first seed that the kernel has a route to, and returns the candidate that it would send from.
     fn leading_to_seeds<'a>(&self, candidates: &[&'a InterfaceAddress]) -> Option<&'a InterfaceAddress> {
         self.seeds.iter().find_map(|seed| {
             let source = source_address(host_and_port(seed).0).ok()?;
@@ -140,7 +140,7 @@ impl DerivedAddress {
     }
 }
 
-/// Returns the state directory of the systemd service that runs a file, if this user can read it.
+/// Returns the state directory of the systemd service that uses `config`, if this user can read it.
 fn service_state(config: &Path) -> Option<PathBuf> {
     let config = std::path::absolute(config).ok()?;
     let directory = match config.strip_prefix(SYSTEM_DIRECTORY).ok()?.file_stem()?.to_str()? {
@@ -150,7 +150,7 @@ fn service_state(config: &Path) -> Option<PathBuf> {
     fs::read_dir(&directory).is_ok().then(|| directory.into())
 }
 
-/// Asks the routing table. Connecting a UDP socket sends nothing.
+/// Asks the routing table for the source address. Connecting a UDP socket sends nothing.
 fn source_address(host: &str) -> io::Result<IpAddr> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.connect(Vec::from_iter((host, 1).to_socket_addrs()?).as_slice())?;

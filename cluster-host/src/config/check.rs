@@ -1,5 +1,5 @@
-//! `[node.check]`: the check of the local application. The terms are those of
-//! [Kubernetes probes](https://kubernetes.io/docs/concepts/configuration/liveness-readiness-startup-probes/).
+//! `[node.check]`: the local application's health check. The terminology follows [Kubernetes
+//! probes](https://kubernetes.io/docs/concepts/configuration/liveness-readiness-startup-probes/).
 
 use std::{collections::BTreeMap, num::NonZeroU32, path::PathBuf, time::Duration};
 
@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use url::Url;
 
-/// Shorter times would only cause load.
+/// Anything shorter would only add load.
 const TIME_MIN: Duration = Duration::from_millis(10);
 const TIME_MAX: Duration = Duration::from_hours(1);
 const HEADERS_RESERVED: [HeaderName; 3] =

@@ -1,4 +1,4 @@
-//! `connect`: the connector of a topology.
+//! `connect`: a topology's connector.
 
 use std::{borrow::Cow, fmt};
 
@@ -33,19 +33,19 @@ pub enum ConnectConfig {
     Connector(ConnectorConfig),
 }
 
-/// Name and options of a connector.
+/// A connector's name and options.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
 pub struct ConnectorConfig {
-    /// Name of the connector.
+    /// The connector's name.
     pub name: String,
-    /// Options of the connector.
+    /// The connector's options.
     pub config: PluginConfig,
-    /// Isolation of the connector, from the key `isolation` in the same table.
+    /// Where the connector runs, from the `isolation` key in the same table.
     pub isolation: IsolationConfig,
 }
 
-/// Options of a strategy or a connector. `Debug` hides the values, because they may be secrets.
+/// A strategy's or connector's options. `Debug` hides the values, because they may be secrets.
 ///
 /// # Examples
 ///
@@ -87,7 +87,7 @@ impl ConnectConfig {
         })
     }
 
-    /// Returns the name of the connector, or `none`.
+    /// Returns the connector's name, or `none`.
     #[must_use]
     pub fn name(&self) -> &str {
         self.connector().map_or(NONE, |connector| &connector.name)
@@ -95,7 +95,7 @@ impl ConnectConfig {
 }
 
 impl Default for ConnectConfig {
-    /// Returns the connector `erlang`, as in libcluster.
+    /// Defaults to the `erlang` connector, as in libcluster.
     fn default() -> Self {
         Self::named(CONNECTOR_DEFAULT)
     }
@@ -154,14 +154,14 @@ impl JsonSchema for ConnectConfig {
     }
 }
 
-/// Table of a connector, without the key `isolation`.
+/// A connector's table, with the `isolation` key split off from the other options.
 struct ConnectorTable {
     isolation: IsolationConfig,
     config: PluginConfig,
 }
 
 impl<'de> Deserialize<'de> for ConnectorTable {
-    /// With `flatten`, errors in `isolation` would have no path.
+    /// Written by hand because with `flatten`, errors in `isolation` would have no path.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Visitor;
         impl<'de> de::Visitor<'de> for Visitor {

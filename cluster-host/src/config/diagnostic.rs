@@ -1,4 +1,4 @@
-//! Errors and warnings about a configuration, with their lines.
+//! Config errors and warnings, with line numbers.
 
 use std::{
     collections::BTreeMap,
@@ -34,34 +34,34 @@ pub struct Diagnostic {
     pub severity: Severity,
     /// Whether the cause is in the configuration or in a plugin.
     pub origin: DiagnosticOrigin,
-    /// The file, as it was named.
+    /// The file's path, as it was given.
     pub file: PathBuf,
-    /// The line, starting at 1, or `None` for the complete file.
+    /// The 1-based line number, or `None` if this is about the whole file.
     pub line: Option<usize>,
-    /// The key, such as `topologies.office.config.hosts[1]`, or an empty string for the complete file.
+    /// The key, such as `topologies.office.config.hosts[1]`. Empty if this is about the whole file.
     pub path: String,
-    /// Description of the error.
+    /// What is wrong.
     pub message: String,
     /// Suggested fix.
     pub help: Option<String>,
-    /// Position of the key in the file, in bytes.
+    /// The key's byte offset in the file.
     pub(crate) offset: Option<usize>,
 }
 
-/// Severity of a [`Diagnostic`].
+/// How serious a [`Diagnostic`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// The configuration is rejected.
     Error,
-    /// The configuration is used, but this is probably not intended.
+    /// The configuration is accepted, but probably doesn't do what was intended.
     Warning,
 }
 
-/// Location of the cause of a [`Diagnostic`].
+/// Where the cause of a [`Diagnostic`] lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiagnosticOrigin {
-    /// An option has a wrong value.
+    /// An option has an invalid value.
     Config,
     /// A plugin is missing or rejected.
     Plugin,
@@ -82,7 +82,7 @@ pub enum DiagnosticOrigin {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigErrors(Vec<String>);
 
-/// A configuration with the lines of its keys.
+/// A configuration, along with the line number of each key.
 ///
 /// # Examples
 ///
@@ -93,7 +93,7 @@ pub struct ConfigErrors(Vec<String>);
 /// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None).map_err(ConfigErrors::from)?;
 /// assert_eq!(loaded.config.topologies.len(), 1);
 /// assert_eq!(loaded.line_of("topologies.office.config.port"), Some(3));
-/// // A key that is not in the file has the line of its table.
+/// // A key that isn't in the file falls back to its table's line.
 /// assert_eq!(loaded.line_of("topologies.office.opts"), Some(1));
 /// let error = loaded.error("topologies.office.config.port", "is in use");
 /// assert_eq!(error.to_string(), "cluster.toml:3: topologies.office.config.port: is in use");
@@ -103,22 +103,22 @@ pub struct ConfigErrors(Vec<String>);
 pub struct LoadedConfig {
     /// The configuration.
     pub config: Config,
-    /// Topologies whose nodes do not receive the result of `[node.check]`, if the plugins were checked.
+    /// The topologies whose nodes won't receive the result of `[node.check]`. Only set once the plugins are checked.
     pub(super) unannounced: Vec<cluster_core::TopologyName>,
     /// Warnings about plugin files that are missing, rejected or replaced.
     pub(crate) plugin_warnings: Vec<Diagnostic>,
-    /// The node's address, if it comes from an interface.
+    /// The node's address, if it was derived from a network interface.
     pub(crate) derived_address: Option<DerivedAddress>,
     file: PathBuf,
     spans: SpanMap,
 }
 
-/// Line and byte offset of each key.
+/// The line number and byte offset of each key.
 #[derive(Debug, Clone, Default)]
 pub(super) struct SpanMap(BTreeMap<String, (usize, usize)>);
 
 impl Diagnostic {
-    /// Creates an error about the complete file.
+    /// Creates an error about the whole file.
     pub(super) fn about_file(file: &Path, line: Option<usize>, message: String) -> Self {
         Self {
             severity: Severity::Error,
@@ -163,7 +163,7 @@ impl Diagnostic {
 }
 
 impl fmt::Display for Diagnostic {
-    /// Writes one line. Control characters in the message of a plugin become spaces.
+    /// Writes a single line. Control characters in a plugin's message become spaces.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:", self.file.display())?;
         if let Some(line) = self.line {
@@ -186,7 +186,7 @@ fn one_line(text: &str) -> String {
 }
 
 impl ConfigErrors {
-    /// Returns one line for each error.
+    /// Returns one line per error.
     #[must_use]
     pub fn lines(&self) -> &[String] {
         &self.0
@@ -225,13 +225,13 @@ impl LoadedConfig {
         }
     }
 
-    /// Returns the file, as it was named.
+    /// Returns the file's path, as it was given.
     #[must_use]
     pub fn file(&self) -> &Path {
         &self.file
     }
 
-    /// Returns the line of a key. If the key is not in the file, returns the line of its table.
+    /// Returns a key's line number, or that of its table if the key isn't in the file.
     #[must_use]
     pub fn line_of(&self, path: &str) -> Option<usize> {
         self.spans.position_of(path).map(|(line, _)| line)
@@ -245,7 +245,7 @@ impl LoadedConfig {
     /// Creates an error about a key.
     #[must_use]
     pub fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
-        // An error about a missing table belongs to the first line. JSON from a parent process has no lines.
+        // An error about a missing table points at the first line. JSON from a parent process has no lines.
         let line = (!self.spans.0.is_empty()).then(|| self.line_of(path).unwrap_or(1));
         let mut error = Diagnostic::about_file(&self.file, line, message.into());
         path.clone_into(&mut error.path);

@@ -6,7 +6,7 @@ use cluster_sdk::config::ConfigError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-/// RFC 1035, section 2.3.4, allows 253 characters. The rest is for the names in the domain.
+/// RFC 1035, section 2.3.4, allows 253 characters. The rest is left for the names within the domain.
 const DOMAIN_CHARS_MAX: usize = 128;
 const LABEL_CHARS_MAX: usize = 63;
 
@@ -30,7 +30,7 @@ pub struct DnsConfig {
 }
 
 impl DnsConfig {
-    /// Largest answer by UDP to any client.
+    /// The largest UDP response that any client gets.
     pub(crate) const UDP_BYTES_MAX: u16 = 16_384;
 
     pub(super) fn errors(&self) -> Vec<ConfigError> {
@@ -80,7 +80,7 @@ fn domain_default() -> String {
     "cluster.internal".to_owned()
 }
 
-/// The size of DNS Flag Day 2020, which needs no fragments.
+/// The size recommended by DNS Flag Day 2020, which avoids fragmentation.
 const fn udp_bytes_default() -> u16 {
     1_232
 }

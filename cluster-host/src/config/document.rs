@@ -1,4 +1,4 @@
-//! Parses TOML into a JSON value, and records the line of each key.
+//! Parses TOML into a JSON value, recording each key's line number.
 
 use cluster_sdk::config::{ConfigError, key_path};
 use serde_json::{Map, Number, Value};
@@ -6,7 +6,7 @@ use toml::de::{DeFloat, DeInteger, DeTable, DeValue};
 
 use super::{diagnostic::SpanMap, expand::Expander};
 
-/// A parsed file, and the errors of single values.
+/// A parsed file, along with the errors in individual values.
 #[derive(Debug)]
 pub(super) struct Document {
     pub(super) value: Value,
@@ -16,14 +16,14 @@ pub(super) struct Document {
 
 struct DocumentReader<'a> {
     expander: Expander<'a>,
-    /// Offset of each line.
+    /// The byte offset at which each line starts.
     starts: Vec<usize>,
     spans: SpanMap,
     errors: Vec<ConfigError>,
 }
 
 impl Document {
-    /// Parses a file. Returns the line and the message of a syntax error.
+    /// Parses a file. On a syntax error, returns its line number and message.
     pub(super) fn parse(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, (usize, String)> {
         let starts = std::iter::once(0).chain(text.match_indices('\n').map(|(at, _)| at + 1)).collect();
         let (mut spans, errors) = (SpanMap::default(), Vec::new());
@@ -58,7 +58,7 @@ impl DocumentReader<'_> {
     fn value(&mut self, value: &DeValue<'_>, path: &str) -> Value {
         match value {
             DeValue::String(text) => match self.expander.expand(text) {
-                // TOML has no way to write a variable without quotes.
+                // TOML can't express an unquoted variable, so convert the port to a number here.
                 Ok(expanded) if text.starts_with("${") && is_port(path) => {
                     expanded.parse::<u64>().map_or(Value::String(expanded), Value::from)
                 }
@@ -96,8 +96,8 @@ impl DocumentReader<'_> {
     }
 }
 
-/// Whether a key is a port. Tables such as `attributes` and `env` have only strings, even under that name.
-/// A key outside any table is a strategy's option on the command line.
+/// Whether a key is a port. Tables such as `attributes` and `env` only hold strings, even under that name. A key
+/// outside any table is a strategy option given on the command line.
 fn is_port(path: &str) -> bool {
     let mut keys = path.rsplit('.');
     keys.next() == Some("port")

@@ -1,9 +1,9 @@
-//! Replaces `${VAR}` and `${VAR:-default}` in the strings of a configuration.
+//! Expands `${VAR}` and `${VAR:-default}` in a configuration's strings.
 
-/// Limit of the bytes that variables add to a configuration.
+/// The maximum number of bytes that variables may add to a configuration.
 const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// Replaces the variables in all strings of a configuration.
+/// Expands the variables in all of a configuration's strings.
 pub(super) struct Expander<'a> {
     env: &'a dyn Fn(&str) -> Option<String>,
     bytes_left: usize,
@@ -14,7 +14,7 @@ impl<'a> Expander<'a> {
         Self { env, bytes_left: EXPANDED_BYTES_MAX }
     }
 
-    /// Returns the text with the values of its variables. Variables in a value are not replaced.
+    /// Expands the variables in `text`. Expansion isn't recursive: a variable's value is used as is.
     pub(super) fn expand(&mut self, text: &str) -> Result<String, String> {
         let mut expanded = String::with_capacity(text.len());
         let mut rest = text;
@@ -53,7 +53,7 @@ impl<'a> Expander<'a> {
             ));
         }
         match ((self.env)(name), default) {
-            // As in a shell, the default replaces an empty variable too.
+            // As in a shell, the default also applies if the variable is empty.
             (Some(value), None) => Ok(value),
             (Some(value), Some(_)) if !value.is_empty() => Ok(value),
             (_, Some(default)) => Ok(default.to_owned()),

@@ -16,12 +16,12 @@ use cluster_sdk::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-/// Next to the port of Serf, and below the ports that kernels choose for outgoing connections.
+/// Close to Serf's port, and below the ephemeral range that kernels use for outgoing connections.
 const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
-/// With less, a round of the probe would be shorter than the usual delays of a scheduler.
+/// Any lower, and a probe round would be shorter than ordinary scheduling delays.
 const TIMEOUT_MIN: Duration = Duration::from_millis(200);
 const TIMEOUT_MAX: Duration = Duration::from_mins(10);
-/// Each unreadable datagram is tried with each secret.
+/// Limited because every unreadable datagram is tried against every secret.
 pub(super) const SECRETS_MAX: usize = 8;
 
 /// `[failure_detector]`: the daemons watch each other, and report a dead machine within about a second.
@@ -111,7 +111,7 @@ impl FailureDetectorConfig {
     }
 }
 
-/// Returns the address in the attribute `failure_detector` of a member.
+/// Returns the address in a member's `failure_detector` attribute.
 pub(crate) fn advertised_address(member: &Member) -> Option<SocketAddr> {
     member.attributes.get(ADVERTISE_ATTRIBUTE)?.parse().ok()
 }

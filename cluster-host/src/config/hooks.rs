@@ -20,20 +20,20 @@ use serde_json::Value;
 
 use super::options::Retry;
 
-/// Limit of the hooks.
+/// The maximum number of hooks.
 pub const HOOKS_MAX: usize = 64;
-/// Limit of a hook's name, which is part of a file name.
+/// The maximum length of a hook's name, which becomes part of a file name.
 const NAME_BYTES_MAX: usize = 64;
-/// Limit of `topologies` and of `nodes`.
+/// The maximum number of entries in `topologies` and in `nodes`.
 const FILTERS_MAX: usize = 256;
-/// Limits of `timeout` and `debounce`.
+/// The allowed range for `timeout` and `debounce`.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
-/// Limit of the response to a POST request.
+/// The maximum size of the response to a POST request.
 const ANSWER_BYTES_MAX: u64 = 1 << 20;
-/// Prefix of the variables that describe the event.
+/// The prefix of the environment variables that describe the event.
 const VARIABLES: &str = "CLUSTER_";
-/// Prefix of the variables of the `cluster-host` command, such as its token file.
+/// The prefix of the `cluster-host` command's own variables, such as the one for its token file.
 const COMMAND_LINE_VARIABLES: &str = "CLUSTER_HOST_";
 
 /// `[[on_event]]`: a command or a POST request for each event. Events are delivered in order, and repeated
@@ -119,7 +119,7 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
     Ok(name)
 }
 
-/// Returns the errors that concern several hooks.
+/// Returns the errors that involve more than one hook.
 pub(super) fn errors(hooks: &[Value]) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     if hooks.len() > HOOKS_MAX {
@@ -140,12 +140,12 @@ pub(super) fn errors(hooks: &[Value]) -> Vec<ConfigError> {
 }
 
 impl HookConfig {
-    /// Returns the environment of the command.
+    /// Returns the command's environment.
     pub(crate) fn environment(&self) -> Environment<'_> {
         Environment { env: &self.env.0, pass_env: &self.pass_env }
     }
 
-    /// Returns the options of the HTTP client. It repeats no request, because the hook does.
+    /// Returns the HTTP client's options. The client never retries, because the hook does that itself.
     pub(crate) fn http_options(&self) -> HttpOptions {
         let mut options = HttpOptions::default();
         options.timeout = self.timeout;
@@ -159,7 +159,7 @@ impl HookConfig {
         options
     }
 
-    /// Returns the errors that serde cannot find.
+    /// Returns the errors that serde can't catch.
     pub(super) fn errors(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         match (&self.command, &self.post) {

@@ -1,14 +1,13 @@
-//! Parses the config of one strategy on the command line.
+//! Parses a strategy's config given on the command line.
 
 use serde_json::Value;
 
 use super::{document::Document, load};
 
-/// Parses the config of a strategy: JSON, TOML, or `@FILE` with either of them. In TOML, `${VAR}` is
-/// replaced.
+/// Parses a strategy's config: JSON, TOML, or `@FILE` containing either. `${VAR}` is expanded in TOML.
 ///
 /// # Errors
-/// One line with the first error.
+/// Returns the first error, as a single line.
 pub(crate) fn inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, String> {
     let Some(path) = text.strip_prefix('@') else {
         return parse(text, env).map_err(|reason| format!("--config: {reason}"));
@@ -28,7 +27,7 @@ fn parse(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, Stri
     };
     let inner = text.strip_prefix('{').map(str::trim_start);
     let parsed = match inner {
-        // Only JSON has all keys in quotes.
+        // Only JSON quotes all of its keys.
         Some(inner) if inner.starts_with('"') => return Err(format!("invalid JSON: {not_json}")),
         Some(_) => Document::parse(&format!("config = {text}"), env),
         None => Document::parse(text, env),

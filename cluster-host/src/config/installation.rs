@@ -1,4 +1,4 @@
-//! Finds conflicts of a file with the other files and the user of the systemd services.
+//! Detects conflicts between a config file and the systemd services' other files or their user.
 
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
@@ -7,18 +7,18 @@ use nix::unistd::User;
 use super::{Config, LoadedConfig, settings::SYSTEM_DIRECTORY};
 
 const MAIN_FILE: &str = "cluster.toml";
-/// The user of the systemd services.
+/// The user that the systemd services run as.
 pub(crate) const SERVICE_USER: &str = "cluster-host";
 pub(crate) const COPY_HELP: &str = "for a second service, change `service` and `port` in [node]";
 
-/// Part of `[node]` that a copy of the main file has kept.
+/// Which part of `[node]` was left unchanged in a copy of the main file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Copied {
     Name,
     Address,
 }
 
-/// Compares the file of a further service with the main file.
+/// Compares an additional service's file with the main file.
 pub(crate) fn copied(loaded: &LoadedConfig) -> Option<Copied> {
     let file = std::path::absolute(loaded.file()).ok()?;
     if !file.starts_with(SYSTEM_DIRECTORY) || file.ends_with(MAIN_FILE) || file.extension()? != "toml" {

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::net::host_and_port;
 
-/// Returns the warnings about a configuration. The daemon uses it anyway.
+/// Returns a configuration's warnings. They don't keep the daemon from using it.
 ///
 /// # Examples
 ///
@@ -142,7 +142,7 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
     }
 }
 
-/// Finds settings with which the requests for a service go to the wrong place.
+/// Warns about settings that would send a service's requests to the wrong place.
 fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
     let Some(node) = &loaded.config.node else { return };
     if let Some(tag) = node.attributes.get(TAGS_ATTRIBUTE).and_then(|tags| role_like_tag(tags)) {
@@ -193,8 +193,8 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
     }
 }
 
-/// Returns whether heartbeats from any machine decide to which machines the cookie is proved. Without TLS,
-/// such a machine can pass the proof on to another node.
+/// Returns whether any machine can send heartbeats that make this node prove its cookie to it. Without TLS, that
+/// machine can relay the proof to another node.
 fn exposes_erlang_nodes(topology: &TopologyConfig) -> bool {
     let has_tls = |connector: &ConnectorConfig| connector.config.get("tls").is_some();
     topology.strategy == "gossip"
@@ -205,7 +205,7 @@ fn exposes_erlang_nodes(topology: &TopologyConfig) -> bool {
             .is_some_and(|connector| connector.name == "erlang" && !has_tls(connector))
 }
 
-/// Returns whether heartbeats from any machine decide which nodes are connected.
+/// Returns whether any machine can send heartbeats that decide which nodes get connected.
 fn accepts_any_sender(topology: &TopologyConfig) -> bool {
     let is_set = |key| topology.config.get(key).is_some();
     topology.strategy == "gossip"
@@ -214,7 +214,7 @@ fn accepts_any_sender(topology: &TopologyConfig) -> bool {
         && !is_set("allow")
 }
 
-/// Returns whether two topologies accept the same heartbeats of gossip.
+/// Returns whether two topologies accept the same gossip heartbeats.
 fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
     let is_equal = |key| topology.config.get(key) == other.config.get(key);
     topology.is_gossip()

@@ -19,21 +19,21 @@ use super::{
     hooks, short_form, topology, validate,
 };
 
-/// Limit of the size of a configuration file.
+/// The maximum size of a config file.
 pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
 struct ConfigParser {
     errors: Vec<ConfigError>,
-    /// Whether the error at `node.interface` may end by itself.
+    /// Whether the error at `node.interface` may go away on its own.
     lacks_address: bool,
     hints: AddressHints,
     derived_address: Option<DerivedAddress>,
 }
 
 impl Config {
-    /// Reads a file. `env` returns the value of an environment variable.
+    /// Loads a config file. `env` looks up environment variables.
     ///
     /// ```
     /// use cluster_host::{Config, config::ConfigErrors};
@@ -48,16 +48,16 @@ impl Config {
     /// ```
     ///
     /// # Errors
-    /// The errors in the file, sorted by line.
+    /// Returns the errors in the file, sorted by line.
     pub fn load(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<LoadedConfig, Vec<Diagnostic>> {
         load(path, read_document(path, env)?, env, None)
     }
 
-    /// Parses the text of a file. `path` is the name of the file in errors, and relative paths start at its
+    /// Parses a config file's text. `path` names the file in errors, and relative paths are resolved against its
     /// directory.
     ///
     /// # Errors
-    /// The errors in the text, sorted by line.
+    /// Returns the errors in the text, sorted by line.
     pub fn parse(
         path: &Path,
         text: &str,
@@ -66,9 +66,10 @@ impl Config {
         load(path, parse_document(path, text, env)?, env, None)
     }
 
-    /// Creates a configuration from JSON with the keys of the file. Strings are used as they are, without
-    /// environment variables, and relative paths start at the working directory. Plugins check their options
-    /// when they start.
+    /// Creates a configuration from JSON that has the same keys as the config file.
+    ///
+    /// Environment variables aren't expanded, and relative paths are resolved against the working directory. Plugins
+    /// check their options when they start.
     ///
     /// ```
     /// use cluster_host::Config;
@@ -86,7 +87,7 @@ impl Config {
     /// ```
     ///
     /// # Errors
-    /// The errors in the configuration.
+    /// Returns the errors in the configuration.
     pub fn from_json(value: Value) -> Result<Self, ConfigErrors> {
         let mut parser = ConfigParser::default();
         match parser.config(value) {
@@ -96,8 +97,9 @@ impl Config {
     }
 }
 
-/// Reads a file, and checks the options of its strategies and connectors too. The `[plugins]` of the file
-/// apply to the registry. If they have errors, no plugin is loaded.
+/// Loads a config file, and also checks its strategies' and connectors' options.
+///
+/// The file's `[plugins]` are applied to the registry. If they have errors, no plugin is loaded.
 ///
 /// # Examples
 ///
@@ -106,14 +108,14 @@ impl Config {
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("cluster.toml");
 /// std::fs::write(&file, "[api]\nallow_writes = true\n[topologies.office]\nstrategy = 'gosip'\nconnect = 'none'\n")?;
-/// // Errors of the file and errors of plugins are reported together.
+/// // Errors in the file and errors from plugins are reported together.
 /// let errors = config::check(&file, &|_| None, &mut PluginRegistry::new()).unwrap_err();
 /// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(2), Some(4)]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
 /// # Errors
-/// The errors, sorted by line.
+/// Returns the errors, sorted by line.
 pub fn check(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
@@ -122,15 +124,15 @@ pub fn check(
     load(path, read_document(path, env)?, env, Some(registry))
 }
 
-/// Returns an error for each variable of a file that isn't set. An unreadable file has none.
+/// Returns an error for each unset variable in a file. An unreadable file yields none.
 pub(crate) fn unset_variables(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Vec<ConfigError> {
     read_document(path, env).map(|document| document.errors).unwrap_or_default()
 }
 
 /// Reads as much of a file as the plugins need: the pins, the secret and the topologies.
 ///
-/// Other errors are ignored, because a command often lacks the daemon's environment. A reference to a variable that
-/// isn't set stays in its value.
+/// Other errors are ignored, because a command often lacks the daemon's environment. References to unset variables are
+/// left unexpanded.
 pub(crate) fn load_plugin_settings(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
@@ -159,7 +161,7 @@ pub(crate) fn load_plugin_settings(
     Ok(loaded)
 }
 
-/// Checks a configuration in JSON, as [`check`] does for a file. See [`Config::from_json`].
+/// Checks a JSON configuration, as [`check`] does for a file. See [`Config::from_json`].
 pub(crate) fn check_json(
     value: Value,
     registry: &mut PluginRegistry,
@@ -168,7 +170,7 @@ pub(crate) fn check_json(
     load("configuration".as_ref(), document, &|_| None, Some(registry))
 }
 
-/// Applies the `[plugins]` of a configuration to the registry, and checks the options of the plugins.
+/// Applies a configuration's `[plugins]` to the registry, and checks the plugins' options.
 pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginRegistry) -> Vec<Diagnostic> {
     if let Some(reason) = registry.static_link_error(&loaded.config.plugins) {
         let error = loaded.error("plugins", reason.message());
@@ -229,7 +231,7 @@ fn load(
         errors.push(located);
     }
 
-    // Without the general settings, it is unknown which plugins are pinned, so none may be loaded.
+    // Without the general settings we don't know which plugins are pinned, so we must not load any.
     if is_parsed && let Some(registry) = registry {
         errors.extend(pin_and_validate(&mut loaded, registry));
     }
@@ -269,13 +271,13 @@ impl ConfigParser {
             self.report("ready", config.ready.errors(tables));
         }
 
-        // An invalid `secret` has its own error.
+        // An invalid `secret` is reported separately.
         let has_detector = config.failure_detector.is_some() || secret.is_some();
         for (name, topology) in &topologies {
             self.report(&topology::path(name), topology.seed_errors(has_detector));
         }
 
-        // These decide which plugins are loaded and what they are told, so the plugins' errors would mislead.
+        // These decide which plugins are loaded and what they are told. If one is invalid, plugin errors would mislead.
         if ["cluster", "secret", "node", "plugins"].iter().all(|path| self.is_valid(path)) {
             config.topologies = topologies;
         }
@@ -315,7 +317,7 @@ impl ConfigParser {
         self.report("node", expansion.errors);
     }
 
-    /// Makes `secret` the default of the failure detector.
+    /// Enables the failure detector, with `secret` as its default secret.
     fn enable_detector(&mut self, config: &mut Config) {
         if !(1..=SECRETS_MAX).contains(&config.secret.len()) {
             self.report("secret", [ConfigError::new("", format!("must have 1 to {SECRETS_MAX} entries"))]);
@@ -360,8 +362,8 @@ impl ConfigParser {
         cluster_sdk::config::parse(value).map_err(|errors| self.report(path, errors)).ok()
     }
 
-    /// Adds the errors of the part at `path`. One error per key is enough: if an environment variable is not
-    /// set, its value causes further errors.
+    /// Records the errors in the part at `path`. Only the first error per key is kept, because an unset environment
+    /// variable causes follow-on errors about its value.
     fn report(&mut self, path: &str, errors: impl IntoIterator<Item = ConfigError>) {
         for error in errors.into_iter().map(|error| error.within(path)) {
             if !self.errors.iter().any(|known| known.path == error.path) {
@@ -375,7 +377,7 @@ impl ConfigParser {
     }
 }
 
-/// Lets the relative files of a secret, or of a list of secrets, start at a directory.
+/// Resolves the relative file paths in a secret, or a list of secrets, against `directory`.
 fn resolve_files(secret: &mut Value, directory: &Path) {
     if let Value::Array(secrets) = secret {
         for secret in secrets.iter_mut() {
@@ -388,13 +390,13 @@ fn resolve_files(secret: &mut Value, directory: &Path) {
     }
 }
 
-/// Removes a key if its value has the right type. Otherwise the type is reported with the other keys.
+/// Removes a key if its value has the right type. Otherwise it stays, and the type error is reported with the rest.
 fn take(value: &mut Value, key: &str, has_type: fn(&Value) -> bool) -> Option<Value> {
     let tables = value.as_object_mut()?;
     if tables.get(key).is_some_and(has_type) { tables.remove(key) } else { None }
 }
 
-/// Returns the text of a file, or why it cannot be used.
+/// Returns a file's text, or why it can't be used.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
     let file = File::open(path).map_err(|error| format!("cannot open the file: {error}"))?;
     let mut bytes = Vec::new();

@@ -1,4 +1,4 @@
-//! The configuration: one TOML file. Errors in it are reported with their lines.
+//! The configuration, which is a single TOML file. Errors are reported with their line numbers.
 //!
 //! ```toml
 //! cluster = "shop"                       # part of each heartbeat: nodes of other clusters are ignored
@@ -23,10 +23,9 @@
 //! events = ["node_down"]
 //! ```
 //!
-//! A file is read in these steps: `document` parses the TOML, records the line of each key, and replaces
-//! `${VAR}`; `short_form` derives the keys of the node;
-//! `load` creates the typed [`Config`]; [`validate`] checks the options of the plugins;
-//! [`warnings`] finds settings that are allowed, but probably not intended.
+//! A file is read in stages. `document` parses the TOML, records each key's line and expands `${VAR}`. `short_form`
+//! derives the node's keys, and `load` builds the typed [`Config`]. Finally, [`validate`] checks the plugins' options,
+//! and [`warnings`] finds settings that are allowed but probably not intended.
 
 pub(crate) mod address;
 mod check;
@@ -83,5 +82,5 @@ pub(crate) use self::{
     validate::load_reason,
 };
 
-/// Name of the cluster if the configuration has none.
+/// The cluster name to use if the configuration doesn't set one.
 pub const CLUSTER_DEFAULT: &str = "default";

@@ -13,15 +13,15 @@ use crate::net::{ListenAddress, host_and_port, is_loopback_host};
 /// Suggested fix for a [`role_like_tag`].
 pub(crate) const ROLE_HELP: &str =
     "a tag stays after a failover, so two nodes can have it; set a check in `roles` of [node] instead";
-/// Limit of a label in DNS (RFC 1035).
+/// The maximum length of a DNS label (RFC 1035).
 const SERVICE_BYTES_MAX: usize = 63;
-/// Limit of the name of a cluster, which is part of each heartbeat.
+/// The maximum length of a cluster name, which is sent in every heartbeat.
 const CLUSTER_BYTES_MAX: usize = 255;
-/// Limit of the attributes.
+/// The maximum number of attributes.
 pub(crate) const ATTRIBUTES_MAX: usize = 64;
-/// Limit of the key and of the value of an attribute.
+/// The maximum length of an attribute's key, and of its value.
 const ATTRIBUTE_BYTES_MAX: usize = 1024;
-/// Limit of the addresses.
+/// The maximum number of addresses.
 const ADDRESSES_MAX: usize = 16;
 
 /// `[node]`: the node next to the daemon.
@@ -94,7 +94,7 @@ impl NodeConfig {
         errors
     }
 
-    /// Returns the port at which the application listens.
+    /// Returns the port that the application listens on.
     pub(crate) fn application_port(&self) -> Option<u16> {
         let of_check = self.check.as_ref().and_then(CheckConfig::port);
         of_check.or_else(|| self.addresses.iter().find_map(|address| host_and_port(address).1))
@@ -111,7 +111,7 @@ pub(super) fn is_service_name(name: &str) -> bool {
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
 }
 
-/// Returns why no client can connect to an address.
+/// Returns why clients couldn't connect to an address, if there is a reason.
 pub(super) fn address_error(address: &str) -> Option<&'static str> {
     let (host, port) = host_and_port(address);
     let is_name = host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it))
@@ -132,7 +132,7 @@ pub(super) fn address_error(address: &str) -> Option<&'static str> {
     }
 }
 
-/// Returns why an attribute is not valid.
+/// Returns why an attribute is invalid, if it is.
 pub(crate) fn attribute_error(key: &str, value: &str) -> Option<String> {
     if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
         Some("an attribute key must not be empty, start with a dot, or exceed 1024 bytes".to_owned())
@@ -155,7 +155,7 @@ pub(crate) fn role_like_tag(tags: &str) -> Option<&str> {
         .find(|tag| ["primary", "master"].iter().any(|it| tag.eq_ignore_ascii_case(it)))
 }
 
-/// Returns the encoded size of the name, the addresses and the attributes of a node.
+/// Returns the encoded size of a node's name, addresses and attributes.
 pub(crate) fn description_bytes(local: &LocalNode) -> usize {
     let node = local.clone().with_leaving(false).with_failure(None).description();
     node.map_or(0, |node| node.name().as_str().len() + node.entry_bytes().len())

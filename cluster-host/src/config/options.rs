@@ -15,7 +15,7 @@ use serde::{
     de::{self, Error},
 };
 
-/// Longest time between two restarts of a strategy.
+/// The longest delay between a strategy's restarts.
 const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// `opts`. `restart`, `max_restarts` and `max_seconds` have the defaults of an OTP supervisor.
@@ -139,7 +139,7 @@ impl Options {
         (self.retry, self.dials_max, self.deadline, self.list_interval)
     }
 
-    /// Returns the time between restarts of a strategy.
+    /// Returns the backoff between a strategy's restarts.
     pub(crate) fn restart_backoff(&self) -> Backoff {
         let first = self.restart_delay.get();
         Backoff { first, cap: RESTART_DELAY_MAX.max(first) }
@@ -152,7 +152,7 @@ impl Default for Options {
             restart: Restart::default(),
             max_restarts: 3,
             max_seconds: NonZeroU32::MIN.saturating_add(4),
-            // Even with random variation, a strategy that always fails stays below 3 restarts in 5 s.
+            // Even with jitter, a strategy that always fails stays below 3 restarts in 5 s.
             restart_delay: ConfigDuration::from_secs(2),
             isolation: IsolationConfig::default(),
             retry: ConnectRetry::default(),
@@ -184,7 +184,7 @@ impl Default for Retry {
 /// # Ok::<(), serde_json::Error>(())
 /// ```
 impl From<Retry> for Backoff {
-    /// If `first` is greater than `cap`, it becomes `cap`.
+    /// Clamps `first` to `cap`.
     fn from(retry: Retry) -> Self {
         Self { first: retry.first.get().min(retry.cap.get()), cap: retry.cap.get() }
     }
@@ -203,13 +203,13 @@ impl From<ConnectRetry> for Backoff {
 }
 
 impl Prune {
-    /// Returns the policy for the membership.
+    /// Returns the policy that the membership applies.
     #[must_use]
     pub const fn policy(self) -> PrunePolicy {
         self.policy
     }
 
-    /// Whether a node that is missing from the lists of a strategy is `leaving`.
+    /// Whether a node counts as `leaving` once the strategy stops listing it.
     pub(crate) fn is_leaving(self, strategy: &str) -> bool {
         // kube-proxy stops using a pod as soon as its Service does.
         self.is_leaving.unwrap_or(strategy == "kubernetes" && !self.policy.never)

@@ -1,4 +1,4 @@
-//! `[ready]`: the conditions of readiness.
+//! `[ready]`: the readiness conditions.
 
 use cluster_core::TopologyName;
 use cluster_sdk::config::{ConfigError, nearest};

@@ -1,4 +1,4 @@
-//! Finds secrets that protect nothing. No message contains the value of a secret.
+//! Finds secrets that protect nothing. Messages never include a secret's value.
 
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
@@ -9,17 +9,17 @@ use cluster_sdk::{
 
 use super::{Diagnostic, LoadedConfig, settings::SYSTEM_DIRECTORY, topology};
 
-/// 128 bits. One recorded datagram is enough to guess a shorter secret offline.
+/// 128 bits. A single captured datagram is enough to guess a shorter secret offline.
 const SECRET_BYTES_MIN: usize = 16;
-/// Placeholder of earlier versions of the guide.
+/// The placeholder used in earlier versions of the guide.
 const PUBLISHED: &str = "a long random string";
-/// Options of strategies with a credential that another system has issued.
+/// Strategy options that hold a credential issued by another system.
 const CREDENTIAL_KEYS: [&str; 3] = ["password", "bearer", "token"];
 pub(super) const KEYGEN_HELP: &str =
     "create a file with 'cluster-host keygen FILE', and write secret = { file = \"FILE\" }";
 const OTHERS_READ: u32 = 0o004;
 
-/// Returns the secrets that are public, or that are the name of their source.
+/// Returns an error for each secret that is public, or that is just the name of its source.
 pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
     let error = |(path, secret): (String, Secret)| {
@@ -42,7 +42,7 @@ pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
 
 pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
     for (path, secret) in of_cluster(loaded) {
-        // The package for Elixir writes the Erlang cookie into the other keys.
+        // The Elixir package writes the Erlang cookie into the other keys.
         let is_chosen = path == "secret" || loaded.is_written(&path);
         if is_chosen && secret.reveal().is_ok_and(|value| value.len() < SECRET_BYTES_MIN) {
             warn(
@@ -70,7 +70,7 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&st
     }
 }
 
-/// Returns the secrets that the daemons share, each with the key at which it is written.
+/// Returns the secrets that the daemons share, each with its config key.
 fn of_cluster(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
     let common = &loaded.config.secret;
     let of_detector = loaded.config.failure_detector.iter().flat_map(|detector| &detector.secret);
@@ -89,7 +89,7 @@ fn of_strategies(loaded: &LoadedConfig, key: &str) -> Vec<(String, Secret)> {
     found
 }
 
-/// Whether a text is `$NAME` of a shell, `$(…)`, or `{{ … }}` of a template. A random password has letters of both cases.
+/// Whether `text` is a shell's `$NAME` or `$(…)`, or a template's `{{ … }}`. A random password would be mixed-case.
 fn is_variable(text: &str) -> bool {
     if [("$(", ")"), ("{{", "}}")].iter().any(|(open, close)| text.starts_with(open) && text.ends_with(close))
     {
@@ -102,7 +102,7 @@ fn is_variable(text: &str) -> bool {
     !name.is_empty() && (has_only(char::is_ascii_uppercase) || has_only(char::is_ascii_lowercase))
 }
 
-/// Whether a text names a file, or a place in a directory. Base64 can begin with a slash, so the root does not count.
+/// Whether `text` names a file, or a path inside a directory. Base64 can start with a slash, so the root doesn't count.
 fn is_path(text: &str, config: &Path) -> bool {
     let path = Path::new(text);
     let mut directories = path.ancestors().skip(1).filter(|it| it.parent().is_some());

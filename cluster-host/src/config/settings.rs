@@ -22,7 +22,7 @@ use super::{
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig};
 
-/// Directory with the configurations and the secret of the systemd services.
+/// The directory that holds the systemd services' config files and secret.
 pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
 
 /// A valid configuration. [`validate`](super::validate) checks the options of its strategies and connectors.
@@ -127,11 +127,10 @@ impl Config {
         local
     }
 
-    /// Selects the pinned plugins of a registry, and keeps the secrets from them. The `file` of the configuration may
-    /// contain the `secret` too.
+    /// Selects a registry's pinned plugins, and hides the secrets from them. `file` may contain the `secret` too.
     pub(crate) fn apply_to(&self, registry: &mut PluginRegistry, file: Option<&Path>) {
         registry.apply_config(&self.plugins);
-        // This directory also has the next secret, and those of the machine's other daemons.
+        // This directory also holds the next secret, and those of the machine's other daemons.
         registry.hide(vec![SYSTEM_DIRECTORY.into()]);
         if !self.secret.is_empty() {
             let paths = self.secret.iter().filter_map(|it| it.path().or(file));
@@ -139,7 +138,7 @@ impl Config {
         }
     }
 
-    /// Returns `advertise` of `[failure_detector]`.
+    /// Returns `advertise` from `[failure_detector]`.
     pub(crate) fn advertised(&self) -> Option<SocketAddr> {
         self.failure_detector.as_ref()?.advertise
     }
@@ -175,7 +174,7 @@ impl Config {
         errors
     }
 
-    /// Resolves relative paths from the directory of the configuration file.
+    /// Resolves relative paths against the config file's directory.
     pub(super) fn resolve_paths(&mut self, directory: &Path) {
         let tls = self.api.tls.as_mut().map(|TlsConfig { certificate, key, client_ca }| {
             [Some(certificate), Some(key), client_ca.as_mut()]
@@ -213,7 +212,7 @@ impl ApiConfig {
         AccessConfig { token_file, tls, allow_writes, allow_plaintext }
     }
 
-    /// Returns the errors that concern several options.
+    /// Returns the errors that involve more than one option.
     pub(super) fn errors(&self) -> Vec<ConfigError> {
         let access = self.access();
         let mut errors = Vec::new();

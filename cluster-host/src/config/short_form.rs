@@ -1,5 +1,5 @@
-//! Derives the name, the address and the check of `[node]` from `service` and `port`, so that one file serves all
-//! machines. A value of a wrong type is left for the parser to report.
+//! Derives the name, address and check in `[node]` from `service` and `port`, so that one file works on every machine.
+//! Values of the wrong type are left for the parser to report.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -13,25 +13,25 @@ use super::{
 };
 use crate::net::{InterfaceAddress, host_and_port, with_port};
 
-/// Host in the keys that cannot be derived, so that they cause no further error.
+/// A placeholder host for keys that can't be derived, so that they don't cause follow-on errors.
 const UNKNOWN_HOST: &str = "unknown.invalid";
 
-/// Result of [`expand`].
+/// The result of [`expand`].
 #[derive(Debug, Default)]
 pub(super) struct Expansion {
-    /// Errors, with paths below `node`.
+    /// The errors, with paths relative to `node`.
     pub(super) errors: Vec<ConfigError>,
     /// Whether the machine has no address yet.
     pub(super) lacks_address: bool,
-    /// The node's address, if it comes from an interface.
+    /// The node's address, if it was derived from a network interface.
     pub(super) derived: Option<DerivedAddress>,
-    /// IPv4 address that `interface` has selected.
+    /// The IPv4 address that `interface` selected.
     selected: Option<Ipv4Addr>,
 }
 
-/// Adds the derived keys to the table `[node]`.
+/// Adds the derived keys to the `[node]` table.
 pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Expansion {
-    // A template that has no addresses to fill in means the default.
+    // A template with no addresses to fill in yields an empty list, so treat that as the default.
     if node.get("addresses").and_then(Value::as_array).is_some_and(Vec::is_empty) {
         node.remove("addresses");
     }
@@ -73,7 +73,7 @@ pub(super) fn complete_topology(topology: &mut Map<String, Value>, service: &Val
 }
 
 impl Expansion {
-    /// Lets gossip without seeds send its multicast on the selected interface.
+    /// Makes gossip without seeds send its multicasts on the selected interface.
     pub(super) fn select_interface(&self, topology: &mut Map<String, Value>) {
         if matches!(topology.get("strategy").and_then(Value::as_str), Some("gossip" | "authenticated_gossip"))
             && let Some(address) = self.selected
@@ -84,7 +84,7 @@ impl Expansion {
         }
     }
 
-    /// Returns the host of the node: that of `addresses`, an IP address in `name`, or the address of this machine.
+    /// Returns the node's host: the one in `addresses`, an IP address in `name`, or this machine's address.
     fn host(&mut self, node: &Map<String, Value>, hints: &AddressHints) -> String {
         let text = |key| node.get(key).and_then(Value::as_str);
         let is_needed =
@@ -149,7 +149,7 @@ impl Expansion {
         }
     }
 
-    /// A path is requested at the announced address. So an application that listens only on loopback is not `up`.
+    /// Resolves a check's path against the announced address, so an application listening only on loopback isn't `up`.
     fn complete_checks(&mut self, node: &mut Map<String, Value>) {
         let address = addresses(node).find(|it| host_and_port(it).1.is_some()).map(str::to_owned);
         let is_valid =

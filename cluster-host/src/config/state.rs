@@ -1,4 +1,4 @@
-//! `[state]`: the state that the daemon keeps through restarts.
+//! `[state]`: the state that the daemon keeps across restarts.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ impl Default for StateConfig {
     }
 }
 
-/// Returns the directory below which daemons save their state, unless the configuration names another one.
+/// Returns the base directory for daemons' state, unless the configuration says otherwise.
 pub(crate) fn state_home(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let directory = |name| env(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let of_user = || directory("XDG_STATE_HOME").or_else(|| Some(directory("HOME")?.join(".local/state")));

@@ -1,4 +1,4 @@
-//! `[topologies.NAME]`: the strategy and the connector of a topology, and their options.
+//! `[topologies.NAME]`: a topology's strategy and connector, and their options.
 
 use std::num::NonZeroUsize;
 
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::net::{host_and_port, is_loopback_host};
 
-/// Default port of gossip, at which no failure detector listens.
+/// Gossip's default port, where no failure detector listens.
 const GOSSIP_PORT: u16 = 45_892;
 
 /// `[topologies.NAME]`.
@@ -89,7 +89,7 @@ impl TopologyConfig {
         self.failure_detector || self.has_seeds()
     }
 
-    /// Returns the seeds in the options of gossip. The daemon contacts them, and not the plugin.
+    /// Returns the seeds in gossip's options. It's the daemon that contacts them, not the plugin.
     pub(crate) fn unicast(&self) -> Vec<String> {
         self.gossip_list("unicast").unwrap_or_default()
     }
@@ -112,7 +112,7 @@ impl TopologyConfig {
         if self.is_gossip() { Vec::deserialize(self.config.get(key)?).ok() } else { None }
     }
 
-    /// Returns the errors in the seeds, with paths below the topology.
+    /// Returns the errors in the seeds, with paths relative to the topology.
     pub(super) fn seed_errors(&self, has_detector: bool) -> Vec<ConfigError> {
         let mut errors = Vec::new();
         if self.has_seeds() && !has_detector {
@@ -130,7 +130,7 @@ impl TopologyConfig {
         errors
     }
 
-    /// Adds the secret of the cluster to the options of `authenticated_gossip`, unless they name their own.
+    /// Adds the cluster secret to `authenticated_gossip`'s options, unless they name their own.
     pub(super) fn inherit_secret(&mut self, secret: &Value) {
         let has_own =
             ["secret", "cookie_file", "cookie_env"].iter().any(|key| self.config.get(key).is_some());
@@ -146,7 +146,7 @@ impl TopologyConfig {
         [(ExportKind::Strategy, self.strategy.as_str())].into_iter().chain(connector)
     }
 
-    /// Checks that the plugin of the strategy may receive its options.
+    /// Checks that the strategy's plugin is allowed to receive its options.
     pub(crate) fn check_recipient(&self, registry: &PluginRegistry) -> Result<(), Reason> {
         match registry.find(ExportKind::Strategy, &self.strategy) {
             Ok(source) if self.has_cluster_secret => registry.check_shipped(source),
@@ -154,8 +154,7 @@ impl TopologyConfig {
         }
     }
 
-    /// Returns whether two topologies share a connector: `connect` and the options of connections must be
-    /// equal.
+    /// Returns whether two topologies share a connector, which takes the same `connect` and connection options.
     pub(crate) fn shares_connector(&self, other: &Self) -> bool {
         self.connect == other.connect && self.opts.connection_options() == other.opts.connection_options()
     }

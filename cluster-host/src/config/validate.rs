@@ -1,4 +1,4 @@
-//! Checks the options of strategies and connectors with their plugins.
+//! Has the plugins check their strategies' and connectors' options.
 
 use cluster_core::{Reason, TopologyName};
 use cluster_plugin::{
@@ -11,9 +11,10 @@ use super::{
     secrets, topology,
 };
 
-/// Loads the plugins that a configuration needs, and returns the errors that they find in their options. It
-/// starts no strategy and no connector. [`PluginRegistry::apply_config`] must have applied the `[plugins]` of
-/// the configuration.
+/// Loads the plugins that a configuration needs, and returns the errors they find in their options.
+///
+/// No strategy or connector is started. The configuration's `[plugins]` must already have been applied with
+/// [`PluginRegistry::apply_config`].
 ///
 /// # Examples
 ///
@@ -62,7 +63,7 @@ fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
             "use the package for Elixir and Erlang, or remove this option",
         )
     } else if topologies().len() == 0 && stdio::is_enabled() {
-        // An application often has no topology in its tests. Other nodes can still connect it.
+        // Applications often have no topology in their tests, but other nodes can still connect to them.
         return None;
     } else if !topologies().any(|topology| topology.connect.name() == "stdio" && topology.is_watched()) {
         (
@@ -75,7 +76,7 @@ fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
     Some(loaded.error("failure_detector.disconnect_after", message).with_help(Some(help.to_owned())))
 }
 
-/// Returns the topologies whose nodes do not receive the result of `[node.check]`.
+/// Returns the topologies whose nodes won't receive the result of `[node.check]`.
 pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<TopologyName> {
     if config.node.as_ref().is_none_or(|node| node.check.is_none()) {
         return Vec::new();
@@ -148,7 +149,7 @@ struct Validator<'a> {
     errors: Vec<Diagnostic>,
 }
 
-/// A strategy or a connector, and the keys of its options.
+/// A strategy or connector to validate, along with its options' key paths.
 struct PluginValidation<'a> {
     kind: ExportKind,
     name: &'a str,
@@ -229,8 +230,8 @@ impl Validator<'_> {
     }
 }
 
-/// Returns the option for the Erlang cookie that a strategy and its connector do not have in common. Without
-/// a secret, `authenticated_gossip` uses the cookie.
+/// Returns the Erlang cookie option on which a strategy and its connector disagree. This matters because
+/// `authenticated_gossip` uses the cookie if it has no secret.
 fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> Option<&'static str> {
     let uses_cookie = topology.strategy == "authenticated_gossip" && topology.config.get("secret").is_none();
     let differs = |option: &&str| topology.config.get(option) != connector.config.get(option);

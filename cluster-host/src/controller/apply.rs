@@ -1,7 +1,8 @@
 //! Applies a configuration by bringing the instances and the membership in line with the desired state.
 //!
-//! Additions come before removals. A removed topology keeps its members until every added topology has
-//! reported, for at most [`REPORT_AWAITED_MAX`], so a node that belongs to both never leaves.
+//! A reload can move a node from one topology to another, and that mustn't look as if it left and joined
+//! again. So additions come before removals, and a removed topology keeps its members until every added
+//! topology has reported, for at most [`REPORT_AWAITED_MAX`].
 
 use std::{collections::BTreeSet, time::Duration};
 

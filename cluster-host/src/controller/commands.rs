@@ -112,6 +112,7 @@ impl Controller {
     /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.
     fn forget(&mut self, name: &NodeName) -> Option<Forgotten> {
         let now = clock::now();
+        // Stop here if the node is unknown.
         self.membership.explain(name, now)?;
 
         let topologies = self.membership.forget(name, now);

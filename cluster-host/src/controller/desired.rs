@@ -178,12 +178,13 @@ impl DesiredState {
         Ok(desired)
     }
 
-    /// Whether a connector attaches to the local node.
+    /// Whether any connector [attaches](DesiredConnector::attaches) to the local node.
     pub(crate) fn attaches(&self) -> bool {
         self.connectors.iter().any(DesiredConnector::attaches)
     }
 
-    /// Returns a fingerprint of each topology's source.
+    /// Returns a fingerprint of each topology's strategy and config, so that the next daemon can tell whether
+    /// the saved members came from the same source.
     pub(crate) fn sources(&self) -> Sources {
         self.topologies.iter().map(|(name, topology)| (name.clone(), topology.fingerprint())).collect()
     }
@@ -294,7 +295,9 @@ impl DesiredTopology {
     /// Returns the topology as the failure detector's discovery needs it.
     pub(super) fn discovery(&self) -> DiscoveryOptions {
         let config = &self.config;
-        // Gossip's other options, such as a rotated secret, and the order of its seeds don't make another cluster.
+        // When `seeds_id` changes, the daemon assumes that it's in another cluster, and discards its saved
+        // members. So the ID leaves out gossip's other options, such as a rotated secret, and the order of
+        // its seeds.
         let mut unicast = config.unicast();
         unicast.sort();
         DiscoveryOptions {
@@ -378,7 +381,8 @@ impl DesiredConnector {
         }
     }
 
-    /// Whether the connector attaches to the local node, and reports its state.
+    /// Whether the connector attaches to the local node: it stays connected to that node and reports whether
+    /// it's running, as `erlang` does.
     pub(crate) fn attaches(&self) -> bool {
         self.offer.as_ref().is_some_and(|offer| offer.tracks_local_node)
     }

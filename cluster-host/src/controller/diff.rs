@@ -128,7 +128,8 @@ pub(super) struct PendingRemoval {
     pub(super) deadline: Instant,
 }
 
-/// How one topology differs. Each variant corresponds to a field of [`ConfigDiff`].
+/// How one topology differs. Each variant corresponds to a field of [`ConfigDiff`]: `Source` to `changed`,
+/// `None` to `unchanged`, and the others to the field of the same name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopologyChange {
     Added,

@@ -20,7 +20,8 @@ use super::{
 /// How long a strategy gets to produce its first result.
 const PREVIEW_MAX: Duration = Duration::from_secs(10);
 
-/// Runs the strategies of all new and changed topologies concurrently, and returns what each would change.
+/// Returns which nodes would join or leave each new, changed or removed topology. The strategies of the new
+/// and changed ones run concurrently.
 pub(crate) async fn dry_run(
     desired: &DesiredState,
     diff: &ConfigDiff,

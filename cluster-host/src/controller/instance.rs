@@ -1,4 +1,7 @@
-//! Supervises one strategy or connector: starts it, and restarts it when it exits.
+//! Supervises one *instance*, a running strategy or connector: starts it, and restarts it when it exits.
+//!
+//! A plugin can still send events after it has been replaced. So each start gets a serial number, which lets
+//! the controller tell those from the current plugin's events.
 
 use std::{
     sync::Arc,
@@ -34,14 +37,15 @@ pub(crate) struct SupervisedInstance {
 
 #[derive(Debug)]
 enum InstanceState {
-    /// Starts at `due`.
+    /// Not running, because it's new or is waiting to be restarted. It starts at `due`.
     Waiting { due: Instant },
-    /// Runs until it exits.
+    /// The plugin is running, and the controller handles its events.
     Running { plugin: InstanceHandle, callbacks: Arc<InstanceCallbacks> },
-    /// Has been asked to stop so that it can be replaced. The replacement starts when it exits, or at
-    /// `until`.
+    /// The plugin has been asked to stop so that it can be replaced, and only its exit still matters. The
+    /// replacement starts then, or at `until` at the latest.
     Stopping { plugin: InstanceHandle, until: Instant },
-    /// Stays stopped, unless a reload revives it.
+    /// Not running, and no start is planned, unless a reload revives it. `given_up` means that it failed, and
+    /// the policy allows no further restart.
     Ended { given_up: bool },
 }
 
@@ -61,12 +65,12 @@ impl SupervisedInstance {
         }
     }
 
-    /// Whether this is the running start, whose events count.
+    /// Whether `start` is the serial number of the running plugin. Events from any other start are stale.
     pub(crate) fn is_current(&self, start: u64) -> bool {
         self.start == start && matches!(self.state, InstanceState::Running { .. })
     }
 
-    /// Whether this start has yet to exit.
+    /// Like [`Self::is_current`], but also true while the plugin is stopping to be replaced.
     pub(crate) fn is_live(&self, start: u64) -> bool {
         self.start == start && self.is_running()
     }
@@ -76,7 +80,7 @@ impl SupervisedInstance {
         matches!(self.state, InstanceState::Running { .. } | InstanceState::Stopping { .. })
     }
 
-    /// Whether we have stopped restarting the instance because it failed too often.
+    /// Whether the instance has failed, and its policy allows no further restart.
     pub(crate) fn has_given_up(&self) -> bool {
         matches!(self.state, InstanceState::Ended { given_up: true })
     }

@@ -1,7 +1,12 @@
 //! Tracks the local node's identity, and whether it's running.
 //!
-//! A connector that attaches to the local node reports both. Without one, the node is whatever the
-//! configuration describes, and it's up for as long as the daemon runs and its check passes.
+//! Some connectors, such as `erlang`, *attach* to the local node: they stay connected to it, and report both.
+//! Without one, the node is whatever the configuration describes, and it's up for as long as the daemon runs
+//! and its [check](super::check) passes.
+//!
+//! The tracker also has the node's roles, and its *drain*: a request to show the node as leaving, so that
+//! traffic moves away. A drain ends when the application restarts, unless an operator *holds* it for
+//! maintenance. See `docs/guides/services.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,7 +57,7 @@ pub(crate) struct LocalNodeTracker {
     /// Whether the process that started the daemon has stopped sending keep-alives.
     is_parent_frozen: bool,
     run: Run,
-    /// Whether the daemon has announced that the node is leaving.
+    /// Whether the daemon has announced the node's leave, although the application may keep running.
     has_left: bool,
     /// How many drains have been requested so far.
     drains: u64,
@@ -65,34 +70,39 @@ pub(crate) struct LocalNodeTracker {
     awaited: BTreeSet<ConnectorId>,
 }
 
-/// Where the application is in its current run. A drain only lasts for one run, unless it's held.
+/// Whether the application is running, as far as we have seen. This is how we notice a restart, which ends a
+/// drain that isn't held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Run {
-    /// No check or connector has shown the application yet. Its first start leads to `Running`.
+    /// Neither the current check nor a connector has seen the application running, so a failure doesn't prove
+    /// that it exited. Seeing it leads to `Running`, and leaves a drain in place.
     Unseen,
-    /// Its exit leads to `Ended`.
+    /// The application has been seen running, and hasn't exited since. It may still be failing its check.
     Running,
-    /// Its next start leads to `Running`, and ends the drain.
+    /// The application was running, and has exited. Its next start is a restart, which ends the drain.
     Ended,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RoleState {
-    /// The node had the role before the daemon restarted. Other daemons keep their last description until the
-    /// check has a result, so the role is neither lost nor claimed without evidence.
+    /// The node had the role before the daemon restarted, and its check has no result yet. Until it does, the
+    /// other daemons keep their last description of the node, so the role is neither lost nor claimed without
+    /// evidence.
     Awaited,
+    /// The node has the role, and announces it.
     Held,
+    /// The role is configured, but the node doesn't have it.
     Lacking,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum CheckState {
+    /// There is no health check, so it can't take the node down.
     Unconfigured,
     /// The check has no result yet. Until it does, a node that was up before the daemon restarted is still
     /// shown as up.
-    Pending {
-        was_up: bool,
-    },
+    Pending { was_up: bool },
+    /// The check's latest result.
     Done(CheckResult),
 }
 
@@ -161,7 +171,8 @@ impl LocalNodeTracker {
             // Without a configured check, the checker only watches the sockets.
             CheckEvent::Result(_) if !is_configured => {}
             CheckEvent::Result(result) => self.check = CheckState::Done(result),
-            // A connector has better evidence of a restart: the incarnation.
+            // The remaining events only serve to detect a restart. An attached connector has better evidence
+            // of that: the incarnation.
             _ if self.is_expected() => {}
             CheckEvent::Sockets(sockets) => self.sockets = sockets,
             CheckEvent::Ended => self.handle_end(),
@@ -218,7 +229,8 @@ impl LocalNodeTracker {
         self.run = Run::Running;
     }
 
-    /// Records that the node is leaving, in case the next daemon would otherwise resume this incarnation.
+    /// Records that the node has left, so that the next daemon doesn't resume an incarnation that the others
+    /// have seen leave. That only matters if the application can outlive the daemon.
     pub(super) fn leave(&mut self) {
         self.has_left = self.is_sidecar && self.outlives_daemon();
     }
@@ -444,8 +456,9 @@ impl LocalNodeTracker {
     /// daemon, is about to exit, or is failing its check.
     pub(crate) fn stop_reason(&self) -> StopReason {
         let ends_with_daemon = self.local.present && !self.outlives_daemon();
-        // A held node stays visible, with its reason. A node whose connections outlive the daemon would lose
-        // them by leaving, and makes no new ones while it drains anyway.
+        // A draining node is normally about to exit, so it leaves, with two exceptions. A held node should
+        // stay visible, with its reason. And a node whose connections outlive the daemon would lose them by
+        // leaving, while it makes no new ones during the drain anyway.
         let is_about_to_end = self.local.leaving && self.hold.is_none() && !self.has_lasting_connections();
         if ends_with_daemon || is_about_to_end || self.local.failure.is_some() {
             StopReason::Leave
@@ -496,7 +509,8 @@ impl LocalNodeTracker {
         let set = self.overrides.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
         self.local.attributes = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
 
-        // Between two holders of a role, a leftover tag with its name would answer in their place.
+        // Hide tags that are named like a role. Clients look both up by the same name, so during a failover
+        // they would get the tagged node, although nobody holds the role.
         if let Some(tags) = self.local.attributes.get_mut(TAGS_ATTRIBUTE) {
             let is_role = |tag: &str| self.roles.keys().any(|role| role.eq_ignore_ascii_case(tag.trim()));
             *tags = Vec::from_iter(tags.split(',').filter(|tag| !is_role(tag))).join(",");

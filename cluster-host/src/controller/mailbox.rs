@@ -1,7 +1,8 @@
 //! The queue of plugin events waiting for the controller.
 //!
-//! Plugins call in from their own threads, and never block. Reports stay in order, and none supersedes
-//! another: even a complete list doesn't repeat that a node has left.
+//! Plugins call in from their own threads, and never block. A strategy's reports stay in order, and none is
+//! dropped in favor of a later one. Even a complete list can't replace an earlier report, because it only
+//! shows that a node is missing, and not that it has left.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -17,7 +18,7 @@ use super::{restart::ExitReason, spec::EventSource};
 /// How many nodes may wait in one topology's reports. A report that doesn't fit is refused, unless it's the
 /// only one.
 pub(crate) const PENDING_NODES_MAX: usize = 200_000;
-/// How many other events may wait. Beyond that, connection changes are dropped.
+/// How many other events may wait. Beyond that, connection changes and lists of connections are dropped.
 pub(crate) const PENDING_EVENTS_MAX: usize = 200_000;
 
 /// An event from an instance. Node reports have their own queue.

@@ -31,7 +31,8 @@ impl Controller {
             self.membership.handle_seed_event(&topology, event, clock::now());
         }
 
-        // Only pass the news on if it changed something here, or it would circulate forever.
+        // An operator has removed these members at another daemon. Only relay that if it changed something
+        // here, or the message would circulate forever.
         for name in results.forgotten {
             if !self.membership.forget(&name, clock::now()).is_empty()
                 && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
@@ -51,8 +52,8 @@ impl Controller {
         }
     }
 
-    /// Carries out an effect. With `disconnect_after`, dialing an Erlang node needs the guard's permission
-    /// first.
+    /// Carries out one of the membership's requests to a connector. With `disconnect_after`, dialing an
+    /// Erlang node first needs permission from the [guard](cluster_detector::Guard).
     pub(super) fn execute(&mut self, effect: Effect) {
         let guard = self.detector.as_mut().and_then(FailureDetector::guard);
         let is_stdio =
@@ -107,8 +108,9 @@ impl Controller {
     }
 }
 
-/// Waits for either one, but gives the roles priority. After a pause, the detector must not answer the queued
-/// pings with roles that may have moved.
+/// Waits for a role event or for the detector's results, but gives the roles priority. After the daemon was
+/// paused, it must withdraw its roles first, or the detector would answer the queued pings with roles that
+/// may have moved.
 pub(super) async fn roles_or_detector(
     roles: &mut Option<RoleChecker>,
     detector: &mut Option<FailureDetector>,

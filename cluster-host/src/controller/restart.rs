@@ -62,7 +62,7 @@ pub(crate) struct RestartTracker {
     failures: u32,
     /// When the restarts within `max_seconds` happened.
     recent: VecDeque<Instant>,
-    /// Restarts since the daemon started.
+    /// Restarts since the instance was added, or was last replaced by a reload.
     pub(crate) count: u32,
 }
 

@@ -1,4 +1,4 @@
-//! Finds the endpoints of a service or of a node name, and resolves their addresses.
+//! Finds the endpoints for a service or node name, and resolves their addresses.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -6,10 +6,10 @@ use cluster_core::{Instances, Member, NodeName, Now, Selected, Snapshot};
 
 use super::hosts::Hosts;
 
-/// Time for the first lookup of the host name of a member.
+/// How long the first lookup of a member's host name may take.
 const FIRST_LOOKUP_MAX: Duration = Duration::from_secs(1);
 
-/// The members at one time.
+/// The members at one point in time.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Directory<'a> {
     pub(super) snapshot: &'a Snapshot,
@@ -17,7 +17,7 @@ pub(super) struct Directory<'a> {
     pub(super) now: Now,
 }
 
-/// Result of a search.
+/// The result of a search.
 #[derive(Debug)]
 pub(super) enum Found<'a> {
     /// There is at least one endpoint, and each has an address.
@@ -43,8 +43,8 @@ impl<'a> Directory<'a> {
         })
     }
 
-    /// Finds the members whose name is this label, or begins with it before the `@`. In a label, each character other
-    /// than a letter or a digit is a hyphen.
+    /// Finds the members whose name, or the part of it before the `@`, matches this label. In a label, a hyphen stands
+    /// for any character other than a letter or digit.
     pub(super) fn node(self, label: &str) -> Found<'a> {
         let fold = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
         let is_label = |name: &str| name.chars().map(fold).eq(label.chars().map(fold));
@@ -54,7 +54,7 @@ impl<'a> Directory<'a> {
         }))
     }
 
-    /// Returns a number that changes with the endpoints of any service, and with their attributes.
+    /// Returns a hash that changes whenever any service's endpoints or their attributes do.
     pub(super) fn fingerprint(self) -> u32 {
         let mut hash = crc32fast::Hasher::new();
         for service in self.snapshot.services() {
@@ -76,7 +76,8 @@ impl<'a> Directory<'a> {
         let resolved =
             endpoints.iter().map(|(it, at)| Instance { name: &it.name, addresses: self.hosts.resolve(at) });
         let resolved = Vec::from_iter(resolved.filter(|instance| !instance.addresses.is_empty()));
-        // An answer may lack a new member while its host name is resolved. An older member was in earlier answers.
+        // An answer may omit a new member whose host name is still being resolved, but not an older member, which was
+        // in earlier answers.
         let is_missed = |member: &Member| {
             member.since + FIRST_LOOKUP_MAX <= self.now.wall && self.hosts.is_awaited(member)
         };

@@ -1,4 +1,4 @@
-//! Entry point of `make fuzz`.
+//! The entry point for `make fuzz`.
 
 use std::sync::{Arc, LazyLock};
 
@@ -13,7 +13,7 @@ use super::{
     server::QUERY_BYTES_MAX,
 };
 
-/// Members of the service `web`. Their records do not fit in 512 bytes.
+/// Members of the `web` service, whose records don't fit in 512 bytes.
 static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
     let member = |number| {
         let member = json!({
@@ -27,7 +27,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
     Snapshot { members: members.collect(), ..Snapshot::default() }
 });
 
-/// Answers a query in the domain `consul`. The response must be valid, and fit the size that the client accepts.
+/// Answers a query in the `consul` domain. The response must be valid, and fit the size that the client accepts.
 pub fn query(input: &[u8]) {
     let query = &input[..input.len().min(QUERY_BYTES_MAX)];
     let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: crate::clock::now() };

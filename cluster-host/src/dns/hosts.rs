@@ -1,4 +1,4 @@
-//! Addresses of the members. Host names are resolved in advance, because a proxy sends all its queries to this
+//! The members' IP addresses. Host names are resolved ahead of time, because a proxy sends all its queries to this
 //! server, and a query must not wait for another server.
 
 use std::{
@@ -14,25 +14,25 @@ use tracing::{info, warn};
 
 use crate::{net::host_and_port, status::Counters};
 
-/// Time between two lookups of a host name.
+/// How often to look up a host name again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of concurrent lookups. Each occupies a thread.
 const LOOKUPS_MAX: usize = 8;
 
-/// Results of the lookups, by host name.
+/// Lookup results by host name.
 #[derive(Debug, Default)]
 pub(super) struct Hosts(Mutex<BTreeMap<String, Resolved>>);
 
 #[derive(Debug, Default)]
 struct Resolved {
-    /// Addresses of the last success, those of IPv4 first.
+    /// The addresses from the last successful lookup, IPv4 first.
     addresses: Vec<IpAddr>,
-    /// Whether the last lookup has failed.
+    /// Whether the last lookup failed.
     is_failing: bool,
 }
 
 impl Hosts {
-    /// Returns the IP addresses of some addresses, in their order. An address without a port has the port 0.
+    /// Resolves addresses to socket addresses, preserving their order. A missing port becomes 0.
     pub(super) fn resolve(&self, texts: &[&str]) -> Vec<SocketAddr> {
         let mut addresses = Vec::new();
         for (host, port) in texts.iter().map(|text| host_and_port(text)) {
@@ -51,12 +51,12 @@ impl Hosts {
         addresses
     }
 
-    /// Whether a member has no address only because a first lookup has not ended.
+    /// Whether a member lacks an address only because its first lookup hasn't finished.
     pub(super) fn is_awaited(&self, member: &Member) -> bool {
         hosts(member).all(|host| host.parse::<IpAddr>().is_err() && !self.lock().contains_key(host))
     }
 
-    /// Resolves the host names of the members until the log ends. After a failure, the last addresses stay.
+    /// Keeps the members' host names resolved until the log closes. A failed lookup keeps the last addresses.
     pub(super) async fn follow(&self, log: &EventLog, counters: &Counters) {
         let (mut events, mut refresh) = (log.subscribe(Start::Now), interval(REFRESH_INTERVAL));
         let (mut names, mut running, mut waiting) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
@@ -78,7 +78,7 @@ impl Hosts {
                     self.set(&name, addresses);
                 }
             }
-            // New names are at the end.
+            // New names are at the end, so they are looked up first.
             while running.len() < LOOKUPS_MAX
                 && let Some(name) = waiting.pop()
             {

@@ -5,7 +5,8 @@
 //!                                                  └──────► Hosts (addresses of host names)
 //! ```
 //!
-//! **Invariant:** a client cannot delay the membership. The server has a thread of its own, and only reads snapshots.
+//! **Invariant:** a client cannot hold up membership changes. The server runs on its own thread, and only reads
+//! snapshots.
 
 mod directory;
 #[cfg(fuzzing)]

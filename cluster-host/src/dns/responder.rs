@@ -25,17 +25,17 @@ use super::{
 };
 use crate::{config::DnsConfig, status::counters::QueryResult};
 
-/// Size of the record OPT without options, and of the smallest other record.
+/// The size of an OPT record without options, and of the smallest other record.
 const OPT_BYTES: u16 = 11;
 const RECORD_BYTES_MIN: u16 = 16;
 
-/// Way of a query, which limits the size of its response.
+/// How the query arrived, which limits the size of the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
     Tcp,
     /// UDP from this machine.
     LocalUdp,
-    /// UDP from another machine. Its address may be forged, so that a large response floods a third machine.
+    /// UDP from another machine. The source address may be spoofed to flood a third machine with large responses.
     RemoteUdp,
 }
 
@@ -61,7 +61,7 @@ impl Responder {
         })
     }
 
-    /// Returns the result of a query, and the response. Bytes without the header of a query have no response.
+    /// Returns a query's result and its response. Anything that lacks a query header gets no response.
     pub(super) fn respond(
         &self,
         bytes: &[u8],
@@ -92,7 +92,7 @@ impl Responder {
             None => ResponseCode::FormErr,
             // RFC 6891, section 6.1.3.
             Some((_, 1..)) => ResponseCode::BADVERS,
-            // One more record than fits shows that the response is truncated.
+            // Ask for one more record than can fit, so that truncation is detected.
             Some((query, _)) => {
                 self.answer(query, directory, usize::from(bytes_max / RECORD_BYTES_MIN) + 1, &mut response)
             }
@@ -132,7 +132,8 @@ impl Responder {
         let name = Vec::from_iter(labels.map(String::from_utf8_lossy)).join(".").to_ascii_lowercase();
         let found = match QuerySubject::parse(&name) {
             None => Some(Found::Nothing),
-            // `PgBouncer` takes a name without its first label for the zone, and resolves it when the serial changes.
+            // `PgBouncer` treats a name minus its first label as the zone, and resolves it again when the serial
+            // changes.
             Some(QuerySubject::Apex | QuerySubject::Parent | QuerySubject::Service(_))
                 if query.query_type == RecordType::SOA =>
             {
@@ -165,12 +166,13 @@ impl Responder {
             None => ResponseCode::NoError,
         };
         response.metadata.authoritative = true;
-        // Without this record, resolvers choose how long they keep a negative answer (RFC 2308, section 5).
+        // Without this record, resolvers decide for themselves how long to cache a negative answer (RFC 2308, section
+        // 5).
         response.authorities.extend(response.answers.is_empty().then(|| self.soa(&self.domain, 1)));
         code
     }
 
-    /// Adds one record for each instance, in a random order.
+    /// Adds one record per instance, in random order.
     fn add_instances(
         &self,
         query: &Query,
@@ -187,7 +189,7 @@ impl Responder {
                 instance.addresses.iter().map(SocketAddr::ip).find(|ip| is_of_type(*ip, query.query_type));
             Some(SocketAddr::new(ip?, 0))
         };
-        // A set of records has no duplicates (RFC 2181, section 5).
+        // A record set must not contain duplicates (RFC 2181, section 5).
         let mut addresses = Vec::from_iter(BTreeSet::from_iter(instances.iter().filter_map(address)));
         fastrand::shuffle(&mut addresses);
         for address in addresses.into_iter().take(records_max) {
@@ -200,7 +202,7 @@ impl Responder {
             {
                 // `HAProxy` 2.6 uses an additional record for one server only, so instances on one machine repeat it.
                 response.additionals.push(address_record(&target, address.ip()));
-                // `HAProxy` sends nothing to a server with the weight 0.
+                // `HAProxy` sends nothing to a server with weight 0.
                 let srv = SRV::new(1, 1, address.port(), target);
                 response.answers.push(Record::from_rdata(query.name.clone(), 0, RData::SRV(srv)));
             }
@@ -218,14 +220,14 @@ impl Responder {
         })
     }
 
-    /// Returns the record SOA. Its timers have no effect, because there are no secondary servers.
+    /// Returns the SOA record. Its timers have no effect, because there are no secondary servers.
     fn soa(&self, name: &Name, serial: u32) -> Record {
         let soa = SOA::new(self.domain.clone(), self.domain.clone(), serial, 3_600, 600, 86_400, 0);
         Record::from_rdata(name.clone(), 0, RData::SOA(soa))
     }
 }
 
-/// Whether an address answers a query. ANY may receive a part of the records (RFC 8482, section 4.1).
+/// Whether an address matches the query type. ANY may be answered with a subset of the records (RFC 8482, section 4.1).
 fn is_of_type(ip: IpAddr, kind: RecordType) -> bool {
     matches!(
         (ip, kind),
@@ -237,14 +239,16 @@ fn address_record(name: &Name, ip: IpAddr) -> Record {
     Record::from_rdata(name.clone(), 0, ip.into())
 }
 
-/// Encodes a response with as many answers as fit. The additional records are left out first, which is no truncation
-/// (RFC 2181, section 9). By TCP, the flag is never set, because the client could not get more.
+/// Encodes a response with as many answers as fit.
+///
+/// Additional records are dropped first, which doesn't count as truncation (RFC 2181, section 9). Over TCP, the
+/// truncation flag is never set, because the client has no way to get more.
 fn encode(response: &mut Message, bytes_max: u16, transport: Transport) -> Result<Vec<u8>, ProtoError> {
     let edns = response.edns.take();
     let mut trial = Vec::new();
     let mut encoder = BinEncoder::new(&mut trial);
     encoder.set_max_size(bytes_max - if edns.is_some() { OPT_BYTES } else { 0 });
-    // The encoder of `hickory-proto` logs a warning for this code without EDNS.
+    // `hickory-proto`'s encoder logs a warning for this code without EDNS.
     let code = std::mem::replace(&mut response.metadata.response_code, ResponseCode::NoError);
     response.emit(&mut encoder)?;
     let Header { metadata, counts } = Header::from_bytes(&trial)?;

@@ -1,20 +1,22 @@
-//! Serial of the SOA records. `PgBouncer` 1.18 ignores a serial that does not rise (RFC 1982), also after a restart of the
-//! daemon. So it is the second in which a change was noticed.
+//! The SOA serial. `PgBouncer` 1.18 ignores a serial that doesn't increase (RFC 1982), even across a daemon restart, so
+//! the serial is the second in which a change was noticed.
 
 use std::time::{Duration, SystemTime};
 
-/// The year 2020. `PgBouncer` needs a first serial below 2^31, which a Unix time exceeds in 2038.
+/// The year 2020. `PgBouncer` needs a first serial below 2^31, which Unix time exceeds in 2038.
 const EPOCH: Duration = Duration::from_hours(18_262 * 24);
 
 #[derive(Debug, Default)]
 pub(super) struct Serial {
     value: u32,
-    /// Fingerprint of the endpoints. The first value has none, because the previous daemon may have used it too.
+    /// The endpoints' fingerprint. The initial value has none, because the previous daemon may have used that value
+    /// too.
     fingerprint: Option<u32>,
 }
 
 impl Serial {
-    /// Returns the serial for the endpoints with this fingerprint. A second change within a second waits for the next one.
+    /// Returns the serial for the endpoints with this fingerprint. It changes at most once per second, so a further
+    /// change has to wait for the next second.
     pub(super) fn update(&mut self, fingerprint: u32, now: SystemTime) -> u32 {
         let elapsed = now.duration_since(SystemTime::UNIX_EPOCH + EPOCH).unwrap_or_default();
         let second = u32::try_from(elapsed.as_secs()).unwrap_or(u32::MAX);

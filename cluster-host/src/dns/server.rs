@@ -1,4 +1,4 @@
-//! Sockets of the DNS interface. `docs/internals/decisions.md` explains why they are not those of `hickory-server`.
+//! The DNS interface's sockets. `docs/internals/decisions.md` explains why they don't come from `hickory-server`.
 
 use std::{
     collections::VecDeque,
@@ -30,16 +30,16 @@ use crate::{
     status::{Counters, counters::QueryResult},
 };
 
-/// Size of the largest query that is read. A name has at most 255 bytes.
+/// The largest query that is read. A name has at most 255 bytes.
 pub(super) const QUERY_BYTES_MAX: usize = 1_232;
-/// Maximum number of TCP connections. A further one replaces the oldest, so idle clients cannot keep others out.
+/// The TCP connection limit. A new connection evicts the oldest, so idle clients can't lock others out.
 const CONNECTIONS_MAX: usize = 128;
-/// Time for the next query of a connection and its response (RFC 7766, section 6.2.3).
+/// The timeout for a connection's next query and its response (RFC 7766, section 6.2.3).
 const IDLE_MAX: Duration = Duration::from_secs(10);
-/// Wait after an error of a socket, such as too many open files.
+/// How long to pause after a socket error, such as too many open files.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
 
-/// Open sockets of the DNS interface.
+/// The DNS interface's bound sockets.
 #[derive(Debug)]
 pub(crate) struct DnsServer {
     udp: net::UdpSocket,
@@ -63,7 +63,7 @@ impl DnsServer {
         Ok(Self { udp, tcp, responder })
     }
 
-    /// Answers queries on a new thread, until `stopped` is ready.
+    /// Answers queries on a new thread until `stopped` completes.
     pub(crate) async fn serve(
         self,
         log: EventLog,
@@ -77,7 +77,7 @@ impl DnsServer {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let result = runtime.block_on(async {
                 let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
-                // Each task has its own share of the thread, so a flood of one kind does not stop the others.
+                // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.
                 let (for_udp, for_tcp) = (Arc::clone(&shared), Arc::clone(&shared));
                 let tasks = [tokio::spawn(serve_udp(udp, for_udp)), tokio::spawn(serve_tcp(tcp, for_tcp))];
                 tokio::select! {
@@ -90,7 +90,7 @@ impl DnsServer {
                 }
                 Ok(())
             });
-            // A lookup of a host name may still hang.
+            // Don't wait for host name lookups, which may be hanging.
             runtime.shutdown_background();
             result
         };
@@ -154,12 +154,12 @@ async fn serve_tcp(listener: TcpListener, shared: Arc<ServerState>) {
                 timeout(IDLE_MAX, exchange(&mut stream, &shared)).await??;
             }
         }));
-        // The connection can answer its query before further ones replace it.
+        // Let the connection answer its query before newer ones evict it.
         yield_now().await;
     }
 }
 
-/// Answers one query of a connection. Each message follows its length (RFC 1035, section 4.2.2).
+/// Answers one query on a connection. Each message is prefixed with its length (RFC 1035, section 4.2.2).
 async fn exchange(stream: &mut TcpStream, shared: &ServerState) -> io::Result<()> {
     let mut buffer = [0; QUERY_BYTES_MAX];
     let query = buffer.get_mut(..stream.read_u16().await?.into()).unwrap_or_default();

@@ -1,26 +1,27 @@
-//! Names in the domain. They are those of [Consul](https://developer.hashicorp.com/consul/docs/reference/dns).
+//! Names in the domain. They follow [Consul](https://developer.hashicorp.com/consul/docs/reference/dns).
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The thing that a name stands for.
+/// What a queried name refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum QuerySubject {
     /// The domain itself.
     Apex,
     /// A name that only has other names below it. NXDOMAIN would deny those too (RFC 8020).
     Parent,
-    /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`. `TAG.NAME.service` and `_NAME._TAG.service` have `TAG.NAME`.
+    /// `NAME.service`, `_NAME._tcp.service` or `_NAME._tcp`. `TAG.NAME.service` and `_NAME._TAG.service` yield
+    /// `TAG.NAME`.
     Service(String),
     /// `NAME.peers`, which Consul doesn't have.
     Peers(String),
     /// `NAME.node`.
     Node(String),
-    /// `HEX.addr`, the target of an SRV record. It needs no member, so it resolves while the members are unknown.
+    /// `HEX.addr`, the target of an SRV record. It needs no member, so it resolves even while the members are unknown.
     Address(IpAddr),
 }
 
 impl QuerySubject {
-    /// Reads the part of a name before the domain, in lower case. Returns `None` for any other form.
+    /// Parses the lower-case part of a name before the domain. Returns `None` if it has none of these forms.
     pub(super) fn parse(name: &str) -> Option<Self> {
         let of_rfc_2782 = name.strip_suffix("._tcp.service").or_else(|| name.strip_suffix("._tcp"));
         if let Some(service) = of_rfc_2782 {
@@ -50,7 +51,7 @@ impl QuerySubject {
     }
 }
 
-/// Returns the first label of the name of [`QuerySubject::Address`].
+/// Returns the first label of a [`QuerySubject::Address`] name.
 pub(super) fn address_label(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => format!("{:08x}", u32::from(ip)),

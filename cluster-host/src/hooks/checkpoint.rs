@@ -1,4 +1,4 @@
-//! The saved position of a hook: one line in the file `NAME.cursor`.
+//! A hook's saved position: one line in the file `NAME.cursor`.
 
 use std::{
     fs::{DirBuilder, File},
@@ -12,29 +12,29 @@ use cluster_core::{Cursor, Epoch};
 
 use crate::{clock, io::atomic_file::atomic_write};
 
-/// Directory of the files, in the state directory.
+/// The subdirectory of the state directory that holds the files.
 const DIRECTORY: &str = "hooks";
-/// Shortest time between two writes. After a crash, the events since the last write are repeated.
+/// The minimum interval between writes. After a crash, events since the last write are delivered again.
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_millis(200);
-/// Time from a failed write to the next attempt.
+/// How long to wait before retrying a failed write.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// Number of events that the filter may skip before the position is saved.
+/// How many events the filter may skip before the position is saved.
 const SKIPPED_MAX: u64 = 1_024;
 const FILE_BYTES_MAX: u64 = 64;
 
-/// Saves the position of a hook, and reads it after a restart.
+/// Saves a hook's position, and reads it back after a restart.
 #[derive(Debug, Default)]
 pub(super) struct Checkpoint {
     /// `None` without a state directory.
     file: Option<PathBuf>,
     saved: Option<Cursor>,
-    /// Earliest time of the next write.
+    /// When the next write is allowed.
     next_save: Option<Instant>,
     /// Whether an event was delivered since the last write.
     has_delivered: bool,
 }
 
-/// Position at which a hook continues.
+/// Where a hook resumes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ResumeFrom {
     /// The hook is new.
@@ -63,7 +63,7 @@ impl Checkpoint {
         }
     }
 
-    /// Creates the file of a new hook, before the next event is published.
+    /// Creates a new hook's file, before the next event is published.
     pub(super) fn create(&mut self, cursor: Cursor) -> Result<(), String> {
         let Some(file) = &self.file else { return Ok(()) };
         let directory = file.parent().unwrap_or(file);
@@ -93,7 +93,7 @@ impl Checkpoint {
         (self.file.is_some() && is_outdated).then(|| self.next_save.unwrap_or_else(|| clock::now().instant))
     }
 
-    /// Writes the position, on another thread. After an error, the file is unchanged.
+    /// Writes the position on a blocking thread. On error, the file is left unchanged.
     pub(super) async fn save(&mut self, cursor: Cursor) -> Result<(), String> {
         if self.saved == Some(cursor) {
             return Ok(());

@@ -9,28 +9,28 @@ use cluster_core::{Cursor, Event, NodeName, Reason, ReasonCode, Rfc3339, Snapsho
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
-/// Type of the event that replaces events which the log no longer has.
+/// The event type that replaces events which the log no longer has.
 pub(super) const RESYNC: &str = "resync";
-/// Limit of a reason in a variable. The JSON has the complete reason.
+/// The length limit for a reason in an environment variable. The JSON has the full reason.
 const VARIABLE_CHARS_MAX: usize = 1_000;
-/// Characters that a URI may not have in one segment of its path.
+/// The characters to escape in a URI path segment.
 const RESERVED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@').remove(b':');
 
 /// One event for a hook.
 #[derive(Debug)]
 pub(super) struct CloudEvent {
-    /// Position of the hook after the delivery.
+    /// The hook's position once the event is delivered.
     pub(super) cursor: Cursor,
-    /// Kind of the event, such as `node_up`, or [`RESYNC`].
+    /// The event kind, such as `node_up`, or [`RESYNC`].
     pub(super) kind: &'static str,
     /// The JSON document.
     pub(super) body: Bytes,
-    /// Environment variables of a command.
+    /// Environment variables for a command.
     pub(super) variables: Vec<(&'static str, String)>,
 }
 
-/// Cluster and node that an event comes from.
+/// The cluster and node that an event comes from.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EventOrigin<'a> {
     pub(super) cluster: &'a str,
@@ -62,7 +62,7 @@ struct EventAttributes<'a> {
 }
 
 impl CloudEvent {
-    /// Creates the document of an event.
+    /// Creates the document for an event.
     pub(super) fn new(
         cursor: Cursor,
         event: &Event,
@@ -82,7 +82,7 @@ impl CloudEvent {
         attributes.into_event(EventMessage::new(cursor.epoch, event), &variables)
     }
 
-    /// Creates the document that replaces missed events. It has all members.
+    /// Creates the document that replaces missed events. It lists all members.
     pub(super) fn resync(
         cursor: Cursor,
         snapshot: &Snapshot,
@@ -104,7 +104,7 @@ impl EventAttributes<'_> {
         details: &[(&'static str, Option<&str>)],
     ) -> Result<CloudEvent, serde_json::Error> {
         let Self { cursor, kind, origin, subject, time } = self;
-        // A receiver that skips known ids must not skip a resync at the revision of an event.
+        // A resync needs its own id, or a receiver that deduplicates by id would skip one at an event's revision.
         let id = if kind == RESYNC { format!("{cursor}:{RESYNC}") } else { cursor.to_string() };
         let mut variables = vec![
             ("CLUSTER_EVENT", kind.to_owned()),
@@ -128,7 +128,7 @@ impl EventAttributes<'_> {
     }
 }
 
-/// Returns a value without control characters. A reason may contain text from other machines.
+/// Replaces control characters and limits the length, because a reason may contain text from other machines.
 fn variable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(VARIABLE_CHARS_MAX).collect()
 }

@@ -1,4 +1,4 @@
-//! Delivery of an event: a command that is run, or a URL that receives a POST request.
+//! Delivers an event by running a command or sending a POST request.
 
 use std::{fmt, time::Duration};
 
@@ -30,7 +30,7 @@ pub(super) enum DeliveryError {
 }
 
 impl DeliveryError {
-    /// Returns the delay that the server requires before the next request.
+    /// Returns how long the server has asked us to wait before retrying.
     pub(super) fn retry_after(&self) -> Duration {
         match self {
             Self::Http(error) => error.retry_after().unwrap_or_default(),
@@ -47,7 +47,7 @@ impl Action {
         }
     }
 
-    /// Attempts to deliver an event once. A command also receives the address of the `api`, unless it has its own.
+    /// Makes one delivery attempt. A command is also given the `api` address, unless its `env` sets one.
     pub(super) async fn deliver(
         &self,
         event: &CloudEvent,
@@ -68,7 +68,7 @@ impl Action {
                 Ok(())
             }
             Self::Post(http, url) => {
-                // The id of an event makes repetitions harmless, so the client may reuse its connection.
+                // The event id makes duplicates harmless, so the client may reuse its connection.
                 let request = http.post(url).body(CONTENT_TYPE, event.body.clone()).repeatable();
                 request.send().await?;
                 Ok(())
@@ -78,12 +78,12 @@ impl Action {
 }
 
 impl fmt::Display for Action {
-    /// Writes no arguments, no path and no query: they may contain secrets.
+    /// Omits the arguments, path and query, which may contain secrets.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Command(config) => {
                 let program = config.command.iter().flatten().next().map_or("", String::as_str);
-                // What follows a space may be arguments that were written into the same item, and they can be secret.
+                // What follows a space may be arguments that were written into the same item, and those can be secret.
                 match program.split_once(char::is_whitespace) {
                     Some((first, _)) => write!(f, "command \"{first} …\""),
                     None => write!(f, "command {program:?}"),

@@ -1,4 +1,4 @@
-//! The filters of a hook: kinds of events, topologies and names of nodes.
+//! A hook's filters: by event kind, topology and node name.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -7,7 +7,7 @@ use wildmatch::WildMatch;
 
 use crate::config::HookConfig;
 
-/// An event must match each filter that is set.
+/// An event must match every filter that is set.
 #[derive(Debug)]
 pub(super) struct Filter {
     events: Option<Vec<EventKind>>,
@@ -26,8 +26,10 @@ impl Filter {
         }
     }
 
-    /// Returns why the members of the hook are unknown. While the hook `is_starting`, it needs an answer of each
-    /// topology. Later, the local node is enough, because the last survivor must remove the others from its file.
+    /// Returns why the hook's members are unknown, if they are.
+    ///
+    /// While the hook `is_starting`, it needs an answer from every topology. After that, the local node is enough,
+    /// because the last survivor must remove the others from its file.
     pub(super) fn unknown(&self, snapshot: &Snapshot, is_starting: bool, now: Instant) -> Option<Unknown> {
         let is_named =
             |name: &TopologyName| self.topologies.as_ref().is_none_or(|it| it.contains(name.as_str()));
@@ -36,7 +38,7 @@ impl Filter {
                 || member.topologies.iter().any(|topology| is_named(&topology.name))
         };
         let members = || snapshot.members.values().map(AsRef::as_ref).filter(is_selected);
-        // Gossip finds its nodes immediately, and counts as answered only after a complete interval.
+        // Gossip finds its nodes immediately, and only counts as answered after a full interval.
         let has_member =
             |name: &TopologyName| members().any(|it| it.topologies.iter().any(|of| of.name == *name));
         let is_complete =
@@ -53,8 +55,10 @@ impl Filter {
     }
 }
 
-/// Returns whether an event belongs to one of the topologies, or is about a member of one. An event about a
-/// removed node may name no topology. It matches too: an event too many is better than a missing one.
+/// Returns whether an event belongs to one of the topologies, or is about a member of one.
+///
+/// An event about a removed node may name no topology. It matches too, since an extra event is better than a missed
+/// one.
 fn is_in_topology(event: &Event, names: &BTreeSet<String>) -> bool {
     let is_named = |name: &TopologyName| names.contains(name.as_str());
     match (&event.topology, &event.member) {

@@ -5,13 +5,13 @@
 //!               (one task per hook)                     └──► HookStatuses ──► /v1/hooks
 //! ```
 //!
-//! Each hook is a subscriber of the event log, so a slow or failing hook delays no other one. It holds one
-//! event at a time. The next event follows when the current one is delivered or given up, and the position is
-//! saved after that. So a crash repeats events, and never skips any. If the log no longer has the next event,
-//! the hook receives one `resync` event with all members.
+//! Each hook has its own subscription to the event log, so a slow or failing hook doesn't delay the others. It handles
+//! one event at a time, and only moves on and saves its position once it has delivered the event or given up on it. A
+//! crash can therefore repeat events, but never skips any. If the log no longer has the next event, the hook receives
+//! one `resync` event with all members.
 //!
-//! A new hook starts with the events from now on. A hook with `debounce` receives only resyncs: one at its start, and
-//! one after each burst of events.
+//! A new hook only sees future events. A hook with `debounce` receives only resyncs: one when it starts, and one after
+//! each burst of events.
 
 mod checkpoint;
 mod cloud_event;
@@ -41,13 +41,12 @@ use crate::{
     status::HostStatus,
 };
 
-/// Longest time that a hook continues after it is stopped or removed. The remaining events are delivered
-/// after a restart.
+/// The grace period for a hook that is stopped or removed. Any remaining events are delivered after a restart.
 pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
-/// Longest time to save the position after that.
+/// How long a hook then has to save its position.
 const SAVE_MAX: Duration = Duration::from_secs(1);
 
-/// Names of the hooks that a new configuration changes.
+/// The names of the hooks that a new configuration changes.
 ///
 /// # Examples
 ///
@@ -64,21 +63,21 @@ const SAVE_MAX: Duration = Duration::from_secs(1);
 pub struct HookChanges {
     /// New hooks.
     pub added: Vec<String>,
-    /// Hooks with other options. They continue at their position.
+    /// Hooks whose options have changed. They keep their position.
     pub changed: Vec<String>,
     /// Removed hooks.
     pub removed: Vec<String>,
 }
 
-/// All hooks of a host.
+/// A host's hooks.
 #[derive(Debug, Default)]
 pub(crate) struct Hooks {
-    /// Directory of the saved state. Without it, no positions are saved.
+    /// The state directory. Without one, positions aren't saved.
     state: Option<PathBuf>,
-    /// Address of the API, for commands.
+    /// The API address to pass to commands.
     api: Option<Address>,
     running: BTreeMap<String, RunningHook>,
-    /// Removed hooks that may still deliver an event.
+    /// Removed hooks that may still be delivering an event.
     stopping: BTreeMap<String, JoinHandle<()>>,
 }
 
@@ -94,7 +93,7 @@ impl Hooks {
         Self { state: state.map(Path::to_owned), api, ..Self::default() }
     }
 
-    /// Starts, changes and removes hooks, so that those of the configuration run. Unchanged hooks continue.
+    /// Starts, updates and removes hooks to match the configuration. Unchanged hooks keep running.
     pub(crate) fn apply(&mut self, config: &Config, log: &EventLog, status: &Arc<HostStatus>) {
         self.stopping.retain(|_, task| !task.is_finished());
         let is_removed =
@@ -126,7 +125,7 @@ impl Hooks {
         let (control, controlled) = watch::channel(HookControl { spec, stop: None });
         let previous = self.stopping.remove(&hook.name).filter(|previous| !previous.is_finished());
         let task = match previous {
-            // The previous task may still save its position.
+            // The previous task may still be saving its position, so wait for it.
             Some(previous) => {
                 let (name, state) = (hook.name.clone(), self.state.clone());
                 tokio::spawn(async move {
@@ -139,7 +138,7 @@ impl Hooks {
         RunningHook { config: hook.clone(), control, task }
     }
 
-    /// Delivers the remaining events, for at most [`STOP_MAX`]. The event log must be closed.
+    /// Delivers the remaining events, for at most [`STOP_MAX`]. The event log must already be closed.
     pub(crate) async fn stop(&mut self) {
         let until = clock::now().instant + STOP_MAX;
         let running = std::mem::take(&mut self.running).into_iter().map(|(name, hook)| {
@@ -188,13 +187,13 @@ impl HookChanges {
         changes
     }
 
-    /// Returns the names with the key of each list in the API.
+    /// Returns each list of names with its key in the API.
     pub(crate) fn lists(&self) -> [(&'static str, &[String]); 3] {
         let Self { added, changed, removed } = self;
         [("added", added), ("changed", changed), ("removed", removed)]
     }
 
-    /// Returns whether no hook changes.
+    /// Returns whether no hook has changed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.lists().iter().all(|(_, names)| names.is_empty())

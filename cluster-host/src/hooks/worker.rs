@@ -1,4 +1,4 @@
-//! The task of one hook: it takes the next event, delivers it, and saves its position.
+//! A hook's task, which takes the next event, delivers it and saves its position.
 
 use std::{
     path::Path,
@@ -22,9 +22,9 @@ use super::{
 };
 use crate::{clock, config::HookConfig, status::HostStatus};
 
-/// Number of times that `debounce` may pass before the hook runs in spite of further events.
+/// How many `debounce` periods may pass before the hook runs even though events keep arriving.
 const DEBOUNCES_MAX: u32 = 10;
-/// Longest time that the first run of a hook waits for the answer of each topology.
+/// How long a hook's first run waits for every topology to answer.
 const FIRST_LIST_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct Worker {
@@ -33,16 +33,16 @@ pub(super) struct Worker {
     control: watch::Receiver<HookControl>,
     spec: Arc<HookSpec>,
     subscription: Subscription<Event, Snapshot>,
-    /// Position after the last event that was delivered, skipped or given up.
+    /// The position after the last event that was delivered, skipped or given up on.
     position: Cursor,
     checkpoint: Checkpoint,
-    /// Reason of the next resync, if the saved position was unreadable.
+    /// The reason to give in the next resync, if the saved position was unreadable.
     resync_reason: Option<String>,
-    /// Time of the start or of a change of the settings, until the hook has run once after it.
+    /// When the hook started or its settings changed. `None` once it has run since then.
     started: Option<Instant>,
 }
 
-/// Parts of the host that a hook uses.
+/// The parts of the host that a hook uses.
 #[derive(Debug, Clone)]
 pub(super) struct HookContext {
     pub(super) log: EventLog,
@@ -51,7 +51,7 @@ pub(super) struct HookContext {
     pub(super) api: Option<Address>,
 }
 
-/// Settings of a hook, and whether it has to stop.
+/// A hook's settings, and whether it has to stop.
 #[derive(Debug, Clone)]
 pub(super) struct HookControl {
     pub(super) spec: Arc<HookSpec>,
@@ -60,13 +60,13 @@ pub(super) struct HookControl {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum StopRequest {
-    /// Deliver the remaining events until this time, without repeated attempts.
+    /// Deliver the remaining events by this deadline, without retries.
     Drain(Instant),
-    /// Finish only the current event, until this time.
+    /// Finish only the current event, by this deadline.
     Abort(Instant),
 }
 
-/// Settings of a hook, prepared for use.
+/// A hook's settings, ready for use.
 #[derive(Debug)]
 pub(super) struct HookSpec {
     filter: Filter,
@@ -76,7 +76,7 @@ pub(super) struct HookSpec {
     give_up_after: Option<Duration>,
 }
 
-/// Cause of a run of the hook.
+/// Why the hook runs.
 enum Trigger {
     /// An event matches the filters.
     Event(CloudEvent),
@@ -87,14 +87,14 @@ enum Trigger {
 /// Outcome of delivering one event.
 #[derive(Debug, PartialEq, Eq)]
 enum DeliveryOutcome {
-    /// The event was delivered or given up.
+    /// The event was delivered or given up on.
     Done,
     /// The settings changed first, or the hook has to stop.
     Interrupted,
 }
 
 impl Worker {
-    /// Creates the task of a hook. It continues at its saved position. A new hook starts with the next event.
+    /// Creates a hook's task, which resumes at the saved position. A new hook starts with the next event.
     pub(super) fn new(
         name: &str,
         state: Option<&Path>,
@@ -158,7 +158,7 @@ impl Worker {
         self.save().await;
     }
 
-    /// Waits for the next document to deliver. Returns `None` at the end.
+    /// Waits for the next document to deliver. Returns `None` when the hook should stop.
     async fn next_document(&mut self) -> Option<CloudEvent> {
         loop {
             let debounce = match (self.next_trigger().await?, self.spec.debounce) {
@@ -168,7 +168,7 @@ impl Worker {
             let (control, spec) = (self.control.clone(), Arc::clone(&self.spec));
             tokio::select! {
                 biased;
-                // The run at the next start replaces this one.
+                // If the hook stops now, its run at the next start makes up for this one.
                 () = changed(&control, &spec, |_| true) => {
                     if self.stop_request().is_some() {
                         return None;
@@ -180,7 +180,7 @@ impl Worker {
         }
     }
 
-    /// Waits until the matching events have paused, and the members are known. Returns a resync.
+    /// Waits until matching events have stopped arriving and the members are known, then returns a resync.
     async fn after_burst(&mut self, debounce: Duration) -> Option<CloudEvent> {
         let mut is_logged = false;
         loop {
@@ -210,7 +210,7 @@ impl Worker {
         }
     }
 
-    /// Waits for the next cause to run. Returns `None` at the end.
+    /// Waits for the next reason to run. Returns `None` when the hook should stop.
     async fn next_trigger(&mut self) -> Option<Trigger> {
         loop {
             if matches!(self.stop_request(), Some(StopRequest::Abort(_))) {
@@ -238,8 +238,8 @@ impl Worker {
         }
     }
 
-    /// Returns the first matching event of a batch. The log returns the later ones again, so that the worker
-    /// does not keep the batch in memory.
+    /// Returns a batch's first matching event. The rest are read from the log again later, so that the worker doesn't
+    /// keep the batch in memory.
     fn take_first(&mut self, delivery: Delivery<Event, Snapshot>) -> Option<CloudEvent> {
         let end = self.subscription.cursor();
         let node = self.ctx.status.node();
@@ -275,7 +275,7 @@ impl Worker {
             .ok()
     }
 
-    /// Repeats the action until it succeeds.
+    /// Retries the action until it succeeds, `give_up_after` passes, or the hook is stopped or reconfigured.
     async fn deliver(&self, event: &CloudEvent) -> DeliveryOutcome {
         let spec = Arc::clone(&self.spec);
         let mut failures: u32 = 0;
@@ -323,7 +323,7 @@ impl Worker {
         }
     }
 
-    /// Continues at the same position with the newest settings.
+    /// Switches to the latest settings, keeping the position.
     fn reload(&mut self) {
         let spec = Arc::clone(&self.control.borrow().spec);
         if !Arc::ptr_eq(&spec, &self.spec) {
@@ -406,12 +406,12 @@ async fn changed(
     let is_changed =
         |control: &HookControl| control.stop.is_some_and(&is_relevant) || !Arc::ptr_eq(&control.spec, spec);
     if control.clone().wait_for(is_changed).await.is_err() {
-        // The sender is gone, so nothing changes any more.
+        // The sender is gone, so nothing can change any more.
         std::future::pending::<()>().await;
     }
 }
 
-/// Waits until the time at which the hook has to stop. Returns immediately if the host is gone.
+/// Waits for the hook's stop deadline. Returns immediately if the host is gone.
 async fn stop_deadline(control: &watch::Receiver<HookControl>) {
     let mut control = control.clone();
     let Ok(stop) = control.wait_for(|control| control.stop.is_some()).await.map(|control| control.stop)

@@ -33,12 +33,12 @@ use crate::{
     status::{Counters, HostStatus, ReadinessCheck},
 };
 
-/// Number of requests to the controller that may wait.
+/// How many commands can queue up for the controller.
 const COMMANDS_MAX: usize = 64;
-/// Longest time that the first member list and readiness wait for the answer of each topology.
+/// How long the first member list and readiness wait for every topology to answer.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Options of a host that has not started yet.
+/// Configures and starts a [`Host`].
 ///
 /// ```
 /// use cluster_host::{Config, Host, ListenAddress, Listener, PluginRegistry};
@@ -101,40 +101,40 @@ impl HostBuilder {
         self
     }
 
-    /// Sets the file that a reload reads.
+    /// Sets the config file to read on reload.
     #[must_use]
     pub fn reload_from(mut self, file: &Path) -> Self {
         self.file = Some(file.to_owned());
         self
     }
 
-    /// Continues after a host that ended while its node kept running. `incarnation` belongs to the start of
-    /// the node, and `members` are the last members of the earlier host. So the restart of the host causes no
-    /// event. If there is a state directory, the members are read from there instead.
+    /// Takes over from a host that exited while its node kept running, so that the restart causes no events.
+    ///
+    /// `incarnation` is the one that the node started with, and `members` are the previous host's last members. If
+    /// there is a state directory, the members are read from there instead.
     #[must_use]
     pub fn resume(mut self, incarnation: u64, members: Vec<Member>) -> Self {
         (self.incarnation, self.members) = (Some(incarnation), members);
         self
     }
 
-    /// Sets changes of the local node from before a restart of the host. They apply before the node is
-    /// announced.
+    /// Restores changes made to the local node before the host restarted. They apply before the node is announced.
     #[must_use]
     pub(crate) fn update(mut self, update: NodeUpdate) -> Self {
         self.update = update;
         self
     }
 
-    /// Marks the application as independent of this process. If it passes its check, it stays a member when
-    /// the host stops.
+    /// Marks the application as independent of this process. If it passes its health check, it stays a member when the
+    /// host stops.
     #[must_use]
     pub(crate) fn sidecar(mut self) -> Self {
         self.is_sidecar = true;
         self
     }
 
-    /// Sets the directory of the saved state if the configuration has none. If the directory cannot be used,
-    /// the host logs the reason and saves no state.
+    /// Sets the state directory to use if the configuration names none. If it is unusable, the host logs why and saves
+    /// no state.
     #[must_use]
     pub fn default_state_directory(mut self, directory: &Path) -> Self {
         self.default_state_directory = Some(directory.to_owned());
@@ -144,9 +144,8 @@ impl HostBuilder {
     /// Starts the host on the current tokio runtime.
     ///
     /// # Errors
-    /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its
-    /// options, or if the state directory of the configuration cannot be used. Later failures of a strategy
-    /// are the `reason` of its topology.
+    /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if
+    /// the configured state directory is unusable. If a strategy fails later, that shows up as its topology's `reason`.
     pub fn start(self) -> Result<Host, StartError> {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
         let (now, mut random) = (clock::now(), fastrand::Rng::new());
@@ -219,7 +218,7 @@ impl HostBuilder {
     }
 }
 
-/// Listening sockets of a host.
+/// A host's listening sockets.
 struct Servers {
     api: Vec<Listener>,
     probes: Option<Listener>,
@@ -270,15 +269,15 @@ impl Servers {
 
 /// Members and events from before the restart.
 struct SavedState {
-    /// State of the state directory, if there is one.
+    /// What was restored from the state directory, if there is one.
     state: Option<RestoredState>,
-    /// State without a state directory.
+    /// The fallback if there is no state directory.
     snapshot: Snapshot,
-    /// Epoch of the event log if no epoch was saved.
+    /// The event log's epoch, unless one was saved.
     new_epoch: Epoch,
 }
 
-/// Opens the state directory of the configuration, or otherwise the default one, if it can be used.
+/// Opens the configured state directory, or else the default one if it is usable.
 fn open_state(
     config: &Config,
     default: Option<&Path>,
@@ -310,14 +309,15 @@ impl SavedState {
         self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
     }
 
-    /// Returns the saved member of the local node. A machine that was cloned, or has a new address, is another node.
+    /// Returns the local node's saved member. A machine that was cloned or has a new address counts as a different
+    /// node.
     fn saved_node(&self, config: &Config) -> Option<&Member> {
         let member = self.snapshot().members.values().find(|member| member.is_self)?;
         config.node.as_ref().is_none_or(|node| node.name == member.name).then_some(member)
     }
 
-    /// Returns the local node at the start. An application that has outlasted its sidecar keeps its
-    /// incarnation, so that the other nodes report no restart.
+    /// Returns the local node's initial state. An application that has outlived its sidecar keeps its incarnation, so
+    /// that other nodes don't report a restart.
     fn local_node(
         &self,
         desired: &DesiredState,
@@ -332,7 +332,7 @@ impl SavedState {
         let continued = if is_same_boot { saved } else { None };
         let running = continued.filter(|it| matches!(it.state, MemberState::Up | MemberState::Leaving));
         let outlasting = if desired.attaches() {
-            // The connector will report the incarnation, and only another one means that the node has restarted.
+            // The connector will report the incarnation, and the node has restarted only if that differs.
             continued
         } else if is_checked || node.is_some_and(|node| !node.roles.is_empty()) {
             running
@@ -387,7 +387,7 @@ async fn stopped(stopping: watch::Receiver<Option<Stop>>) {
     stop_reason(stopping).await;
 }
 
-/// Waits for the same, and returns the reason.
+/// Like [`stopped`], but returns the reason.
 async fn stop_reason(mut stopping: watch::Receiver<Option<Stop>>) -> Stop {
     stopping.wait_for(Option::is_some).await.ok().and_then(|reason| *reason).unwrap_or(Stop::Daemon)
 }

@@ -1,4 +1,4 @@
-//! A handle that reads and changes a running host from any task.
+//! A handle for querying and controlling a running host from any task.
 
 use std::{
     collections::BTreeMap,
@@ -38,12 +38,12 @@ use crate::{
 /// Maximum length of [`Topology::unwatched`].
 const UNWATCHED_MAX: usize = 50;
 
-/// Time between two checks whether each topology has answered, or a member is confirmed.
+/// How often to poll for every topology having answered, or for a member being confirmed.
 const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of times that a daemon is asked for its secrets.
+/// How many times to ask a daemon for its secrets.
 const SURVEY_ROUNDS: u32 = 10;
 const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
-/// Time between two searches for restart risks.
+/// How often to look for restart risks.
 const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A handle to a running host. It is cheap to clone. After the host has stopped, it still returns the last
@@ -84,13 +84,13 @@ pub struct HostHandle {
     pub(super) state: StateHealthHandle,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
-    /// End of the time for the first answer of each topology.
+    /// The deadline for each topology's first answer.
     pub(super) answers_due: Instant,
     pub(super) counters: Arc<Counters>,
-    /// Plugins of a host without a configuration file.
+    /// The plugins, if the host has no config file.
     pub(super) registry: Arc<PluginRegistry>,
     pub(super) api_counters: Arc<ApiCounters>,
-    /// Result of the last search for restart risks.
+    /// The restart risks that the last inspection found.
     pub(super) restart_risks: Arc<Mutex<Vec<Check>>>,
     /// The risk that the last survey of secrets found. It can be read while the next survey is running.
     pub(super) rotation_risk: watch::Sender<Option<Check>>,
@@ -108,48 +108,50 @@ impl HostHandle {
     /// Returns the instances of a service that should receive requests, as DNS and the API do.
     ///
     /// # Errors
-    /// The endpoints are [`Unknown`]. Keep the last ones then.
+    /// Fails if the endpoints are [`Unknown`]. In that case, keep using the last ones.
     pub fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Unknown> {
         self.counters.serves_endpoints.store(true, Relaxed);
         endpoints::current(&self.log, &service.into())
     }
 
-    /// Returns the result of [`HostHandle::endpoints`] now, and after each change, until the host stops.
+    /// Yields the result of [`HostHandle::endpoints`] now and after each change, until the host stops.
     #[must_use]
     pub fn follow(&self, service: impl Into<ServiceQuery>) -> BoxStream<'static, Result<Endpoints, Unknown>> {
         self.counters.serves_endpoints.store(true, Relaxed);
         endpoints::follow(self.log.clone(), service.into()).fuse().boxed()
     }
 
-    /// Subscribes to the events. The first delivery contains all members.
+    /// Subscribes to events. The first delivery contains all members.
     #[must_use]
     pub fn subscribe(&self) -> Subscription<Event, Snapshot> {
         self.log.subscribe(Start::Snapshot)
     }
 
-    /// Returns the event log. To continue from a cursor, subscribe with [`Start::After`].
+    /// Returns the event log. To resume from a cursor, subscribe with [`Start::After`].
     #[must_use]
     pub fn log(&self) -> &EventLog {
         &self.log
     }
 
-    /// Waits until this number of members is up, including the local node. Saved members count when they are
-    /// [confirmed](Snapshot::unconfirmed). Returns `None` if the host stops first. The method has no time
-    /// limit: use [`tokio::time::timeout`].
+    /// Waits until at least this many members are up, including the local node.
+    ///
+    /// Restored members count once they are [confirmed](Snapshot::unconfirmed). Returns `None` if the host stops first.
+    /// There is no timeout; use [`tokio::time::timeout`] if you need one.
     pub async fn wait_up(&self, members: usize) -> Option<Snapshot> {
         loop {
             let snapshot = self.wait_until(|snapshot| snapshot.up().count() >= members).await?;
             if snapshot.confirmed_up().count() >= members {
                 return Some(snapshot);
             }
-            // No event reports that a member is confirmed.
+            // Confirming a member emits no event, so poll.
             tokio::time::sleep(ANSWERS_INTERVAL).await;
             self.is_alive().await.then_some(())?;
         }
     }
 
-    /// Waits until a condition holds. Returns `None` if the host stops first. The condition is checked after
-    /// each batch of events, so a state that lasts only a moment can be missed. To see each event, use
+    /// Waits until a condition holds. Returns `None` if the host stops first.
+    ///
+    /// The condition is checked after each batch of events, so it can miss a short-lived state. To see every event, use
     /// [`HostHandle::subscribe`].
     pub async fn wait_until(&self, mut condition: impl FnMut(&Snapshot) -> bool) -> Option<Snapshot> {
         let mut events = self.subscribe();
@@ -167,21 +169,22 @@ impl HostHandle {
         let _stopped = self.commands.send(Command::SetFrozen(is_frozen)).await;
     }
 
-    /// Reports the visible Erlang connections of the parent process.
+    /// Reports the parent process's visible Erlang connections.
     pub(crate) async fn set_visible_nodes(&self, names: Vec<NodeName>) {
         let _stopped = self.commands.send(Command::SetVisibleNodes(names.into_iter().collect())).await;
     }
 
-    /// Waits until each topology has answered, at most ten seconds after the start of the host. Before that,
-    /// members may be missing. [`Snapshot::is_complete`] returns whether all have answered.
+    /// Waits until every topology has answered, but no longer than ten seconds after the host started.
+    ///
+    /// Until then, members may be missing. [`Snapshot::is_complete`] tells you whether all have answered.
     pub async fn wait_complete(&self) {
-        // No event reports that a topology has answered.
+        // A topology's answer emits no event, so poll.
         while clock::now().instant < self.answers_due && !self.members().is_complete() {
             tokio::time::sleep(ANSWERS_INTERVAL).await;
         }
     }
 
-    /// Checks the conditions of `[ready]` in the configuration, as `/ready` does.
+    /// Checks the configured `[ready]` conditions, as `/ready` does.
     ///
     /// # Errors
     /// [`NotReady`] lists the conditions that do not hold.
@@ -198,13 +201,13 @@ impl HostHandle {
         self.readiness.check(inputs)
     }
 
-    /// Returns the name of the local node, if it is known.
+    /// Returns the local node's name, if known.
     #[must_use]
     pub fn node(&self) -> Option<NodeName> {
         self.status.node()
     }
 
-    /// Returns the topologies in the order of their names.
+    /// Returns the topologies, sorted by name.
     #[must_use]
     pub fn topologies(&self) -> Vec<Topology> {
         let snapshot = self.members();
@@ -237,7 +240,7 @@ impl HostHandle {
         topologies.collect()
     }
 
-    /// Returns the hooks in the order of their names.
+    /// Returns the hooks, sorted by name.
     #[must_use]
     pub fn hooks(&self) -> Vec<Hook> {
         self.status.hooks.all(&self.log)
@@ -246,12 +249,12 @@ impl HostHandle {
     /// Explains why a node is a member, or why it is not connected. Returns `None` for an unknown node.
     pub async fn explain(&self, node: NodeName) -> Option<Explanation> {
         let explanation = self.request(|reply| Command::Explain(node, reply)).await.flatten();
-        // Otherwise, the members could lack a node that was just explained.
+        // Otherwise, the member list could still lack the node that was just explained.
         self.wait_published().await;
         explanation
     }
 
-    /// Returns the nodes that prevent a closing, or `None` without `disconnect_after`. It never waits for the disk.
+    /// Returns the nodes that prevent disconnecting, or `None` without `disconnect_after`. Never waits for the disk.
     #[cfg(feature = "cli")]
     pub(crate) async fn disconnect_obstacles(&self) -> Option<Vec<cluster_core::Obstacle>> {
         let node = self.node()?;
@@ -283,14 +286,14 @@ impl HostHandle {
     /// ```
     ///
     /// # Errors
-    /// [`UpdateError`]. Nothing has changed then.
+    /// Returns an [`UpdateError`], in which case nothing has changed.
     pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
         let updated = self.request(|reply| Command::UpdateNode(update, reply)).await;
         self.wait_published().await;
         updated.unwrap_or(Err(UpdateError::Stopping))
     }
 
-    /// Whether the controller responds.
+    /// Whether the controller is responding.
     pub(crate) async fn is_alive(&self) -> bool {
         self.request(Command::Ping).await.is_some()
     }
@@ -309,11 +312,11 @@ impl HostHandle {
         response.await.ok()
     }
 
-    /// Applies another configuration. Topologies that are equal in both continue to run; see [`ConfigDiff`].
+    /// Applies a new configuration. Unchanged topologies keep running; see [`ConfigDiff`].
     ///
     /// # Errors
-    /// [`ReloadError`] if a plugin cannot be used, or if a change requires a restart. Nothing has changed
-    /// then.
+    /// [`ReloadError`] if a plugin cannot be used, or if a change requires a restart. In that case, nothing has
+    /// changed.
     pub async fn apply(
         &self,
         config: Config,
@@ -325,10 +328,10 @@ impl HostHandle {
         Ok(changes)
     }
 
-    /// Reads the configuration file and the plugins again, and applies them.
+    /// Rereads the config file and the plugins, and applies them.
     ///
     /// # Errors
-    /// [`ReloadError`]. Nothing has changed then.
+    /// Returns a [`ReloadError`], in which case nothing has changed.
     pub async fn reload(&self) -> Result<Reloaded, ReloadError> {
         let reloaded = self.reloader.as_ref().ok_or(ReloadError::NoFile)?.reload(&self.commands).await?;
         self.wait_published().await;
@@ -367,7 +370,7 @@ impl HostHandle {
         loop {
             tokio::time::sleep(RESTART_RISKS_INTERVAL).await;
 
-            // The survey costs two datagrams for each daemon, so it only runs during a rotation.
+            // The survey costs two datagrams per daemon, so it only runs during a rotation.
             if self.inspect().await.is_rotating {
                 self.secrets().await;
                 self.inspect().await;
@@ -375,7 +378,7 @@ impl HostHandle {
         }
     }
 
-    /// Finds out why a restart would not give back the same cluster. It also logs new risks, and updates the metric.
+    /// Finds reasons why a restart wouldn't bring back the same cluster. Also logs new risks and updates the metric.
     pub(super) async fn inspect(&self) -> Findings {
         let mut known = self.restart_risks.lock().await;
         let mut findings = match &self.reloader {
@@ -405,16 +408,15 @@ impl HostHandle {
         findings
     }
 
-    /// Returns a channel with the outcome of the last reload: `true` if it was refused. `None` without a
-    /// configuration file.
+    /// Returns a channel that holds `true` if the last reload was refused, or `None` if there is no config file.
     pub(crate) fn reload_refused(&self) -> Option<watch::Receiver<bool>> {
         self.reloader.as_ref().map(|reloader| reloader.refused())
     }
 
-    /// Reloads each time when the configuration file or a plugin changes, until the host stops.
+    /// Reloads whenever the config file or a plugin changes, until the host stops.
     ///
     /// # Errors
-    /// The system cannot watch files.
+    /// Fails if the system cannot watch files.
     pub(crate) async fn reload_on_changes(&self) -> io::Result<()> {
         let Some(reloader) = &self.reloader else {
             return Ok(());

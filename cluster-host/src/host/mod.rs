@@ -1,4 +1,4 @@
-//! The type [`Host`]: a running `cluster-host` in this process, built from a configuration and plugins.
+//! [`Host`]: an in-process `cluster-host`, built from a configuration and plugins.
 
 mod api_backend;
 mod builder;
@@ -15,7 +15,7 @@ use tokio::{sync::watch, task::JoinHandle};
 pub use self::{builder::HostBuilder, handle::HostHandle};
 use crate::{config::Config, controller::Stop};
 
-/// Number of events that subscribers can catch up on.
+/// How many events the log retains for subscribers to catch up on.
 pub const RETENTION_EVENTS_MAX: usize = 16_384;
 
 /// A running host. To stop it, call [`Host::stop`] or drop it.
@@ -50,7 +50,7 @@ impl Host {
         HostBuilder::new(config, registry)
     }
 
-    /// Returns a handle, which can be cloned and given to other tasks.
+    /// Returns a handle that you can clone and pass to other tasks.
     #[must_use]
     pub fn handle(&self) -> &HostHandle {
         &self.handle
@@ -62,30 +62,31 @@ impl Host {
         self.handle.members()
     }
 
-    /// Subscribes to the events. Same as [`HostHandle::subscribe`].
+    /// Subscribes to events. Same as [`HostHandle::subscribe`].
     #[must_use]
     pub fn subscribe(&self) -> Subscription<Event, Snapshot> {
         self.handle.subscribe()
     }
 
-    /// Waits until this number of members is up. Same as [`HostHandle::wait_up`].
+    /// Waits until at least this many members are up. Same as [`HostHandle::wait_up`].
     pub async fn wait_up(&self, members: usize) -> Option<Snapshot> {
         self.handle.wait_up(members).await
     }
 
-    /// Stops the API, then the strategies, the connectors and the hooks. The strategies announce that the
-    /// node leaves, unless the node is a process of its own that runs on: it passes a last check, does not
-    /// drain, and does not terminate. Each part has two seconds to finish.
+    /// Stops the API, then the strategies, connectors and hooks. Each part gets two seconds to finish.
+    ///
+    /// The strategies announce that the node is leaving, unless it is a separate process that keeps running: one that
+    /// passes a final health check and is neither draining nor terminating.
     pub async fn stop(self) {
         self.stop_for(Stop::Daemon).await;
     }
 
-    /// Stops like [`Host::stop`], and announces in any case that the node leaves.
+    /// Like [`Host::stop`], but always announces that the node is leaving.
     pub async fn leave(self) {
         self.stop_for(Stop::Leave).await;
     }
 
-    /// Stops like [`Host::stop`], but announces nothing, because the node may run again soon.
+    /// Like [`Host::stop`], but announces nothing, because the node may be back soon.
     pub async fn stop_for_restart(self) {
         self.stop_for(Stop::Restart).await;
     }

@@ -30,7 +30,7 @@ pub(super) struct Findings {
 
 /// Finds changes that a restart would lose.
 pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot: &Snapshot) -> Option<Check> {
-    // Writes to its open files still succeed, so the health of the state doesn't show this.
+    // Writes to its open files still succeed, so the state's health doesn't show this.
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
             "the state directory was deleted, so a restart would lose all that it held",
@@ -54,7 +54,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     })
 }
 
-/// Reads the files that a start needs.
+/// Checks the files that the daemon needs to start.
 pub(super) async fn of_files(reloader: &ConfigReloader) -> Findings {
     match try_files(reloader).await {
         Ok(findings) => findings,

@@ -1,8 +1,7 @@
-//! Sends the state of the daemon to systemd: ready, reloading, stopping, the watchdog, and one line about the
-//! cluster.
+//! Notifies systemd of the daemon's state: ready, reloading, stopping, watchdog pings and a one-line cluster status.
 //!
 //! `sd_notify(3)` describes the messages. They are sent only if the service has `Type=notify`, which sets
-//! `NOTIFY_SOCKET`. If a message cannot be sent, the daemon logs this and continues.
+//! `NOTIFY_SOCKET`. If a message cannot be sent, the daemon logs that and carries on.
 
 #[cfg(test)]
 mod tests;
@@ -23,23 +22,23 @@ use tracing::warn;
 use super::HostHandle;
 use crate::platform;
 
-/// Minimum time between two status lines.
+/// The minimum interval between status lines.
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
-/// Longest time to wait until systemd accepts a message.
+/// How long to wait for systemd to accept a message.
 const SEND_MAX: Duration = Duration::from_secs(2);
-/// Maximum number of topologies that the status line names.
+/// How many topologies the status line names at most.
 const TOPOLOGIES_MAX: usize = 3;
 
 /// Sends messages to systemd. Does nothing if systemd did not start the daemon.
 #[derive(Debug, Default)]
 pub(crate) struct SystemdNotifier {
     socket: Option<SocketAddr>,
-    /// Time after which systemd kills the daemon if it has received no `WATCHDOG=1`.
+    /// How long systemd waits for `WATCHDOG=1` before it kills the daemon.
     watchdog: Option<Duration>,
 }
 
 impl SystemdNotifier {
-    /// Creates a notifier for the values of `NOTIFY_SOCKET` and of [`sd_notify::watchdog_enabled`].
+    /// Creates a notifier from the values of `NOTIFY_SOCKET` and [`sd_notify::watchdog_enabled`].
     pub(crate) fn new(path: Option<OsString>, watchdog: Option<Duration>) -> Self {
         let Some(path) = path.filter(|path| !path.is_empty()) else {
             return Self::default();
@@ -57,15 +56,14 @@ impl SystemdNotifier {
         }
     }
 
-    /// Reports that the daemon is ready, if the controller responds. Call it after the start and after each
-    /// reload.
+    /// Reports that the daemon is ready, provided that the controller responds. Call it after startup and each reload.
     pub(crate) async fn ready(&self, host: &HostHandle) {
         if self.socket.is_some() && host.is_alive().await {
             self.send(&[NotifyState::Ready, NotifyState::Status(&Self::status(host))]).await;
         }
     }
 
-    /// Reports that a reload starts. [`SystemdNotifier::ready`] reports its end.
+    /// Reports that a reload has begun. [`SystemdNotifier::ready`] reports that it has finished.
     pub(crate) async fn reloading(&self) {
         if let Ok(now) = NotifyState::monotonic_usec_now() {
             self.send(&[NotifyState::Reloading, now]).await;
@@ -77,7 +75,7 @@ impl SystemdNotifier {
         self.send(&[NotifyState::Stopping, NotifyState::Status("stopping")]).await;
     }
 
-    /// Sends watchdog messages and status lines until the host stops.
+    /// Sends watchdog pings and status lines until the host stops.
     pub(crate) async fn follow(&self, host: &HostHandle) {
         if self.socket.is_some() {
             tokio::join!(self.keep_alive(host), self.send_status(host));
@@ -88,7 +86,7 @@ impl SystemdNotifier {
         let Some(watchdog) = self.watchdog else {
             return;
         };
-        // systemd recommends two messages within the time, so that one of them may be late.
+        // systemd recommends pinging twice per timeout, so that one ping can be late.
         let mut due = tokio::time::interval(watchdog / 2);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -103,7 +101,7 @@ impl SystemdNotifier {
     async fn send_status(&self, host: &HostHandle) {
         let mut refused = host.reload_refused();
         loop {
-            // Subscribing before the status is read makes sure that no change is missed.
+            // Subscribe before reading the status, so that no change is missed.
             let mut changes = host.log().subscribe(Start::Now);
             self.send(&[NotifyState::Status(&Self::status(host))]).await;
             let is_running = tokio::select! {
@@ -133,8 +131,8 @@ impl SystemdNotifier {
     }
 }
 
-/// Waits until a reload is refused after accepted ones, or accepted after refused ones. Without a
-/// configuration file, there are no reloads, and the future never completes.
+/// Waits until the reload outcome flips between accepted and refused. Without a config file there are no reloads, so
+/// this never completes.
 async fn changed(refused: Option<&mut watch::Receiver<bool>>) {
     let change = async { refused?.changed().await.ok() };
     if change.await.is_none() {
@@ -142,8 +140,8 @@ async fn changed(refused: Option<&mut watch::Receiver<bool>>) {
     }
 }
 
-/// Sends a message. Waits for at most [`SEND_MAX`] if the socket is full. `sd_notify::notify` would block the
-/// thread of the controller, and cannot send to an abstract socket.
+/// Sends a message, waiting up to [`SEND_MAX`] if the socket is full. `sd_notify::notify` would block the controller's
+/// thread, and can't send to an abstract socket.
 async fn send(socket: &SocketAddr, message: &str) -> io::Result<()> {
     let sender = UnixDatagram::unbound()?;
     sender.set_nonblocking(true)?;
@@ -153,7 +151,7 @@ async fn send(socket: &SocketAddr, message: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the state of the cluster as one line.
+/// Summarizes the cluster's state in one line.
 fn status_line(snapshot: &Snapshot) -> String {
     let up = snapshot.members.values().filter(|member| member.state == MemberState::Up).count();
     let mut line = format!("{up} of {} members up", snapshot.members.len());

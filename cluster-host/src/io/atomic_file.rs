@@ -1,4 +1,4 @@
-//! Writes files so that a crash never leaves half of a file.
+//! Writes files so that a crash never leaves one half-written.
 
 use std::{
     ffi::OsString,
@@ -8,8 +8,10 @@ use std::{
     path::Path,
 };
 
-/// Replaces the content of a file. If the machine crashes meanwhile, the file has either the old or the new
-/// content. A process that has the old file open can still read it.
+/// Atomically replaces a file's content.
+///
+/// If the machine crashes, the file has either the old content or the new. A process that has the old file open can
+/// still read it.
 pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result<()> {
     let mut temporary = OsString::from(path);
     temporary.push(".new");
@@ -18,12 +20,12 @@ pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result
         // In a shared directory, an existing entry could be a link to another file.
         remove_if_present(temporary.as_ref())?;
         let mut file = options.write(true).create_new(true).mode(mode).open(&temporary)?;
-        // The umask of root must not hide the file from the daemon. Some file systems have no modes.
+        // Root's umask must not hide the file from the daemon. Some file systems don't support modes.
         let _unsupported = file.set_permissions(fs::Permissions::from_mode(mode));
         file.write_all(content)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
-        // The rename survives a crash only after the directory is written to disk.
+        // The rename only survives a crash once the directory is synced.
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()
     };

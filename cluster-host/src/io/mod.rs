@@ -1,4 +1,4 @@
-//! File operations that survive crashes and restarts of the daemon.
+//! File operations that survive daemon crashes and restarts.
 
 pub(crate) mod atomic_file;
 pub(crate) mod retry;

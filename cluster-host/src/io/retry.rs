@@ -1,18 +1,18 @@
 //! Waits for a lock, a socket or a port that the previous daemon may still hold for a moment.
 //!
-//! If the daemon is killed while it starts a command, the new process has copies of its file descriptors
-//! until it runs the command. Until then, the lock or the port is still in use.
+//! If the daemon is killed while spawning a command, the child holds copies of its file descriptors until it calls
+//! `exec`. Until then, the lock or port is still in use.
 
 use std::time::Duration;
 
 use crate::clock;
 
-/// Time after which the last error is returned.
+/// How long to retry before returning the last error.
 const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Time between two attempts.
+/// The delay between attempts.
 const INTERVAL: Duration = Duration::from_millis(20);
 
-/// Repeats an attempt while it fails because another process holds the resource, for at most [`WAIT_MAX`].
+/// Retries for up to [`WAIT_MAX`] while another process holds the resource.
 pub(crate) fn retry_while_busy<T, E>(
     mut attempt: impl FnMut() -> Result<T, E>,
     is_busy: impl Fn(&E) -> bool,

@@ -1,4 +1,4 @@
-//! Access rules of the API: which clients may read and write, by token, certificate and address.
+//! The API's access rules: which clients may read and write, by token, certificate and address.
 //!
 //! | listens on | may read | may write |
 //! |---|---|---|
@@ -10,7 +10,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use super::{bearer_token::TokenFile, credential_file::CredentialFileError, tls::Tls, tls_config::TlsConfig};
 
-/// Settings of `[api]` that control access to a port.
+/// The `[api]` settings that control access to a port.
 ///
 /// # Examples
 ///
@@ -28,7 +28,7 @@ use super::{bearer_token::TokenFile, credential_file::CredentialFileError, tls::
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AccessConfig {
-    /// File with the tokens, one per line.
+    /// A file of tokens, one per line.
     pub token_file: Option<PathBuf>,
     /// Certificates for TLS.
     pub tls: Option<TlsConfig>,
@@ -57,7 +57,7 @@ impl AccessConfig {
         self.tls.as_ref().is_some_and(|tls| tls.client_ca.is_some())
     }
 
-    /// Returns why a port that other machines can reach would be unsafe, and the fix.
+    /// Returns why it would be unsafe to expose a port to other machines, and how to fix that.
     #[must_use]
     pub fn open_port_error(&self) -> Option<&'static str> {
         if !self.needs_credentials() {

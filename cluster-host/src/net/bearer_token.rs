@@ -1,5 +1,4 @@
-//! Token file of the API. The file is read again when it changes. If it becomes unusable, the API accepts no
-//! token.
+//! The API's token file, which is reread when it changes. If it becomes unusable, the API rejects all tokens.
 
 use std::{
     fmt,
@@ -12,12 +11,12 @@ use subtle::{Choice, ConstantTimeEq as _};
 
 use super::credential_file::{CredentialFileError, FileId, read_private};
 
-/// Maximum number of tokens in a file. During a replacement, the old and the new one are valid.
+/// How many tokens a file may hold. During a rotation, both the old and the new one are valid.
 const TOKENS_MAX: usize = 8;
 /// Minimum length of a token.
 const TOKEN_BYTES_MIN: usize = 16;
 
-/// A file with tokens, and its last content.
+/// A token file, and what was last read from it.
 pub(crate) struct TokenFile {
     path: PathBuf,
     loaded: Mutex<LoadedTokens>,
@@ -28,7 +27,7 @@ struct LoadedTokens {
     tokens: Result<Vec<TokenHash>, CredentialFileError>,
 }
 
-/// SHA-256 of a token. Comparing two hashes takes the same time for all tokens.
+/// A token's SHA-256. Comparing hashes takes the same time whatever the token.
 type TokenHash = [u8; 32];
 
 impl TokenFile {
@@ -38,7 +37,7 @@ impl TokenFile {
         Ok(Self { path: path.to_owned(), loaded: Mutex::new(LoadedTokens { file, tokens: Ok(tokens) }) })
     }
 
-    /// Whether the file contains the token now.
+    /// Whether the file currently contains `token`.
     pub(crate) fn has(&self, token: &str) -> Result<bool, CredentialFileError> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let file = FileId::of(&self.path);
@@ -53,7 +52,7 @@ impl TokenFile {
         }
         let received = hash(token.as_bytes());
         let tokens = loaded.tokens.as_ref().map_err(Clone::clone)?;
-        // Comparing all tokens takes the same time for each result.
+        // Compare against every token, so that the timing doesn't depend on the result.
         let is_one = tokens.iter().fold(Choice::from(0), |is_one, token| is_one | token.ct_eq(&received));
         Ok(is_one.into())
     }

@@ -1,4 +1,4 @@
-//! Credentials of the commands for a daemon that listens on a port.
+//! The credentials that CLI commands use for a daemon that listens on a port.
 
 use std::{
     path::{Path, PathBuf},
@@ -15,17 +15,17 @@ use super::{
     tls::{certificates, private_key, roots},
 };
 
-/// Files with the CA certificates of the system.
+/// Where systems keep their CA certificates.
 const SYSTEM_CAS: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 
-/// Files that the options `--token-file`, `--ca`, `--cert` and `--key` name.
+/// The files given by `--token-file`, `--ca`, `--cert` and `--key`.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CredentialFiles {
     pub(crate) token: Option<PathBuf>,
-    /// CA certificates that verify the daemon, instead of those of the system.
+    /// CA certificates to verify the daemon with, instead of the system's.
     pub(crate) ca: Option<PathBuf>,
-    /// Certificate of the client, and its key.
+    /// The client certificate and its key.
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
 }
 

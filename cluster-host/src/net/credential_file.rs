@@ -1,4 +1,4 @@
-//! Reading files with secrets and certificates, which must not be writable or readable by other users.
+//! Reads secrets and certificates from files. Other users must not be able to read or write a secret's file.
 
 use std::{
     fmt, fs,
@@ -10,17 +10,17 @@ use std::{
 /// Maximum size of a credential file.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// A file with a token, a certificate or a key cannot be used.
+/// The error returned when a token, certificate or key file is unusable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {why}", path.display())]
 pub struct CredentialFileError {
-    /// Path of the file.
+    /// The file's path.
     pub path: PathBuf,
-    /// Why it cannot be used, and the fix.
+    /// What is wrong with it, and how to fix it.
     pub why: String,
 }
 
-/// Metadata of a file that change with its content.
+/// File metadata that changes whenever the content does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileId(u64, u32, u64, u64, i64, i64);
 
@@ -37,7 +37,7 @@ pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
 fn read(path: &Path, forbidden_mode: u32) -> Result<Vec<u8>, CredentialFileError> {
     let wrong = |why| CredentialFileError::new(path, why);
     let unreadable = |error: std::io::Error| wrong(format!("cannot read the file: {error}"));
-    // Opening a named pipe would wait for its writer.
+    // Opening a named pipe would block until it has a writer.
     if !fs::metadata(path).map_err(unreadable)?.is_file() {
         return Err(wrong("is not a regular file".to_owned()));
     }
@@ -64,7 +64,7 @@ impl CredentialFileError {
 }
 
 impl FileId {
-    /// Returns the metadata of the file that the path leads to now.
+    /// Returns the metadata of the file that `path` currently points to.
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let metadata = fs::metadata(path).ok()?;
         Some(Self(

@@ -1,26 +1,26 @@
-//! Chooses the address of this machine that other machines use.
+//! Chooses the address at which other machines reach this one.
 
 use std::{collections::BTreeSet, fmt, net::IpAddr};
 
 use ipnet::IpNet;
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrStorage};
 
-/// Beginnings of the default names of interfaces that only lead to containers or virtual machines.
+/// Prefixes of the default names for interfaces that only lead to containers or virtual machines.
 const LOCAL_BRIDGES: [&str; 9] =
     ["docker", "podman", "cni", "flannel", "kube-", "virbr", "lxcbr", "lxdbr", "incusbr"];
-/// Docker names the bridge of a further network `br-`, with this number of hexadecimal digits.
+/// Docker names an additional network's bridge `br-`, followed by this many hex digits.
 const DOCKER_ID_CHARS: usize = 12;
 
 /// An address of an interface that is up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct InterfaceAddress {
     pub(crate) interface: String,
-    /// The address, with the length of its prefix.
+    /// The address with its prefix length.
     pub(crate) address: IpNet,
 }
 
 impl InterfaceAddress {
-    /// Returns the addresses of this machine. The primary address of an interface comes before its others.
+    /// Returns this machine's addresses. An interface's primary address comes before its others.
     pub(crate) fn all() -> Vec<Self> {
         let ip = |address: SockaddrStorage| {
             let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
@@ -34,9 +34,9 @@ impl InterfaceAddress {
         .collect()
     }
 
-    /// Returns the candidates for the address of a node. A `selector` is an interface, a subnet or an address.
+    /// Returns the candidates for a node's address. A `selector` is an interface, a subnet or an address.
     ///
-    /// IPv6 needs a subnet or an address. Otherwise, the name of a node would depend on which address arrives first.
+    /// IPv6 needs a subnet or an address. Otherwise, a node's name would depend on which address arrives first.
     pub(crate) fn candidates<'a>(all: &'a [Self], selector: Option<&str>) -> Vec<&'a Self> {
         let mut candidates = Vec::<&Self>::new();
         for next in all.iter().filter(|it| it.matches(selector)) {
@@ -47,7 +47,7 @@ impl InterfaceAddress {
         candidates
     }
 
-    /// Whether a selector accepts this address. Without one, any address will do that other machines may use.
+    /// Whether a selector accepts this address. Without one, any address that other machines may use will do.
     pub(crate) fn matches(&self, selector: Option<&str>) -> bool {
         let ip = self.address.addr();
         let is_usual = matches!(ip, IpAddr::V4(ip) if !ip.is_link_local());
@@ -65,7 +65,7 @@ impl InterfaceAddress {
             || self.interface.strip_prefix("br-").is_some_and(is_id)
     }
 
-    /// Whether this is a further IPv4 address in the same subnet, such as one that keepalived moves between machines.
+    /// Whether this is a secondary IPv4 address in the same subnet, such as one that keepalived moves between machines.
     fn is_secondary_of(&self, primary: &Self) -> bool {
         let ip = self.address.addr();
         ip.is_ipv4()

@@ -1,4 +1,4 @@
-//! Addresses, listening sockets, TLS, and the credentials of clients.
+//! Addresses, listening sockets, TLS, and client credentials.
 
 mod access;
 mod bearer_token;

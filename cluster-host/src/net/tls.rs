@@ -1,4 +1,4 @@
-//! TLS of the API on a port.
+//! TLS for the API's port.
 
 use std::{
     fmt, io,
@@ -20,10 +20,10 @@ use super::{
     credential_file::{CredentialFileError, FileId, read_private, read_public},
 };
 
-/// Name of the protocol in ALPN.
+/// The ALPN protocol name.
 const HTTP1: &[u8] = b"http/1.1";
 
-/// TLS server with the last valid content of the files.
+/// A TLS server that uses the last valid version of its files.
 pub(crate) struct Tls {
     config: TlsConfig,
     loaded: Mutex<LoadedServer>,
@@ -46,7 +46,7 @@ impl Tls {
         self.config.client_ca.is_some()
     }
 
-    /// Does the handshake with a client. If the files are invalid now, the previous content is used.
+    /// Performs the handshake with a client. If the files have become invalid, their previous content is used.
     pub(crate) async fn accept(&self, socket: TcpStream) -> io::Result<BoxedStream> {
         Ok(Box::new(TlsAcceptor::from(self.server()).accept(socket).await?))
     }
@@ -98,14 +98,14 @@ fn server(config: &TlsConfig) -> Result<ServerConfig, CredentialFileError> {
     let mut server = builder.with_single_cert(chain, key).map_err(|error| {
         CredentialFileError::new(&config.certificate, format_args!("does not match the key: {error}"))
     })?;
-    // Without sessions, each connection is verified by the current CAs.
+    // Disable session resumption, so that every connection is verified against the current CAs.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
     server.alpn_protocols = vec![HTTP1.to_vec()];
     Ok(server)
 }
 
-/// Returns the CA certificates of a file.
+/// Reads CA certificates from a file.
 pub(crate) fn roots(path: &Path) -> Result<RootCertStore, CredentialFileError> {
     let mut roots = RootCertStore::empty();
     let (added, _ignored) = roots.add_parsable_certificates(certificates(path)?);
@@ -115,7 +115,7 @@ pub(crate) fn roots(path: &Path) -> Result<RootCertStore, CredentialFileError> {
     Ok(roots)
 }
 
-/// Returns the certificates of a file.
+/// Reads certificates from a file.
 pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialFileError> {
     let bytes = read_public(path)?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
@@ -128,7 +128,7 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
     }
 }
 
-/// Returns the private key of a file.
+/// Reads a private key from a file.
 pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, CredentialFileError> {
     let bytes = read_private(path)?;
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {

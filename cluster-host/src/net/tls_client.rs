@@ -1,4 +1,4 @@
-//! TLS for the check of the application.
+//! TLS for the application's health check.
 
 use std::{path::PathBuf, sync::Arc};
 
@@ -14,7 +14,7 @@ use super::socket::BoxedStream;
 pub(crate) struct TlsClient {
     options: TlsOptions,
     skips_verification: bool,
-    /// Configuration of the last successful handshake. After a failure, the certificates are read again.
+    /// The configuration used for the last successful handshake. After a failure, the certificates are reread.
     config: Option<Arc<ClientConfig>>,
 }
 
@@ -23,7 +23,7 @@ impl TlsClient {
         Self { options: TlsOptions { ca_file, ..TlsOptions::default() }, skips_verification, config: None }
     }
 
-    /// Runs the handshake with a server that must have a certificate for `host`.
+    /// Performs the handshake with a server that must present a certificate for `host`.
     pub(crate) async fn connect(&mut self, host: &str, stream: TcpStream) -> anyhow::Result<BoxedStream> {
         let config = if let Some(config) = self.config.take() {
             config
@@ -50,7 +50,7 @@ fn read_config(options: &TlsOptions, skips_verification: bool) -> Result<ClientC
         _ if skips_verification => {
             options.client_config_with(Arc::new(LenientVerifier::any_certificate()))?
         }
-        // The self-signed certificate of `openssl req` is a CA certificate, which rustls refuses for a server.
+        // `openssl req` makes its self-signed certificate a CA certificate, which rustls won't accept from a server.
         Some(authorities) => options.client_config_with(Arc::new(LenientVerifier::new(authorities)))?,
         None => options.client_config()?,
     };

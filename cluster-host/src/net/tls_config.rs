@@ -1,4 +1,4 @@
-//! Options of TLS.
+//! TLS options.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! The directory: its permissions, its lock, and the names of its files.
+//! The state directory's permissions, lock and file names.
 
 use std::{
     collections::BTreeSet,
@@ -21,9 +21,9 @@ use crate::io::{atomic_file::remove_if_present, retry};
 const SNAPSHOT: &str = "snapshot";
 const JOURNAL: &str = "journal";
 pub(super) const DAMAGED: &str = "damaged";
-/// Extension of a file in the format of a later version.
+/// The extension added to a file in a newer version's format.
 pub(super) const NEWER: &str = "newer";
-/// Extension of a snapshot until it is complete.
+/// The extension that a snapshot has until it is complete.
 const NEW: &str = "new";
 const LOCK: &str = "lock";
 const DIRECTORY_MODE: u32 = 0o700;
@@ -35,12 +35,12 @@ const PERMISSIONS: u32 = 0o7777;
 #[derive(Debug)]
 pub(super) struct StateDirectory {
     path: PathBuf,
-    /// The operating system releases the lock when the process ends.
+    /// The operating system releases the lock when the process exits.
     _lock: File,
 }
 
 impl StateDirectory {
-    /// Locks a directory, and creates it if necessary.
+    /// Locks a directory, creating it if necessary.
     pub(super) fn lock(path: &Path) -> Result<Self, StateError> {
         let unusable = |path: &Path, error| StateError::Unusable { path: path.to_owned(), error };
         DirBuilder::new()
@@ -96,7 +96,7 @@ impl StateDirectory {
         Ok(generations)
     }
 
-    /// Removes the files of a generation.
+    /// Removes a generation's files.
     pub(super) fn remove(&self, generation: u64) {
         for file in [self.snapshot(generation), self.journal(generation)] {
             if let Err(error) = remove_if_present(&file) {
@@ -105,7 +105,7 @@ impl StateDirectory {
         }
     }
 
-    /// Adds an extension to an unreadable file, so that it can be inspected. Returns its new name.
+    /// Renames an unreadable file by adding an extension, so that it can be inspected later. Returns the new path.
     pub(super) fn set_aside(&self, file: &Path, extension: &str) -> PathBuf {
         let aside = file.with_added_extension(extension);
         if let Err(error) = fs::rename(file, &aside) {
@@ -125,7 +125,7 @@ impl StateDirectory {
         }
     }
 
-    /// Writes the names of the files to disk.
+    /// Flushes the directory's entries to disk.
     pub(super) fn sync(&self) -> io::Result<()> {
         File::open(&self.path)?.sync_all()
     }

@@ -11,7 +11,7 @@ pub enum StateError {
     Unusable {
         /// The directory, or the file in it.
         path: PathBuf,
-        /// Error of the operating system.
+        /// The operating system's error.
         #[source]
         error: std::io::Error,
     },
@@ -28,32 +28,32 @@ pub enum StateError {
     WrongOwner {
         /// The directory.
         path: PathBuf,
-        /// User id of its owner.
+        /// The owner's user ID.
         uid: u32,
-        /// User id of this process.
+        /// This process's user ID.
         euid: u32,
     },
-    /// Another host uses the directory.
+    /// Another host is using the directory.
     #[error("another cluster-host uses the state directory {}; give each its own directory", path.display())]
     Locked {
         /// The directory.
         path: PathBuf,
     },
-    /// The directory has the state of another cluster or node.
+    /// The directory holds the state of a different cluster or node.
     #[error(
         "the state directory {} belongs to the {key} {found:?}, not to {configured:?}; use another directory, or delete its content", path.display()
     )]
     WrongKey {
         /// The directory.
         path: PathBuf,
-        /// Name of the setting that differs: `cluster` or `node`.
+        /// The setting that differs: `cluster` or `node`.
         key: &'static str,
-        /// Value in the directory.
+        /// The value found in the directory.
         found: String,
-        /// Value in the configuration.
+        /// The configured value.
         configured: String,
     },
-    /// The operating system starts no thread.
+    /// The writer thread could not be spawned.
     #[error("cannot start the thread that writes the state directory: {0}")]
     Thread(#[source] std::io::Error),
 }

@@ -1,4 +1,4 @@
-//! Entry point of `make fuzz`.
+//! The entry point for `make fuzz`.
 
 use std::{env, fs};
 

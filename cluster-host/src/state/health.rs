@@ -1,4 +1,4 @@
-//! Health of the state directory.
+//! The state directory's health.
 
 use std::{fmt, sync::Arc};
 
@@ -22,7 +22,7 @@ pub enum StateHealth {
     Off,
     /// Each event is written to disk before subscribers receive it.
     Saved,
-    /// Writing fails, for this reason. Subscribers receive events that a restart would lose.
+    /// Writes are failing for this reason, so subscribers receive events that a restart would lose.
     Failing(Arc<str>),
 }
 
@@ -37,7 +37,7 @@ impl StateHealth {
         }
     }
 
-    /// Returns why writing fails.
+    /// Returns why writes are failing.
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         match self {

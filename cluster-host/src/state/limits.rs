@@ -2,17 +2,17 @@
 
 use std::time::Duration;
 
-/// Size of the largest file that is read.
+/// The largest file that is read.
 pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;
-/// Number of damaged files that are kept for inspection.
+/// How many damaged files are kept for inspection.
 pub(super) const DAMAGED_FILES_MAX: usize = 8;
 
 /// Limits that depend on the host, or that tests change.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StateLimits {
-    /// Events that the log retains for subscribers.
+    /// How many events the log retains for subscribers.
     pub(crate) retention_events_max: usize,
-    /// Longest time that [`close`](super::EventWriter::close) waits for the disk.
+    /// How long [`close`](super::EventWriter::close) waits for the disk.
     pub(crate) close_max: Duration,
     /// How long events may wait for the disk.
     pub(crate) write_max: Duration,

@@ -1,12 +1,12 @@
-//! Reading the state directory: the newest readable snapshot, and the journals after it.
+//! Reads the state directory: the newest readable snapshot, and the journals after it.
 //!
 //! ```text
 //! snapshot 7 ──► journal 7 ──► journal 8 ──► …     each starts at the revision where the previous one ends
 //! ```
 //!
-//! If no journal is damaged or missing, the epoch continues. An incomplete last line is not damage: no
-//! subscriber has seen its event. Otherwise published events are lost, and the members that can be read start
-//! a new epoch.
+//! If no journal is damaged or missing, the epoch continues. An incomplete last line doesn't count as damage, because
+//! no subscriber has seen its event. Any other gap means that published events are lost, so a new epoch starts with the
+//! members that can still be read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,39 +25,39 @@ use super::{
     restore::Interner,
 };
 
-/// Content of a state directory.
+/// What a state directory contains.
 #[derive(Debug, Default)]
 pub(super) struct LoadedState {
-    /// Members after the last readable event. It has no topologies.
+    /// The members as of the last readable event, without topologies.
     pub(super) snapshot: Snapshot,
     pub(super) sources: Sources,
     /// `None` if published events are lost, or if the directory is new.
     pub(super) history: Option<History>,
     /// Whether the last event was saved since the machine booted.
     pub(super) is_same_boot: bool,
-    /// Greatest number of a generation, 0 in a new directory.
+    /// The highest generation number, or 0 in a new directory.
     pub(super) last_generation: u64,
     pub(super) damaged: Vec<DamagedFile>,
     /// Files in a newer format. If there is one, nothing is restored, because the other files are out of date.
     pub(super) newer: Vec<PathBuf>,
 }
 
-/// Data to continue an epoch.
+/// What it takes to continue an epoch.
 #[derive(Debug)]
 pub(super) struct History {
     pub(super) epoch: Epoch,
-    /// Last events, up to the revision of the snapshot.
+    /// The latest events, up to the snapshot's revision.
     pub(super) events: Vec<Event>,
-    /// Revision before the first event of each generation that is in use.
+    /// For each generation in use, the revision before its first event.
     pub(super) generations: BTreeMap<u64, u64>,
     pub(super) tail: JournalTail,
 }
 
-/// End of the newest journal, where new events are appended.
+/// The end of the newest journal, where new events are appended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct JournalTail {
     pub(super) generation: u64,
-    /// Size without an incomplete last line.
+    /// The journal's size, not counting an incomplete last line.
     pub(super) bytes: u64,
     pub(super) events: u64,
     /// Whether the journal was created since the machine booted.
@@ -87,7 +87,7 @@ struct Journal {
     is_same_boot: bool,
 }
 
-/// Reads the files of a directory.
+/// Reads a state directory's files.
 struct StateReader<'a> {
     directory: &'a StateDirectory,
     key: &'a StoreKey,
@@ -100,7 +100,7 @@ struct StateReader<'a> {
 enum Unreadable {
     Missing,
     Damaged(String),
-    /// The host ended while it wrote the first line.
+    /// The host exited while writing the first line.
     Unfinished,
     NewerFormat,
     Rejected(StateError),
@@ -138,7 +138,7 @@ pub(super) fn load(
 }
 
 impl StateReader<'_> {
-    /// Reads the journal of each generation. The value is `None` if the journal is missing or unreadable.
+    /// Reads each generation's journal. The value is `None` if the journal is missing or unreadable.
     fn journals(
         &mut self,
         generations: &BTreeSet<u64>,
@@ -148,7 +148,7 @@ impl StateReader<'_> {
             let path = self.directory.journal(*generation);
             let journal = match self.journal(&path) {
                 Ok(journal) => Some(journal),
-                // The host ended before it started this generation: a snapshot is written after its journal.
+                // The host exited before this generation began: a snapshot is written after its journal.
                 Err(Unreadable::Unfinished) if !self.directory.snapshot(*generation).exists() => continue,
                 Err(unreadable) => {
                     self.note_unreadable(&path, unreadable)?;
@@ -186,7 +186,7 @@ impl StateReader<'_> {
             };
             if (journal.epoch, journal.after) != (base.epoch, base.snapshot.revision) {
                 if journal.events.is_empty() && generation != base.generation {
-                    // The host ended before the snapshot of this generation was complete.
+                    // The host exited before this generation's snapshot was complete.
                     continue;
                 }
                 self.note_damage(&path, "does not continue the previous journal");
@@ -306,7 +306,7 @@ impl StateReader<'_> {
         if header.cluster != self.key.cluster {
             return Err(wrong_key("cluster", &header.cluster, &self.key.cluster));
         }
-        // Another host is allowed, because a machine that was cloned or got a new address must still start.
+        // The host part may differ, because a machine that was cloned or got a new address must still start.
         if let (Some(found), Some(configured)) = (&header.node, &self.key.node)
             && found.split('@').next() != configured.as_str().split('@').next()
         {
@@ -317,8 +317,7 @@ impl StateReader<'_> {
 }
 
 impl History {
-    /// Adds the events of earlier journals, as long as no event is missing between them, up to `events_max`
-    /// events.
+    /// Prepends events from earlier journals as long as there is no gap, keeping at most `events_max` events.
     fn extend_back(mut self, earlier: BTreeMap<u64, Option<Journal>>, events_max: usize) -> Self {
         let mut first = self.generations.first_key_value().map_or(0, |(_, after)| *after);
         for (generation, journal) in earlier.into_iter().rev() {

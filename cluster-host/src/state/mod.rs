@@ -1,4 +1,4 @@
-//! The state directory: it keeps the members and the last events through restarts.
+//! The state directory, which preserves the members and the latest events across restarts.
 //!
 //! ```text
 //! events ──► EventWriter ──► WriteQueue ──► thread: append, fdatasync ──► event log ──► subscribers
@@ -10,15 +10,15 @@
 //! lock                  locked by the one host that writes here
 //! ```
 //!
-//! **Write before publish:** with a state directory, an event is written to disk before any subscriber sees
-//! it. So each subscriber can resume after a restart, and no revision is used for two events.
+//! **Write before publish:** with a state directory, an event is written to disk before any subscriber sees it. Every
+//! subscriber can therefore resume after a restart, and no revision is ever reused.
 //!
 //! **A failing disk removes no member:** if a write fails or takes too long, the log continues without the
 //! disk in a new epoch, and each subscriber receives a resync. When the disk works again, a new snapshot is
 //! written. A restart before that continues from the last event of the previous epoch.
 //!
-//! Files are text. Each line has the CRC-32 of its rest, a space, and JSON in the shapes of the API: see
-//! `record`.
+//! The files are text. Each line consists of a CRC-32, a space, and the checksummed JSON, which has the same shapes as
+//! in the API. See `record`.
 
 mod directory;
 mod error;
@@ -50,5 +50,5 @@ pub(crate) use self::{
     writer::{EventWriter, StateHealthHandle},
 };
 
-/// Fingerprint of each topology's source: its strategy and the config of the strategy.
+/// A fingerprint of each topology's source: its strategy and that strategy's config.
 pub(crate) type Sources = BTreeMap<TopologyName, String>;

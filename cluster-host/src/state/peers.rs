@@ -23,14 +23,14 @@ use crate::io::atomic_file::atomic_write;
 #[derive(Debug)]
 pub(crate) struct PeersFile {
     path: PathBuf,
-    /// What the file contains, or will contain when the current write has ended.
+    /// What the file contains, or will contain when the current write finishes.
     pub(crate) content: BTreeMap<TopologyName, SavedPeers>,
     writing: JoinSet<io::Result<()>>,
     has_failed: bool,
 }
 
 impl PeersFile {
-    /// Reads the file in a state directory. One that is missing or damaged has no peers.
+    /// Reads the file in a state directory. A missing or damaged file yields no peers.
     pub(crate) fn open(directory: &Path) -> Self {
         let path = directory.join("peers.json");
         let content = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
@@ -43,7 +43,7 @@ impl PeersFile {
         Self { path, content, writing: JoinSet::new(), has_failed: false }
     }
 
-    /// Starts to write a changed content, unless the disk is still busy. Call it every few seconds.
+    /// Starts writing `content` if it has changed, unless the disk is still busy. Call this every few seconds.
     pub(crate) fn write(&mut self, content: BTreeMap<TopologyName, SavedPeers>) {
         if let Some(Ok(result)) = self.writing.try_join_next() {
             self.handle_result(&result);
@@ -56,7 +56,7 @@ impl PeersFile {
         }
     }
 
-    /// Writes the last content, and waits until it is on disk.
+    /// Writes the final content, and waits until it is on disk.
     pub(crate) async fn close(mut self, content: BTreeMap<TopologyName, SavedPeers>) {
         self.flush().await;
         self.write(content);

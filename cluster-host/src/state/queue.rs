@@ -1,5 +1,4 @@
-//! State machine that decides what is written next, and when events are published. It does no I/O and reads
-//! no clock.
+//! The state machine that decides what to write next and when to publish events. It does no I/O and reads no clock.
 //!
 //! | state | events are published | left when |
 //! |---|---|---|
@@ -14,7 +13,7 @@ use tracing::{info, warn};
 
 use super::{Sources, StateHealth, StateLimits};
 
-/// Events that wait for the disk, and the state of the disk.
+/// The events waiting for the disk, and the disk's state.
 #[derive(Debug)]
 pub(super) struct WriteQueue {
     limits: StateLimits,
@@ -22,10 +21,10 @@ pub(super) struct WriteQueue {
     /// Events that no job has taken yet.
     waiting: Option<Batch>,
     running: Option<RunningJob>,
-    /// Snapshot with which the next journal starts.
+    /// The snapshot that the next journal starts from.
     next_generation: Option<Snapshot>,
     epoch: Epoch,
-    /// Snapshot after the last event that was pushed.
+    /// The snapshot as of the last pushed event.
     latest: Snapshot,
     sources: Sources,
     sources_changed: bool,
@@ -33,7 +32,7 @@ pub(super) struct WriteQueue {
     random: fastrand::Rng,
 }
 
-/// State at the start.
+/// The initial state.
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) epoch: Epoch,
@@ -45,13 +44,13 @@ pub(super) struct Start {
 #[derive(Debug, PartialEq)]
 pub(super) struct Batch {
     pub(super) events: Vec<Event>,
-    /// Snapshot after the last event.
+    /// The snapshot as of the last event.
     pub(super) snapshot: Snapshot,
-    /// Time when the first event arrived.
+    /// When the first event arrived.
     since: Instant,
 }
 
-/// Work for the thread that writes.
+/// Work for the writer thread.
 #[derive(Debug, PartialEq)]
 pub(super) enum Job {
     /// Append the events to the journal.
@@ -60,16 +59,16 @@ pub(super) enum Job {
     StartGeneration { epoch: Epoch, snapshot: Snapshot, sources: Sources },
 }
 
-/// Next step of the thread.
+/// What the writer thread does next.
 #[derive(Debug, PartialEq)]
 pub(super) enum Next {
     Run(Job),
-    /// Wait for a change of the queue, at most until this time.
+    /// Wait for the queue to change, or until this deadline.
     Wait(Option<Instant>),
     End,
 }
 
-/// Result of a job.
+/// A job's result.
 #[derive(Debug)]
 pub(super) struct JobResult {
     pub(super) written: io::Result<()>,
@@ -77,7 +76,7 @@ pub(super) struct JobResult {
     pub(super) is_journal_full: bool,
 }
 
-/// Change of the event log.
+/// A change to apply to the event log.
 #[derive(Debug, PartialEq)]
 #[must_use]
 pub(super) enum LogUpdate {
@@ -92,15 +91,15 @@ enum WriterState {
     Recovering { reason: Arc<str> },
 }
 
-/// The job that the thread is doing.
+/// The job in progress.
 #[derive(Debug, Clone, Copy)]
 enum RunningJob {
-    /// It writes events that arrived at this time.
+    /// Writing events that have been waiting since this time.
     Append {
         since: Instant,
     },
     StartGeneration,
-    /// Its events were published without it, so its result no longer matters.
+    /// The job's events were published without waiting for it, so its result no longer matters.
     Abandoned,
 }
 
@@ -131,8 +130,8 @@ impl WriteQueue {
         }
     }
 
-    /// Takes events and the snapshot after them. Without events, only the part of the snapshot that is not
-    /// written has changed.
+    /// Accepts events and the resulting snapshot. If there are no events, only the part of the snapshot that isn't
+    /// persisted has changed.
     pub(super) fn push(&mut self, events: Vec<Event>, snapshot: Snapshot, now: Instant) -> Option<LogUpdate> {
         self.latest = snapshot.clone();
         match self.state {
@@ -165,7 +164,7 @@ impl WriteQueue {
         }
     }
 
-    /// Returns when the disk has taken too long.
+    /// Returns the deadline after which the disk counts as too slow.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let WriterState::Healthy = self.state else { return None };
         Some(self.waiting_since()? + self.limits.write_max)
@@ -185,12 +184,12 @@ impl WriteQueue {
         LogUpdate::BeginEpoch { epoch: self.epoch, snapshot: self.latest.clone() }
     }
 
-    /// Ends the thread when everything is written.
+    /// Lets the thread exit once everything is written.
     pub(super) fn close(&mut self) {
         self.is_closing = true;
     }
 
-    /// Returns what the thread does next. The previous job must be finished.
+    /// Returns what the thread does next. The previous job must have finished.
     pub(super) fn poll_job(&mut self, now: Instant) -> Next {
         match &self.state {
             WriterState::Failing { .. } if self.is_closing => return Next::End,
@@ -215,11 +214,11 @@ impl WriteQueue {
         }
     }
 
-    /// Takes the result of the last job.
+    /// Handles the last job's result.
     pub(super) fn handle_result(&mut self, job: Job, result: JobResult, now: Instant) -> Option<LogUpdate> {
         let JobResult { written, is_journal_full } = result;
         if let Some(RunningJob::Abandoned) = self.running.take() {
-            // A disk that responds again is used again immediately.
+            // The disk is responding again, so retry right away.
             if let (Ok(()), WriterState::Failing { retry_at, .. }) = (written, &mut self.state) {
                 *retry_at = now;
             }
@@ -244,7 +243,7 @@ impl WriteQueue {
         is_healthy.then_some(LogUpdate::Publish { events, snapshot })
     }
 
-    /// Returns since when the oldest event waits that is not on disk.
+    /// Returns when the oldest event that isn't on disk yet arrived.
     fn waiting_since(&self) -> Option<Instant> {
         match self.running {
             Some(RunningJob::Append { since }) => Some(since),

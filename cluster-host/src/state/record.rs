@@ -1,48 +1,50 @@
-//! Lines of the files in the state directory.
+//! The line format of the state directory's files.
 //!
 //! ```text
 //! 5d41402a {"format":1,"kind":"snapshot","cluster":"shop","node":"app@h","epoch":"…","revision":17,"members":2,…}
 //! 7e3f09bc {"name":"a@h","self":false,"state":"up",…}
 //! ```
 //!
-//! A line is complete if it ends with a newline and its CRC-32 is correct. If a host ends while it appends a
-//! line, the file ends with the first part of this line. Any other error is damage.
+//! A line is complete if it ends with a newline and its CRC-32 is correct. If a host exits in the middle of an append,
+//! the file ends with a partial line. Any other error counts as damage.
 
 use std::{collections::BTreeMap, time::SystemTime};
 
 use cluster_core::{Epoch, NodeName, Rfc3339};
 use serde::{Deserialize, Serialize};
 
-/// Format that is written, and newest format that is read. New keys, values and types of events do not change it.
-/// A release may write a new format only if the previous release reads it.
+/// The format that is written, and the newest one that can be read.
+///
+/// New keys, values and event types don't change it. A release may only write a new format if the previous release can
+/// read it.
 pub(super) const FORMAT: u32 = 1;
 
-/// Size of the checksum: eight digits and a space.
+/// The size of the checksum prefix: eight digits and a space.
 const PREFIX_BYTES: usize = 9;
 
 /// Identifies the daemon that uses a state directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoreKey {
     pub(crate) cluster: String,
-    /// Name of the node in the configuration.
+    /// The configured node name.
     pub(crate) node: Option<NodeName>,
     /// The machine's current boot ID. `None` if it can't be read, which makes every start look like a reboot.
     pub(crate) boot_id: Option<String>,
 }
 
-/// First line of each file.
+/// The first line of every file.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct FileHeader {
     pub(super) format: u32,
     pub(super) kind: FileKind,
     pub(super) cluster: String,
-    /// Name of the node in the configuration.
+    /// The configured node name.
     pub(super) node: Option<String>,
     /// The machine's boot ID when the file was created. A journal is only appended to during that boot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) boot_id: Option<String>,
     pub(super) epoch: Epoch,
-    /// Revision of the snapshot, or the revision before the first event of the journal.
+    /// The snapshot's revision, or the revision before the journal's first event.
     pub(super) revision: u64,
     /// Number of members in the snapshot, 0 in a journal.
     #[serde(default)]
@@ -53,7 +55,7 @@ pub(super) struct FileHeader {
     /// Whether the daemon is isolated, only in a snapshot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) isolated: bool,
-    /// Time when the file was created.
+    /// When the file was created.
     #[serde(with = "Rfc3339")]
     pub(super) at: SystemTime,
 }
@@ -65,18 +67,18 @@ pub(super) enum FileKind {
     Journal,
 }
 
-/// Where reading a file ended.
+/// Where reading a file stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReadEnd {
-    /// After the last line, or not yet.
+    /// After the last line, or reading hasn't stopped yet.
     Complete,
-    /// At a last line without its end.
+    /// At a truncated last line.
     Incomplete,
     /// At a damaged line.
     Damaged,
 }
 
-/// Iterator over the lines of a file, without their checksums, up to the first damaged line.
+/// Iterates over a file's lines, without their checksums, up to the first damaged one.
 #[derive(Debug)]
 pub(super) struct Lines<'a> {
     rest: &'a [u8],
@@ -92,7 +94,7 @@ pub(super) fn write(buffer: &mut Vec<u8>, record: &impl Serialize) -> serde_json
     Ok(())
 }
 
-/// Returns the text of a line if its checksum is correct.
+/// Returns a line's text if its checksum is correct.
 fn verify(line: &[u8]) -> Option<&[u8]> {
     let (prefix, text) = line.split_at_checked(PREFIX_BYTES)?;
     (prefix == format!("{:08x} ", crc32fast::hash(text)).as_bytes()).then_some(text)
@@ -112,7 +114,7 @@ impl<'a> Iterator for Lines<'a> {
             return None;
         }
         let Some(length) = self.rest.iter().position(|byte| *byte == b'\n') else {
-            // If only the last byte is wrong, it replaces the newline of a complete line.
+            // If the line is valid without its last byte, that byte is a corrupted newline rather than a partial write.
             let newline_damaged = self.rest.split_last().is_some_and(|(_, line)| verify(line).is_some());
             self.end = if newline_damaged { ReadEnd::Damaged } else { ReadEnd::Incomplete };
             self.rest = &[];

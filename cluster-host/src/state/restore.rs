@@ -1,17 +1,17 @@
-//! Shares equal parts of restored members and events, as the membership does.
+//! Deduplicates the identical parts of restored members and events, as the membership does.
 
 use std::{collections::HashMap, sync::Arc};
 
 use cluster_core::{Event, Member, NodeName};
 
-/// Last restored version of each member.
+/// The last restored version of each member.
 #[derive(Debug, Default)]
 pub(super) struct Interner {
     members: HashMap<NodeName, Arc<Member>>,
 }
 
 impl Interner {
-    /// Replaces the parts of a member that are equal to those of its last version.
+    /// Makes a member share whatever is unchanged with its previous version.
     pub(super) fn member(&mut self, mut member: Member) -> Arc<Member> {
         if let Some(last) = self.members.get(&member.name) {
             member.name = last.name.clone();
@@ -22,7 +22,7 @@ impl Interner {
         member
     }
 
-    /// Does the same for the member of an event.
+    /// Does the same for an event's member.
     pub(super) fn event(&mut self, mut event: Event) -> Event {
         event.member = event.member.map(|member| self.member(Arc::unwrap_or_clone(member)));
         if let Some(member) = &event.member {

@@ -1,4 +1,4 @@
-//! Writing the files of the state directory.
+//! Writes the state directory's files.
 
 use std::{
     collections::BTreeMap,
@@ -24,7 +24,7 @@ use crate::{clock, io::atomic_file::atomic_write};
 pub(crate) struct RestoredState {
     pub(crate) epoch: Epoch,
     pub(crate) snapshot: Snapshot,
-    /// Last events, up to the revision of the snapshot.
+    /// The latest events, up to the snapshot's revision.
     pub(crate) events: Vec<Event>,
     pub(crate) sources: Sources,
     /// Whether the last event was saved since the machine booted.
@@ -40,9 +40,9 @@ pub(super) struct Store {
     directory: StateDirectory,
     key: StoreKey,
     limits: StateLimits,
-    /// Generations whose files exist, the oldest first.
+    /// The generations that have files, oldest first.
     generations: Vec<Generation>,
-    /// Greatest number of a generation so far.
+    /// The highest generation number so far.
     last_generation: u64,
     /// `None` after a failure, until the next generation starts.
     pub(super) journal: Option<File>,
@@ -53,13 +53,13 @@ pub(super) struct Store {
 #[derive(Debug, Clone, Copy)]
 struct Generation {
     number: u64,
-    /// Position before the first event of its journal.
+    /// The position before its journal's first event.
     after: Cursor,
 }
 
 impl RestoredState {
-    /// Locks a directory, reads it, and prepares it for new events. If no epoch can continue, `new_epoch`
-    /// starts.
+    /// Locks a directory, reads it, and prepares it for new events. Starts `new_epoch` if the saved epoch can't
+    /// continue.
     pub(crate) fn open(
         path: &Path,
         key: StoreKey,
@@ -135,7 +135,7 @@ impl Store {
         Ok(())
     }
 
-    /// Appends events, and returns when they are on disk.
+    /// Appends events, and returns once they are on disk.
     pub(super) fn append(&mut self, events: &[Event]) -> io::Result<()> {
         let Some(journal) = &mut self.journal else {
             return Err(io::Error::other("no journal is open"));
@@ -169,8 +169,9 @@ impl Store {
         self.limits
     }
 
-    /// Writes a snapshot, starts a journal after it, and removes generations that are no longer needed. After
-    /// an error, the existing files are unchanged, and no event can be appended until this succeeds.
+    /// Writes a snapshot, starts a journal after it, and removes generations that are no longer needed.
+    ///
+    /// On error, the existing files are left unchanged, and nothing can be appended until a later call succeeds.
     pub(super) fn start_generation(
         &mut self,
         epoch: Epoch,
@@ -236,14 +237,14 @@ impl Store {
         }
     }
 
-    /// Removes the files of other generations.
+    /// Removes the files of generations that aren't in use.
     fn remove_unused(&self) {
         let is_used = |number: &u64| self.generations.iter().any(|generation| generation.number == *number);
         let existing = self.directory.generations().unwrap_or_default();
         existing.iter().filter(|number| !is_used(number)).for_each(|number| self.directory.remove(*number));
     }
 
-    /// Removes generations from before the retained events. The newest two always stay, in case a snapshot is
+    /// Removes generations older than the retained events. The newest two are always kept, in case a snapshot is
     /// damaged.
     fn remove_old(&mut self, latest: Cursor) {
         let retention = u64::try_from(self.limits.retention_events_max).unwrap_or(u64::MAX);

@@ -1,4 +1,4 @@
-//! Publishing events through the state directory: a queue, and the thread that writes its events to disk.
+//! Publishes events through the state directory, using a queue and a thread that writes them to disk.
 
 use std::{
     path::{Path, PathBuf},
@@ -19,16 +19,16 @@ use crate::clock;
 
 const STACK_BYTES: usize = 256 << 10;
 
-/// Publishes events to the log, with a state directory after writing them to disk.
+/// Publishes events to the log. If there is a state directory, they are written to disk first.
 #[derive(Debug)]
 pub(crate) struct EventWriter {
     log: EventLog,
-    /// Last snapshot that was published or queued.
+    /// The last snapshot that was published or queued.
     latest: Snapshot,
     disk: Option<Disk>,
 }
 
-/// Health of the state directory, also after the [`EventWriter`] is gone.
+/// Reports the state directory's health, even after the [`EventWriter`] is gone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct StateHealthHandle(Option<Arc<Shared>>);
 
@@ -37,7 +37,7 @@ struct Disk {
     directory: PathBuf,
     shared: Arc<Shared>,
     close_max: std::time::Duration,
-    /// Resolves when the thread has ended.
+    /// Resolves when the thread has exited.
     ended: oneshot::Receiver<()>,
 }
 
@@ -96,8 +96,7 @@ impl EventWriter {
         StateHealthHandle(self.disk.as_ref().map(|disk| Arc::clone(&disk.shared)))
     }
 
-    /// Publishes events and the snapshot after them. Without events, the members of the snapshot must be
-    /// unchanged.
+    /// Publishes events and the resulting snapshot. If there are no events, the snapshot's members must be unchanged.
     pub(crate) fn publish(&mut self, events: Vec<Event>, snapshot: Snapshot) {
         let Snapshot { topologies, unconfirmed, unwatched, is_isolated, .. } = &self.latest;
         if events.is_empty()
@@ -114,7 +113,7 @@ impl EventWriter {
         }
     }
 
-    /// Publishes the members that were restored with the parts of the current snapshot that no event contains.
+    /// Publishes the restored members, combined with the parts of the current snapshot that events don't carry.
     pub(crate) fn publish_restored(&mut self, current: Snapshot) {
         let Snapshot { revision, members, .. } = self.latest.clone();
         self.publish(Vec::new(), Snapshot { revision, members, ..current });
@@ -134,7 +133,7 @@ impl EventWriter {
 
     /// Continues without the disk if it has taken too long.
     pub(crate) fn handle_timeout(&self, now: Instant) {
-        // An update wakes the thread.
+        // Check the deadline first, because every update wakes the thread.
         if let Some(disk) = &self.disk
             && self.poll_timeout().is_some_and(|due| due <= now)
         {
@@ -142,7 +141,7 @@ impl EventWriter {
         }
     }
 
-    /// Closes the log when it has all events. It does not wait for a disk that hangs.
+    /// Closes the log once it has all events, but doesn't wait indefinitely for a hung disk.
     pub(crate) async fn close(mut self) {
         if let Some(Disk { shared, close_max, ended, directory: _ }) = self.disk.take() {
             shared.close();
@@ -174,8 +173,10 @@ impl Shared {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the queue, updates the log, and wakes the thread. The lock keeps the updates in order. Only
-    /// wakers of the log run under it, which do not take it.
+    /// Changes the queue, updates the log, and wakes the thread.
+    ///
+    /// The lock keeps updates in order. The only outside code that runs under it is the log's wakers, which don't take
+    /// it.
     fn update(&self, change: impl FnOnce(&mut WriteQueue, Instant) -> Option<LogUpdate>) {
         let mut queue = self.lock();
         match change(&mut queue, clock::now().instant) {
@@ -193,7 +194,7 @@ impl Shared {
         self.changed.notify_one();
     }
 
-    /// Does the jobs of the queue, on the thread.
+    /// Runs the queue's jobs on the writer thread.
     fn write_until_closed(&self, mut store: Store) {
         while let Some(job) = self.next_job() {
             let written = match &job {

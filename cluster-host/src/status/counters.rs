@@ -14,10 +14,10 @@ use cluster_core::{Event, EventKind, membership::Dials};
 use cluster_detector::SuspicionEvent;
 use cluster_plugin::PluginRegistry;
 
-/// Maximum number of connectors with a counter of their own. Reloads can add any number of names.
+/// How many connectors get their own counter, since reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
 
-/// All kinds of events, in the order of their counters.
+/// All event kinds, in counter order.
 pub(crate) const EVENT_KINDS: [EventKind; 7] = [
     EventKind::NodeDiscovered,
     EventKind::NodeUp,
@@ -28,7 +28,7 @@ pub(crate) const EVENT_KINDS: [EventKind; 7] = [
     EventKind::TopologyChanged,
 ];
 
-/// Labels of [`DatagramResult`], in its order.
+/// The labels for [`DatagramResult`], in variant order.
 const DATAGRAM_RESULTS: [&str; 9] = [
     "sent",
     "unsent",
@@ -41,7 +41,7 @@ const DATAGRAM_RESULTS: [&str; 9] = [
     "unsupported_version",
 ];
 
-/// The result of sending or receiving a datagram of the failure detector.
+/// The result of sending or receiving a failure detector datagram.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum DatagramResult {
     Sent,
@@ -55,7 +55,7 @@ pub(crate) enum DatagramResult {
     UnsupportedVersion,
 }
 
-/// Labels of [`QueryResult`], in its order.
+/// The labels for [`QueryResult`], in variant order.
 const QUERY_RESULTS: [&str; 6] = ["noerror", "nxdomain", "servfail", "refused", "malformed", "dropped"];
 
 /// The result of a DNS query.
@@ -70,7 +70,7 @@ pub(crate) enum QueryResult {
     Dropped,
 }
 
-/// The counters of one host.
+/// A host's counters.
 #[derive(Debug)]
 pub struct Counters {
     pub(crate) started: SystemTime,
@@ -79,9 +79,9 @@ pub struct Counters {
     datagrams: [AtomicU64; DATAGRAM_RESULTS.len()],
     suspicions: [AtomicU64; SuspicionEvent::ALL.len()],
     queries: [AtomicU64; QUERY_RESULTS.len()],
-    /// Number of host names of members that the DNS interface cannot resolve.
+    /// How many member host names the DNS interface cannot resolve.
     pub(crate) unresolved_hosts: AtomicU64,
-    /// Whether a client has requested endpoints. Only then does the daemon test the addresses of the members.
+    /// Whether a client has requested endpoints. Only then does the daemon test the members' addresses.
     pub(crate) serves_endpoints: AtomicBool,
     connected: AtomicU64,
     connect_failed: AtomicU64,
@@ -100,16 +100,16 @@ struct Lists {
     plugins: Plugins,
 }
 
-/// Numbers of plugin files at the last scan.
+/// Plugin file counts from the last scan.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Plugins {
     pub(crate) usable: u64,
-    /// Numbers of rejected files, by the label of the reason.
+    /// Rejected file counts, by reason label.
     pub(crate) refused: BTreeMap<&'static str, u64>,
 }
 
 impl Counters {
-    /// Creates the counters of a host. `cluster` is the name of its cluster.
+    /// Creates the counters for a host in the cluster named `cluster`.
     #[must_use]
     pub fn new(started: SystemTime, cluster: &str) -> Self {
         Self {
@@ -141,13 +141,13 @@ impl Counters {
         }
     }
 
-    /// Sets the numbers of attempts to connect a node that succeeded and failed.
+    /// Sets the number of successful and failed connection attempts.
     pub(crate) fn dialled(&self, dials: Dials) {
         self.connected.store(dials.connected, Relaxed);
         self.connect_failed.store(dials.failed, Relaxed);
     }
 
-    /// Counts a restart of a connector.
+    /// Counts a connector restart.
     pub(crate) fn connector_restarted(&self, name: &str) {
         let restarts = &mut self.lists().connector_restarts;
         if let Some(count) = restarts.get_mut(name) {
@@ -157,7 +157,7 @@ impl Counters {
         }
     }
 
-    /// Counts a datagram of the failure detector.
+    /// Counts a failure detector datagram.
     pub(crate) fn datagram(&self, result: DatagramResult) {
         if let Some(count) = self.datagrams.get(result as usize) {
             count.fetch_add(1, Relaxed);
@@ -168,7 +168,7 @@ impl Counters {
         DATAGRAM_RESULTS.into_iter().zip(self.datagrams.iter().map(|count| count.load(Relaxed)))
     }
 
-    /// Counts a step of a suspicion.
+    /// Counts a suspicion being raised, refuted or confirmed.
     pub(crate) fn suspicion(&self, event: SuspicionEvent) {
         if let Some(count) = self.suspicions.get(event as usize) {
             count.fetch_add(1, Relaxed);
@@ -197,7 +197,7 @@ impl Counters {
         self.is_refused.store(!applied, Relaxed);
     }
 
-    /// Counts the usable and rejected plugin files of a scan.
+    /// Counts the usable and rejected plugin files that a scan found.
     pub(crate) fn plugins(&self, registry: &PluginRegistry) {
         let mut plugins = Plugins::default();
         for file in registry.files() {

@@ -1,4 +1,4 @@
-//! Status of the hooks.
+//! The hooks' status.
 
 use std::{
     collections::BTreeMap,
@@ -8,14 +8,14 @@ use std::{
 use cluster_client::Hook;
 use cluster_core::{Cursor, EventLog};
 
-/// Status of each hook by its name.
+/// Each hook's status, by name.
 #[derive(Debug, Default)]
 pub(crate) struct HookStatuses(Mutex<BTreeMap<String, Hook>>);
 
 impl HookStatuses {
-    /// Returns the hooks in the order of their names.
+    /// Returns the hooks, sorted by name.
     pub(crate) fn all(&self, log: &EventLog) -> Vec<Hook> {
-        // The lock stops the hooks, so that none is ahead of the revision.
+        // Holding the lock keeps the hooks from advancing past the revision that is read below.
         let hooks = self.lock();
         let (epoch, revision) = (log.epoch(), log.revision());
         let lag =
@@ -53,7 +53,7 @@ impl HookStatuses {
         self.lock().remove(name);
     }
 
-    /// Changes the status of a hook.
+    /// Updates a hook's status.
     pub(crate) fn with(&self, name: &str, change: impl FnOnce(&mut Hook)) {
         if let Some(hook) = self.lock().get_mut(name) {
             change(hook);

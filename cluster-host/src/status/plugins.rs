@@ -8,15 +8,15 @@ use cluster_sdk::ExportKind;
 /// A strategy or a connector that a topology uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PluginUse {
-    /// Name of the topology.
+    /// The topology's name.
     pub topology: TopologyName,
     /// Whether the topology uses a strategy or a connector.
     pub kind: ExportKind,
-    /// Name of the strategy or the connector.
+    /// The strategy's or connector's name.
     pub name: String,
 }
 
-/// Lists all plugins. With `uses` the list contains the topologies that use each plugin.
+/// Lists all plugins. If `uses` is given, each entry also names the topologies that use the plugin.
 pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>) -> Plugins {
     let used_by = |source: Source<'_>| {
         let is_from = |part: &&PluginUse| registry.provides(source, part.kind, &part.name);

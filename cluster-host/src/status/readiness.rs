@@ -1,7 +1,7 @@
-//! Readiness of the host, for load balancers and rollouts.
+//! The host's readiness, for load balancers and rolling deploys.
 //!
-//! By default a host that was ready once stays ready ([`ReadyConfig::once`]): otherwise the loss of one node
-//! could take all other nodes out of service.
+//! By default, a host that has become ready stays ready ([`ReadyConfig::once`]). Otherwise, losing one node could take
+//! all the others out of service.
 
 use std::{
     fmt, fs,
@@ -15,10 +15,10 @@ use tracing::warn;
 
 use crate::config::{Config, ReadyConfig};
 
-/// Maximum number of topologies that the reasons name.
+/// How many topologies the reasons name at most.
 const NAMED_MAX: usize = 5;
-/// Empty file in the state directory, which shows that the host has been ready. It outlasts a restart of a sidecar, but
-/// not its pod.
+/// An empty marker file in the state directory, which records that the host has been ready. It survives a sidecar
+/// restart, but not the end of its pod.
 const WAS_READY_FILE: &str = "was-ready";
 
 /// The conditions of `[ready]`, and whether they have ever been met.
@@ -37,15 +37,15 @@ struct ReadinessState {
     reached: bool,
     /// Whether the host has ever been ready, under any conditions. If it has, it no longer has to prove that it can join.
     was_ready: bool,
-    /// Reasons of the last warning, so that each probe doesn't repeat it.
+    /// The reasons in the last warning, so that it isn't repeated for every probe.
     logged: Vec<String>,
 }
 
-/// State of the cluster that the conditions are about.
+/// The cluster state that the conditions are checked against.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReadinessInputs<'a> {
     pub(crate) snapshot: &'a Snapshot,
-    /// Name of the local node, if it is known.
+    /// The local node's name, if known.
     pub(crate) node: Option<&'a NodeName>,
     pub(crate) topologies: &'a [Topology],
     /// Whether the topologies still have time for their first answer.
@@ -57,9 +57,9 @@ pub(crate) struct ReadinessInputs<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ready {
-    /// Number of members that are up.
+    /// How many members are up.
     pub members_up: usize,
-    /// Whether each topology has answered. If not, members may be missing.
+    /// Whether every topology has answered. If not, members may be missing.
     pub is_complete: bool,
 }
 
@@ -68,7 +68,7 @@ pub struct Ready {
 #[error("not ready: {}", reasons.join("; "))]
 #[non_exhaustive]
 pub struct NotReady {
-    /// Conditions that do not hold. They contain no node name and no address.
+    /// The conditions that aren't met. They contain no node names or addresses.
     pub reasons: Vec<String>,
 }
 
@@ -83,8 +83,7 @@ impl fmt::Display for Ready {
 }
 
 impl ReadinessCheck {
-    /// Applies the conditions of a configuration. If they are the same as before, a host that was ready stays
-    /// ready.
+    /// Applies a configuration's conditions. If they haven't changed, a host that was ready stays ready.
     pub(crate) fn configure(&self, config: &Config, expects_node: bool) {
         let has_node = config.node.is_some() || expects_node;
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -101,8 +100,8 @@ impl ReadinessCheck {
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // After a restart of the host or of a connector, the state of a member can be unconfirmed. Such a
-        // member does not make the host ready. A host that was ready before stays ready.
+        // After the host or a connector restarts, a member's state can be unconfirmed. Such a member doesn't help the
+        // host become ready, but a host that was already ready stays ready.
         let snapshot = inputs.snapshot;
         let mut members_up = if state.reached {
             snapshot.up().count()
@@ -146,7 +145,7 @@ fn is_certain(member: &Member) -> bool {
     member.is_self || member.topologies.iter().any(|report| is_known(report.connection))
 }
 
-/// Returns why the local node doesn't serve. Its own reason may contain names and addresses.
+/// Returns why the local node isn't serving. Its own reason isn't used, because that may contain names and addresses.
 fn node_problem(local: Option<&Member>) -> &'static str {
     match local {
         Some(local)
@@ -218,11 +217,12 @@ impl ReadinessState {
 
     fn awaits(&self, topology: &Topology, is_starting: bool) -> bool {
         let is_required = match &self.config.topologies {
-            // A strategy that only reports changes may never report that its nodes are known. Any report is enough later.
+            // A strategy that only reports changes may never report that its nodes are known. After startup, any report
+            // is enough.
             Some(named) => named.contains(&topology.name) && (is_starting || topology.last_success.is_none()),
             None if is_starting => true,
             None if self.was_ready => false,
-            // An outage passes, so it needn't hold up the start for long. A missing permission doesn't.
+            // An outage passes, so it needn't hold up the start for long. A missing permission won't fix itself.
             None => {
                 topology.status.health == Health::Denied
                     || (self.config.require_peer && topology.last_success.is_none())

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_core::{Member, SERVICE_ATTRIBUTE};
 
-/// Groups the members by their attribute `service`. As in DNS, the case of a name does not matter.
+/// Groups members by their `service` attribute. As in DNS, names are case-insensitive.
 pub(crate) fn by_service<'a>(
     members: impl IntoIterator<Item = &'a Arc<Member>>,
 ) -> BTreeMap<String, Vec<&'a Member>> {

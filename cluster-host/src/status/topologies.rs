@@ -1,5 +1,5 @@
-//! Status that the API shows in addition to the membership: strategy, connector and counters of each
-//! topology, the name of the local node, and the hooks.
+//! Status that the API shows in addition to the membership: each topology's strategy, connector and counters, the local
+//! node's name, and the hooks.
 
 use std::{
     collections::BTreeMap,
@@ -13,19 +13,19 @@ use cluster_core::{Health, NodeName, Reason, TopologyName};
 use super::HookStatuses;
 use crate::clock;
 
-/// Maximum number of counters of one topology.
+/// The maximum number of counters per topology.
 const COUNTERS_MAX: usize = 128;
 
 #[derive(Debug, Default)]
 pub(crate) struct HostStatus {
     topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
-    /// Name of the local node, if it is known.
+    /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
-    /// Status of the hooks.
+    /// The hooks' status.
     pub(crate) hooks: HookStatuses,
 }
 
-/// Statistics of one topology.
+/// One topology's statistics.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TopologyStats {
     pub(crate) strategy: String,
@@ -40,7 +40,7 @@ pub(crate) struct TopologyStats {
     /// When the membership last accepted a report.
     pub(crate) last_success: Option<SystemTime>,
     pub(crate) errors: DiscoveryErrors,
-    /// Health that the strategy last reported.
+    /// The health that the strategy last reported.
     pub(crate) reported: Option<(Health, Option<Reason>)>,
 }
 
@@ -55,19 +55,19 @@ impl HostStatus {
         self.lock().remove(topology);
     }
 
-    /// Sets the name of the connector, and its isolation.
+    /// Sets the connector's name and isolation.
     pub(crate) fn set_connector(&self, topology: &TopologyName, name: &str, isolation: Option<Isolation>) {
         self.with(topology, |entry| {
             (entry.connector, entry.connector_isolation) = (name.to_owned(), isolation);
         });
     }
 
-    /// Sets the name of the local node.
+    /// Sets the local node's name.
     pub(crate) fn set_node(&self, name: Option<NodeName>) {
         *self.node.lock().unwrap_or_else(PoisonError::into_inner) = name;
     }
 
-    /// Returns the name of the local node, if it is known.
+    /// Returns the local node's name, if known.
     pub(crate) fn node(&self) -> Option<NodeName> {
         self.node.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -88,8 +88,8 @@ impl HostStatus {
         });
     }
 
-    /// Records the health that its strategy reports. A repeated report counts once, because it comes with
-    /// each change of a counter.
+    /// Records the health that a topology's strategy reports. Repeats count once, because the report is resent whenever
+    /// a counter changes.
     pub(crate) fn record_health(&self, topology: &TopologyName, health: Health, reason: Option<&Reason>) {
         self.with(topology, |entry| {
             if entry
@@ -114,7 +114,7 @@ impl HostStatus {
         self.with(topology, |entry| entry.errors.exited = entry.errors.exited.saturating_add(1));
     }
 
-    /// Records counters of the strategy or connector.
+    /// Records the strategy's or connector's counters.
     pub(crate) fn record_counters(&self, topology: &TopologyName, counters: &BTreeMap<String, u64>) {
         self.with(topology, |entry| {
             for (name, count) in counters {

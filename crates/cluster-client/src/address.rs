@@ -1,4 +1,4 @@
-//! Address of the API.
+//! The API's address.
 
 use std::{
     fmt,
@@ -10,11 +10,11 @@ use rustix::fs::{Access, access};
 
 use crate::platform::RUN_DIRECTORY;
 
-/// Runtime directory of the systemd service. Only root can create a directory in `/run`.
+/// The systemd service's runtime directory. Only root can create a directory in `/run`.
 pub const SERVICE_DIRECTORY: &str = "/run/cluster-host";
 const SERVICE_SOCKET: &str = "cluster-host.sock";
 
-/// Address of the API: `unix:PATH`, `http://HOST:PORT` or `https://HOST:PORT`.
+/// Where the API listens: `unix:PATH`, `http://HOST:PORT` or `https://HOST:PORT`.
 ///
 /// # Examples
 ///
@@ -36,15 +36,15 @@ pub enum Address {
     Https(String),
 }
 
-/// Error: a string is not a valid address.
+/// The error returned when a string is not a valid address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AddressError(String);
 
-/// Name of one of several daemons on a machine, such as `api` of the systemd unit `cluster-host@api`.
+/// Identifies one of several daemons on a machine, such as `api` for the systemd unit `cluster-host@api`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Instance(String);
 
-/// Returns the socket at which a daemon of this user listens by default.
+/// Returns the socket that this user's daemon listens on by default.
 ///
 /// 1. If this user can write to `/run/cluster-host`, the socket is in that directory.
 /// 2. For root, it is in `/run`, and on macOS in `/var/run`.
@@ -52,7 +52,7 @@ pub struct Instance(String);
 /// 4. If neither exists, as in containers, it is `/tmp/cluster-host-UID.sock`.
 ///
 /// For an `instance`, the first `cluster-host` in the path becomes `cluster-host@INSTANCE`. `$RUNTIME_DIRECTORY` has no
-/// effect, because it belongs to the unit of the calling process.
+/// effect, because it belongs to the calling process's unit.
 #[must_use]
 pub fn default_socket(instance: Option<&Instance>) -> PathBuf {
     let session = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
@@ -112,7 +112,7 @@ impl fmt::Display for Instance {
 impl FromStr for Address {
     type Err = AddressError;
 
-    /// Also accepts `HOST:PORT`, as the option `--listen` of the daemon does.
+    /// Also accepts `HOST:PORT`, like the daemon's `--listen` option.
     fn from_str(text: &str) -> Result<Self, AddressError> {
         let invalid = || AddressError(text.to_owned());
         if let Some(path) = text.strip_prefix("unix:") {
@@ -123,7 +123,7 @@ impl FromStr for Address {
         let has_scheme = https.or(http).is_some();
         let authority = https.or(http).unwrap_or(text);
         let authority = authority.strip_suffix('/').unwrap_or(authority);
-        // The colons of an IPv6 address are in brackets.
+        // Skip a bracketed IPv6 address, so that its colons aren't mistaken for the port separator.
         let after_host =
             authority.strip_prefix('[').map_or(authority, |rest| rest.trim_start_matches(|c| c != ']'));
         let port = after_host.rsplit_once(':').map(|(_, port)| port);

@@ -1,4 +1,4 @@
-//! Client of the API.
+//! The API client.
 
 use cluster_core::{Cursor, Explanation, NodeName};
 use reqwest::{Method, header::HeaderValue};
@@ -17,7 +17,7 @@ use crate::{
     url::encode,
 };
 
-/// Client of one daemon. Cloning is cheap, and each request uses a new connection.
+/// A client for one daemon. It is cheap to clone, and opens a new connection for each request.
 ///
 /// # Examples
 ///
@@ -38,15 +38,16 @@ pub struct Client {
 }
 
 impl Default for Client {
-    /// Creates a client of the daemon on this machine: see [`Client::local`].
+    /// Creates a client for the daemon on this machine. See [`Client::local`].
     fn default() -> Self {
         Self::local(None)
     }
 }
 
 impl Client {
-    /// Creates a client of a daemon on this machine: that of [this user](crate::default_socket), or else the systemd
-    /// service. The choice is made now, so start your unit after that service.
+    /// Creates a client for a local daemon: [this user's](crate::default_socket), or else the systemd service.
+    ///
+    /// The choice is made when you call this, so order your unit after that service.
     #[must_use]
     pub fn local(instance: Option<&Instance>) -> Self {
         let mut client = Self::new(Address::Unix(find_socket(instance)));
@@ -54,7 +55,7 @@ impl Client {
         client
     }
 
-    /// Creates a client of the daemon at an address. No request is sent yet.
+    /// Creates a client for the daemon at `address`, without connecting yet.
     #[must_use]
     pub fn new(address: Address) -> Self {
         Self { http: HttpClient::new(address) }
@@ -63,7 +64,7 @@ impl Client {
     /// Sends a token with each request.
     ///
     /// # Errors
-    /// The token has characters that a header cannot contain.
+    /// Fails if the token contains characters that aren't allowed in a header.
     pub fn with_token(mut self, token: &str) -> Result<Self, Error> {
         let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_invalid| {
             Error::new(ErrorKind::PermissionDenied, "the API token contains invalid characters")
@@ -73,7 +74,7 @@ impl Client {
         Ok(self)
     }
 
-    /// Uses these certificates for an `https://` address.
+    /// Sets the TLS configuration to use for an `https://` address.
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn with_tls(mut self, config: std::sync::Arc<rustls::ClientConfig>) -> Self {
@@ -81,13 +82,13 @@ impl Client {
         self
     }
 
-    /// Returns the address of the daemon.
+    /// Returns the daemon's address.
     #[must_use]
     pub fn address(&self) -> &Address {
         &self.http.address
     }
 
-    /// Returns the members of the cluster.
+    /// Returns the cluster's members.
     ///
     /// # Errors
     /// See [`ErrorKind`].
@@ -95,10 +96,10 @@ impl Client {
         self.get("/v1/members").await?.json()
     }
 
-    /// Returns the members that a filter selects.
+    /// Returns the members that match `filter`.
     ///
     /// # Errors
-    /// An unknown topology is an error with the status 400. For other errors, see [`ErrorKind`].
+    /// Fails with status 400 if a topology is unknown. For other errors, see [`ErrorKind`].
     pub async fn members_matching(&self, filter: &MemberFilter) -> Result<Members, Error> {
         self.get(&format!("/v1/members?{}", filter.query())).await?.json()
     }
@@ -106,35 +107,38 @@ impl Client {
     /// Returns the instances of a service that should receive requests.
     ///
     /// # Errors
-    /// Unknown endpoints are an error with the status 503. For other errors, see [`ErrorKind`].
+    /// Fails with status 503 if the endpoints are unknown. For other errors, see [`ErrorKind`].
     pub async fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Error> {
         self.get(&service.into().path(false)).await?.json()
     }
 
-    /// Returns the endpoints of a service now, and after each change.
+    /// Returns a stream that yields a service's current endpoints, and a new list after each change.
     #[must_use]
     pub fn follow(&self, service: impl Into<ServiceQuery>) -> Follower {
         Follower::new(self.http.clone(), &service.into())
     }
 
-    /// Drains the local node of the daemon, or changes its attributes.
+    /// Drains the daemon's local node, or changes its attributes.
     ///
     /// # Errors
-    /// Too many or invalid attributes are an error with the status 400, and a daemon without a node one with 409.
-    /// Nothing changes then. For other errors, see [`ErrorKind`].
+    /// Fails with status 400 if the attributes are invalid or too many, and with 409 if the daemon has no node. Either
+    /// way, nothing changes. For other errors, see [`ErrorKind`].
     pub async fn update_node(&self, update: &NodeUpdate) -> Result<UpdatedNode, Error> {
         self.http.send(Method::PATCH, "/v1/node", Some(&serde_json::json!(update))).await?.json()
     }
 
-    /// Returns the events after a cursor, and continues across restarts of the daemon. Without a cursor, the
-    /// first update is the complete member list. To choose the targets of requests, use [`Client::follow`].
+    /// Streams the events after a cursor, resuming across daemon restarts.
+    ///
+    /// Without a cursor, the first update is the complete member list. To decide where to send requests, use
+    /// [`Client::follow`] instead.
     #[must_use]
     pub fn events(&self, since: Option<Cursor>) -> Events {
         Events::new(self.http.clone(), since.map(|cursor| cursor.to_string()))
     }
 
-    /// Returns the existing events after a position, as the daemon sends them, and does not wait for more. A
-    /// position is a cursor or a revision. Without one, the first event is the complete member list.
+    /// Returns the events recorded after a position, unparsed, without waiting for new ones.
+    ///
+    /// A position is a cursor or a revision. Without one, the first event is the complete member list.
     ///
     /// # Errors
     /// See [`ErrorKind`].
@@ -151,7 +155,7 @@ impl Client {
         Ok(messages)
     }
 
-    /// Returns why a node is, or is not, a member. An unknown node is an error with the status 404.
+    /// Explains why a node is or isn't a member. Fails with status 404 if the node is unknown.
     ///
     /// # Errors
     /// See [`ErrorKind`].
@@ -159,11 +163,10 @@ impl Client {
         self.get(&format!("/v1/members/{}", encode(node.as_str()))).await?.json()
     }
 
-    /// Removes a node that is gone, from all daemons that the failure detector reaches.
+    /// Removes a departed node from every daemon that the failure detector can reach.
     ///
     /// # Errors
-    /// A node that strategies still report is an error with the status 409. For other errors, see
-    /// [`ErrorKind`].
+    /// Fails with status 409 if strategies still report the node. For other errors, see [`ErrorKind`].
     pub async fn forget(&self, node: &NodeName) -> Result<Forgotten, Error> {
         self.post(&format!("/v1/members/{}/forget", encode(node.as_str()))).await?.json()
     }
@@ -192,10 +195,10 @@ impl Client {
         self.get("/v1/status").await?.json()
     }
 
-    /// Returns the version and the files of the daemon.
+    /// Returns the daemon's version and file paths.
     ///
     /// # Errors
-    /// The daemon cannot be reached, or refuses the request.
+    /// Fails if the daemon cannot be reached or refuses the request.
     pub async fn daemon(&self) -> Result<Daemon, Error> {
         self.get("/v1/daemon").await?.json()
     }
@@ -208,10 +211,10 @@ impl Client {
         self.get("/v1/secrets").await?.json()
     }
 
-    /// Reloads the configuration and the plugins of the daemon.
+    /// Reloads the daemon's configuration and plugins.
     ///
     /// # Errors
-    /// An invalid configuration is an error with the status 422, and nothing changes. For other errors, see
+    /// Fails with status 422 if the configuration is invalid, in which case nothing changes. For other errors, see
     /// [`ErrorKind`].
     pub async fn reload(&self) -> Result<Reload, Error> {
         self.post("/v1/reload").await?.json()
@@ -220,12 +223,12 @@ impl Client {
     /// Returns what [`Client::reload`] would change.
     ///
     /// # Errors
-    /// As for [`Client::reload`].
+    /// Same as [`Client::reload`].
     pub async fn reload_dry_run(&self) -> Result<Reload, Error> {
         self.post("/v1/reload?dry_run=true").await?.json()
     }
 
-    /// Sends a GET request for a path of the API.
+    /// Sends a GET request to an API path.
     ///
     /// # Errors
     /// See [`ErrorKind`].
@@ -233,7 +236,7 @@ impl Client {
         self.http.send(Method::GET, path, None).await
     }
 
-    /// Sends a POST request for a path of the API.
+    /// Sends a POST request to an API path.
     ///
     /// # Errors
     /// See [`ErrorKind`].

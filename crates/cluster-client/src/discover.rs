@@ -1,4 +1,4 @@
-//! Endpoints for the load balancers of `tower`.
+//! Feeds endpoints to `tower`'s load balancers.
 
 use std::{collections::BTreeSet, pin::pin};
 
@@ -14,10 +14,11 @@ use crate::endpoints::{Endpoint, Endpoints};
 /// Turns a [`Follower`](crate::Follower) into a [`Discover`](tower::discover::Discover) whose keys are addresses.
 /// `connect` creates the service for a new address, or returns `None` if the address is not usable.
 ///
-/// Errors change nothing, so the last endpoints stay. Only an error that ends the follower is passed on.
+/// After an error, the last endpoints stay in place. Only an error that ends the follower is passed on.
 ///
 /// # Panics
-/// There is no tokio runtime. A task reads the follower, because a balancer polls only while it has requests.
+/// Panics if called outside a tokio runtime. The follower is read by a spawned task, because a balancer only polls
+/// while it has requests.
 pub fn discover<S: Send + 'static, E: Send + 'static>(
     follower: impl Stream<Item = Result<Endpoints, E>> + Send + 'static,
     mut connect: impl FnMut(&Endpoint) -> Option<S> + Send + 'static,

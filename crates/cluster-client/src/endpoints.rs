@@ -1,4 +1,4 @@
-//! Endpoints of a service: the instances that should receive its requests.
+//! A service's endpoints: the instances that should receive its requests.
 
 use cluster_core::{Attributes, NodeName};
 #[cfg(feature = "schemars")]
@@ -7,13 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::url::encode;
 
-/// Selection of instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`. Case is ignored.
+/// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`. Case is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServiceQuery {
-    /// Attribute `service` of the instances. For members without it, the name of a topology.
+    /// The instances' `service` attribute or, for members that lack it, a topology name.
     pub service: String,
-    /// A tag or a role that they must have. The endpoints of a role are never stale.
+    /// A tag or role that the instances must have. A role's endpoints are never stale.
     pub tag: Option<String>,
     /// Whether to list every instance whose daemon answers, healthy or not. It can't be combined with a tag.
     pub peers: bool,
@@ -56,7 +56,7 @@ impl ServiceQuery {
         Self { tag: Some(tag.to_owned()), ..self }
     }
 
-    /// Selects every instance whose daemon answers, even if it fails its health check or drains.
+    /// Selects every instance whose daemon answers, even if it fails its health check or is draining.
     #[must_use]
     pub fn with_peers(self) -> Self {
         Self { peers: true, ..self }

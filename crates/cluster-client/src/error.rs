@@ -1,11 +1,11 @@
-//! Errors of requests.
+//! Request errors.
 
 use std::fmt;
 
-/// Error of a request to the daemon.
+/// An error from a request to the daemon.
 ///
-/// The message, the cause and the suggested fix are fields, so that a program can show them separately.
-/// `Display` joins them in one line.
+/// The message, the cause and the suggested fix are separate fields, so you can present them as you like. `Display`
+/// joins them into one line.
 ///
 /// # Examples
 ///
@@ -27,29 +27,29 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Error {
-    /// Kind of the error, for programs.
+    /// The kind of error, for programs to match on.
     pub kind: ErrorKind,
-    /// Description of the failure.
+    /// What failed.
     pub message: String,
-    /// Why it failed, if the message does not contain the reason.
+    /// Why it failed, unless the message already says so.
     pub cause: Option<String>,
     /// Suggested fix.
     pub help: Option<String>,
 }
 
-/// Kind of an [`Error`].
+/// The kinds of [`Error`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// No process listens at the address.
+    /// Nothing is listening at the address.
     NotRunning,
     /// The socket belongs to another user, and only that user may connect to it.
     PermissionDenied,
-    /// The socket at the default address belongs to another user, so it may not be the socket of the daemon.
+    /// The socket at the default address belongs to another user, so it may not be the daemon's.
     UntrustedSocket,
     /// The daemon did not respond in time.
     TimedOut,
-    /// The connection ended in the middle of a response.
+    /// The connection closed in the middle of a response.
     Disconnected,
     /// The connection or TLS failed for another reason.
     ConnectionFailed,
@@ -57,7 +57,7 @@ pub enum ErrorKind {
     Rejected {
         /// HTTP status.
         status: u16,
-        /// Type of the problem without its prefix, such as `unknown-node`.
+        /// The problem type without its prefix, such as `unknown-node`.
         problem: String,
     },
     /// The response does not match this version of the API.
@@ -85,7 +85,7 @@ impl Error {
             .with_help("check that the server is cluster-host, of the same or a neighbouring release")
     }
 
-    /// Whether the same request may succeed later without any change by the operator.
+    /// Whether retrying the request may succeed without an operator stepping in.
     #[must_use]
     pub fn is_transient(&self) -> bool {
         match &self.kind {

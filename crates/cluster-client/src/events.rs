@@ -1,4 +1,4 @@
-//! Events of a daemon, across its restarts.
+//! An event stream that survives daemon restarts.
 
 use std::time::Duration;
 
@@ -11,16 +11,15 @@ use crate::{
     update::{Message, Update},
 };
 
-/// Wait before the first attempt to reconnect. It doubles with each attempt.
+/// The initial reconnect backoff. It doubles with each attempt.
 const RETRY_MIN: Duration = Duration::from_millis(250);
-/// Longest wait before an attempt to reconnect.
+/// The maximum reconnect backoff.
 const RETRY_MAX: Duration = Duration::from_secs(5);
 
-/// Stream of events, from [`Client::events`](crate::Client::events). It connects when the first event is
-/// requested.
+/// A stream of events, returned by [`Client::events`](crate::Client::events). It connects on first use.
 ///
-/// After an error, the next call reconnects, and continues after the last event. If the daemon no longer has
-/// the next events, it sends the complete member list.
+/// After an error, the next call reconnects and resumes after the last event. If the daemon no longer has the missed
+/// events, it sends the complete member list instead.
 ///
 /// # Examples
 ///
@@ -45,7 +44,7 @@ pub struct Events {
     cursor: Option<String>,
     filter: MemberFilter,
     stream: Option<EventStream>,
-    /// Time of the next attempt to connect, after a failure.
+    /// When to reconnect after a failure.
     retry_at: Option<Instant>,
     retry_wait: Duration,
 }
@@ -62,33 +61,33 @@ impl Events {
         }
     }
 
-    /// Continues after a position: a cursor, or a revision of the current epoch.
+    /// Resumes after a position: a cursor, or a revision in the current epoch.
     #[must_use]
     pub fn since(mut self, position: &str) -> Self {
         self.cursor = Some(position.to_owned());
         self
     }
 
-    /// Selects the events of some members. The event with which a member leaves the filter is included.
+    /// Limits the stream to members that match `filter`, including the event that makes a member stop matching.
     #[must_use]
     pub fn filter(mut self, filter: MemberFilter) -> Self {
         self.filter = filter;
         self
     }
 
-    /// Waits for the next update. If the future is dropped, no event is lost.
+    /// Waits for the next update. This method is cancel safe: dropping the future loses no events.
     ///
     /// # Errors
-    /// The daemon cannot be reached, or has ended. Call the method again to reconnect; it waits between
+    /// Fails if the daemon cannot be reached or has exited. Call the method again to reconnect; it backs off between
     /// attempts.
     pub async fn next(&mut self) -> Result<Update, Error> {
         self.next_message().await?.parse()
     }
 
-    /// Waits for the next update as the daemon sent it.
+    /// Waits for the next update, and returns it unparsed.
     ///
     /// # Errors
-    /// As for [`Events::next`].
+    /// Same as [`Events::next`].
     pub async fn next_message(&mut self) -> Result<Message, Error> {
         self.connect().await?;
         let received = match &mut self.stream {
@@ -110,11 +109,12 @@ impl Events {
         }
     }
 
-    /// Connects to the daemon, if there is no connection. The other methods also connect. Use this method to
-    /// wait until the daemon is available again.
+    /// Connects to the daemon, unless already connected.
+    ///
+    /// The other methods connect on demand, so you only need this one to wait for the daemon to come back.
     ///
     /// # Errors
-    /// As for [`Events::next`].
+    /// Same as [`Events::next`].
     pub async fn connect(&mut self) -> Result<(), Error> {
         if self.stream.is_some() {
             return Ok(());

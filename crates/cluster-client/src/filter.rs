@@ -1,10 +1,10 @@
-//! Selection of members by state, topology and attributes.
+//! Filters members by state, topology and attributes.
 
 use cluster_core::{Member, MemberState, SERVICE_ATTRIBUTE, TopologyName};
 
 use crate::url::encode;
 
-/// Conditions for members. A member must meet all of them, and the default selects each member.
+/// A set of conditions, all of which a member must meet. The default filter matches every member.
 ///
 /// ```
 /// use cluster_client::MemberFilter;
@@ -19,25 +19,24 @@ use crate::url::encode;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MemberFilter {
-    /// States of which the member must have one. Empty means any state.
+    /// The member must be in one of these states. If empty, any state matches.
     pub states: Vec<MemberState>,
-    /// Topologies that must report the member. The local node belongs to each topology.
+    /// Topologies that must report the member. The local node belongs to every topology.
     pub topologies: Vec<TopologyName>,
     /// Keys and values that the member must have.
     pub attributes: Vec<(String, String)>,
 }
 
-/// Error: a condition is not valid. The message contains the fix.
+/// The error returned for an invalid condition. Its message says how to fix it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct FilterError(String);
 
 impl MemberFilter {
-    /// Adds a condition in the form of a query parameter: `state=up,leaving`, `topology=NAME` or
-    /// `attribute=KEY=VALUE`.
+    /// Adds a condition written as a query parameter: `state=up,leaving`, `topology=NAME` or `attribute=KEY=VALUE`.
     ///
     /// # Errors
-    /// The name is another one, or the value does not have this form.
+    /// Fails if the name is unknown or the value is malformed.
     pub fn add(&mut self, name: &str, value: &str) -> Result<(), FilterError> {
         let invalid = |fix: &str| FilterError(format!("{name} {value:?} is not valid; write {fix}"));
         match name {
@@ -76,7 +75,7 @@ impl MemberFilter {
             && self.missing_attribute(member).is_none()
     }
 
-    /// Returns the first required key and value that a member lacks. As in DNS, a service's name may have any case.
+    /// Returns the first required key and value that a member lacks. As in DNS, service names are case-insensitive.
     #[must_use]
     pub fn missing_attribute(&self, member: &Member) -> Option<&(String, String)> {
         self.attributes.iter().find(|(key, wanted)| match member.attributes.get(key) {
@@ -85,7 +84,7 @@ impl MemberFilter {
         })
     }
 
-    /// Returns the query of `GET /v1/members`, without the `?`.
+    /// Returns the query string for `GET /v1/members`, without the `?`.
     #[must_use]
     pub fn query(&self) -> String {
         let states = self.states.iter().map(|state| format!("state={state}"));

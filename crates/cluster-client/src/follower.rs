@@ -1,4 +1,4 @@
-//! Endpoints of a service, across restarts of the daemon.
+//! Follows a service's endpoints across daemon restarts.
 
 use std::{
     fmt,
@@ -20,13 +20,13 @@ use crate::{
     http::{EventStream, HttpClient, lost, rejected},
 };
 
-/// Wait before an attempt to reconnect. It does not grow, because the caller uses old endpoints meanwhile.
+/// The delay before reconnecting. There is no backoff, because the caller is using old endpoints in the meantime.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Stream of the endpoints of a service, from [`Client::follow`](crate::Client::follow).
+/// A stream of a service's endpoints, returned by [`Client::follow`](crate::Client::follow).
 ///
-/// Each list is complete, and replaces the previous one. **After an error, keep the last list.** The endpoints are
-/// unknown then, or the daemon restarts. The stream ends only after an error that is not
+/// Each list is complete and replaces the previous one. **After an error, keep the last list.** An error means that the
+/// endpoints are unknown or the daemon is restarting. The stream ends only after an error that is not
 /// [transient](Error::is_transient).
 pub struct Follower(BoxStream<'static, Result<Endpoints, Error>>);
 
@@ -62,7 +62,7 @@ impl Connection {
             let result = match message.kind.as_str() {
                 "endpoints" => serde_json::from_str(&message.data).map_err(Error::unexpected_response),
                 "unknown" => Err(rejected(StatusCode::SERVICE_UNAVAILABLE, message.data.as_bytes())),
-                // A later version may have further events.
+                // A newer daemon may send other event types.
                 _ => continue,
             };
             self.stream = Some(stream);

@@ -27,18 +27,18 @@ use crate::{
     url::encode,
 };
 
-/// Time for the connection, and for the beginning of the response to a GET request.
+/// The timeout for connecting, and for the response to a GET request to begin.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for a request that changes something. A reload may start every plugin.
+/// The timeout for requests that change something. A reload may have to start every plugin.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Longest time without any bytes of a response. On an event stream, the daemon sends a comment every 3 s.
+/// How long a response may stay silent. On an event stream, the daemon sends a keep-alive comment every 3 s.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Maximum size of the body of an error.
+/// The size limit for an error response's body.
 const PROBLEM_BYTES_MAX: usize = 64 * 1024;
-/// Beginning of the types of problems.
+/// The prefix shared by all problem types.
 const PROBLEM_PREFIX: &str = "urn:problem-type:cluster-host:";
 
-/// Address and credentials of one daemon. Each request uses a new connection.
+/// One daemon's address and credentials. Each request uses a new connection.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpClient {
     pub(crate) address: Address,
@@ -48,11 +48,11 @@ pub(crate) struct HttpClient {
     pub(crate) tls: Option<Arc<ClientConfig>>,
 }
 
-/// Body of a successful response.
+/// The body of a successful response.
 #[derive(Debug, Clone)]
 pub struct Response(Vec<u8>);
 
-/// An open response of `/v1/events`.
+/// An open stream of server-sent events, such as `/v1/events`.
 pub(crate) struct EventStream {
     address: Address,
     events: SseStream<Body>,
@@ -91,7 +91,7 @@ impl HttpClient {
         Ok(EventStream { address: self.address.clone(), events: SseStream::new(response.into()) })
     }
 
-    /// Returns the beginning of a response with a status 2xx. Any other status is an error.
+    /// Sends a request, and returns once the response headers arrive. Any status other than 2xx is an error.
     async fn open(
         &self,
         method: Method,
@@ -100,7 +100,7 @@ impl HttpClient {
     ) -> Result<reqwest::Response, Error> {
         let limit = if method == Method::GET { RESPONSE_TIMEOUT } else { CHANGE_TIMEOUT };
         let (client, origin) = self.client()?;
-        // The slash keeps the path from becoming a part of the host.
+        // The slash keeps the path from being parsed as part of the host.
         let mut request = client.request(method, format!("{origin}/{}", path.trim_start_matches('/')));
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
@@ -118,20 +118,20 @@ impl HttpClient {
         Err(rejected(status, &body.unwrap_or_default().to_bytes()))
     }
 
-    /// Returns a client for one request, and the beginning of its URLs.
+    /// Returns a client for one request, and the base URL to use with it.
     fn client(&self) -> Result<(reqwest::Client, String), Error> {
         let failed = |cause: &dyn fmt::Display| self.unreachable(ErrorKind::ConnectionFailed, cause);
         let tls = match (&self.tls, &self.address) {
             (Some(tls), _) => ClientConfig::clone(tls),
             (None, Address::Https(_)) => return Err(failed(&"no CA certificates are set")),
-            // reqwest needs a configuration of TLS for any address.
+            // reqwest needs a TLS configuration even if the address doesn't use TLS.
             (None, _) => ClientConfig::builder_with_provider(ring::default_provider().into())
                 .with_safe_default_protocol_versions()
                 .map_err(|error| failed(&error))?
                 .with_root_certificates(RootCertStore::empty())
                 .with_no_client_auth(),
         };
-        // The token must reach only the daemon: no proxy, and no target of a redirect.
+        // Only the daemon may see the token, so use no proxy and follow no redirects.
         let builder = reqwest::Client::builder()
             .no_proxy()
             .redirect(redirect::Policy::none())
@@ -148,7 +148,7 @@ impl HttpClient {
         Ok((builder.build().map_err(|error| failed(&root_cause(&error)))?, origin))
     }
 
-    /// Describes a request that has no response.
+    /// Builds the error for a request that got no response.
     fn failed(&self, error: &reqwest::Error, limit: Duration) -> Error {
         if error.is_timeout() {
             return self.timed_out(if error.is_connect() { RESPONSE_TIMEOUT } else { limit });
@@ -218,8 +218,7 @@ impl Response {
 }
 
 impl EventStream {
-    /// Waits for the next message. Returns `None` when the daemon ends the stream. If the future is dropped,
-    /// no message is lost.
+    /// Waits for the next message, or returns `None` once the daemon ends the stream. This method is cancel safe.
     pub(crate) async fn next_message(&mut self) -> Result<Option<Message>, Error> {
         while let Some(event) = self.events.next().await {
             let Sse { id, event, data, .. } = event.map_err(|error| disconnected(&self.address, &error))?;
@@ -271,7 +270,7 @@ fn io_kind(error: &(dyn StdError + 'static)) -> Option<io::ErrorKind> {
     chain(error).find_map(|error| error.downcast_ref().map(io::Error::kind))
 }
 
-/// Returns the innermost error. The others only name the layers of the client.
+/// Returns the innermost error. The outer ones only name the HTTP client's layers.
 fn root_cause(error: &(dyn StdError + 'static)) -> String {
     chain(error).last().unwrap_or(error).to_string()
 }

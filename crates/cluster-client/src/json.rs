@@ -1,5 +1,4 @@
-//! JSON types of the API that `cluster-core` does not have. New versions may add keys, and keep the existing
-//! ones.
+//! The API's JSON types, apart from those in `cluster-core`. New versions may add keys, but keep the existing ones.
 
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
@@ -234,19 +233,19 @@ pub struct UpdatedNode {
 }
 
 impl NodeUpdate {
-    /// Returns the update that begins or cancels draining.
+    /// Creates an update that starts or cancels a drain.
     #[must_use]
     pub fn draining(is_draining: bool) -> Self {
         Self { draining: Some(is_draining), ..Self::default() }
     }
 
-    /// Returns the update that drains the node until the drain is cancelled.
+    /// Creates an update that drains the node until the drain is cancelled.
     #[must_use]
     pub fn hold(reason: &str) -> Self {
         Self { hold: Some(reason.to_owned()), ..Self::default() }
     }
 
-    /// Returns the update that sets attributes. `None` removes an attribute.
+    /// Creates an update that sets attributes. `None` removes an attribute.
     #[must_use]
     pub fn attributes<S: Into<String>>(changes: impl IntoIterator<Item = (S, Option<S>)>) -> Self {
         let attributes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into)));
@@ -485,8 +484,8 @@ pub struct Problem {
 }
 
 impl Members {
-    /// Returns the position of the list in the event log. To receive all later events, pass it to
-    /// [`Client::events`](crate::Client::events).
+    /// Returns the list's position in the event log. Pass it to [`Client::events`](crate::Client::events) to receive
+    /// all later events.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         Cursor { epoch: self.epoch, revision: self.revision }
@@ -494,7 +493,7 @@ impl Members {
 }
 
 impl<'a> EventMessage<'a> {
-    /// Creates the message of an event in an epoch.
+    /// Creates the message for an event in `epoch`.
     #[must_use]
     pub fn new(epoch: Epoch, event: &'a Event) -> Self {
         Self { epoch, cursor: Cursor { epoch, revision: event.revision }, event }
@@ -502,7 +501,7 @@ impl<'a> EventMessage<'a> {
 }
 
 impl Resync {
-    /// Creates the event for a complete list of members, which includes all events up to the cursor.
+    /// Creates a resync from a complete member list that reflects all events up to `cursor`.
     #[must_use]
     pub fn new(cursor: Cursor, members: Vec<Arc<Member>>, reason: Option<String>, at: SystemTime) -> Self {
         let Cursor { epoch, revision } = cursor;
@@ -519,7 +518,7 @@ impl Resync {
         }
     }
 
-    /// Sets `complete` and `isolated` to the values of a snapshot.
+    /// Copies `complete` and `isolated` from a snapshot.
     #[must_use]
     pub fn with_status(self, snapshot: &Snapshot) -> Self {
         Self { complete: snapshot.is_complete(), isolated: snapshot.is_isolated, ..self }

@@ -1,10 +1,10 @@
-//! Updates of the member list.
+//! Updates to the member list.
 
 use cluster_core::Event;
 
 use crate::{error::Error, json::Resync};
 
-/// Update of the member list: one event, or the complete list.
+/// An update to the member list: either one event or the complete list.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Update {
     /// The complete member list. It replaces all earlier updates.
@@ -13,12 +13,12 @@ pub enum Update {
     Event(Event),
 }
 
-/// Server-sent event of `/v1/events`.
+/// A server-sent event from `/v1/events`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Message {
-    /// Cursor of the event: `EPOCH:REVISION`.
+    /// The event's cursor, `EPOCH:REVISION`.
     pub id: String,
-    /// Type of the event, such as `node_up` or `resync`.
+    /// The event type, such as `node_up` or `resync`.
     pub kind: String,
     /// The event as JSON.
     pub data: String,

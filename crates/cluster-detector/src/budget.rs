@@ -1,7 +1,9 @@
 //! Limits the unanswered pings, and slows an overloaded daemon down.
 //!
-//! Each round may leave only so many probes unanswered, and every ack makes room for another. Traffic therefore follows
-//! the pace of the answers, much like TCP's congestion window.
+//! Pinging thousands of listed machines that may not exist would overflow the kernel's neighbor table, and a slow
+//! daemon would provoke more acks than it can read. So each round may leave only so many probes unanswered, and every
+//! ack makes room for another. Traffic therefore follows the pace of the answers, much like TCP's congestion window.
+//! The [crate documentation](crate#terms) defines probes and rounds.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -45,7 +47,8 @@ pub(crate) struct Budget {
 }
 
 impl Priority {
-    /// Returns how much of the budget this priority may use. The lowest allows for 80 absent machines per second.
+    /// Returns the number of unanswered probes in a round at which this priority has to wait. The lowest allows for 80
+    /// absent machines per second.
     fn unanswered_max(self) -> usize {
         match self {
             Self::Urgent => 64,
@@ -84,8 +87,10 @@ impl Budget {
         self.smoothed = Some(self.smoothed.map_or(time, |smoothed| (smoothed * 7 + time) / 8));
     }
 
-    /// Returns the shortest time between two pings of a peer that has not answered yet. The first ping also needs a
-    /// handshake, and a daemon that has just started has one with each member.
+    /// Returns the shortest time between two pings to a peer that hasn't answered yet.
+    ///
+    /// It's generous, because the first ping has to wait for a handshake, and a daemon that has just started is busy
+    /// with one for each member.
     pub(crate) fn retry_time(&self, timeout: Duration) -> Duration {
         self.smoothed.map_or(timeout / 4, |smoothed| (4 * smoothed).min(2 * timeout))
     }

@@ -1,4 +1,6 @@
 //! The failure detector's state machine. This file has its inputs and timers, and the submodules do the work.
+//!
+//! The [crate] documentation explains the protocol and defines its terms.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -302,7 +304,8 @@ impl Detector {
         let endpoints = self.endpoints([&id]);
         if let Some(peer) = self.peers.remove(id).filter(|peer| peer.is_alive() && !peer.has_left) {
             self.send(endpoints, Body::Unsubscribe);
-            // If the member has just died, it will never name another observer, so our subscribers must take over.
+            // We were its observer. If it has just died, it will never name another, and nobody would report its death.
+            // So tell our subscribers to probe it themselves.
             if peer.observer == Some(self.id) {
                 self.send_news(Body::Unobserved(id));
             }
@@ -403,7 +406,8 @@ impl Detector {
         self.round_at = is_busy.then(|| self.round_at.unwrap_or_else(|| now + self.round_time()));
     }
 
-    /// Whether many daemons start together. Then the lists differ only for a moment, and repairs would add to the load.
+    /// Whether many daemons are starting together. Their member lists then differ only for a moment, and repairing the
+    /// differences would just add to the load.
     fn is_forming(&self) -> bool {
         self.newcomers >= FORMING_NEWCOMERS_MIN
     }

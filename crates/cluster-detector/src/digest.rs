@@ -1,9 +1,12 @@
 //! A digest of the living members and their descriptions, with which two daemons notice that they disagree.
+//!
+//! News about a member can get lost, and comparing whole member lists would be too expensive. So each ack carries this
+//! small digest instead. If two differ, [`Digest::differs_only_in`] can often name the member to probe.
 
 use minicbor::{Decode, Encode};
 
-/// Two sums over the living members, including the local node: of their versions, and of each version times
-/// its id.
+/// Two sums over the living members, including the local node: of their versions, and of each version times its id. A
+/// member's *version* is the hash of its description.
 ///
 /// If two digests differ in one member, the differences identify that member. This is the sketch for 1-sparse
 /// recovery in Cormode and Firmani, "A unifying framework for l0-sampling algorithms", modulo 2^64.

@@ -1,5 +1,9 @@
 //! Learns members from other daemons, over the failure detector's sessions.
 //!
+//! A new daemon may know only a *seed*: the address of some daemon in the cluster (see `docs/strategies/seeds.md`). It
+//! asks the seed for the members, and then introduces itself to each of them with a `Join`. The [crate
+//! documentation](crate#terms) defines peers, watchers and descriptions.
+//!
 //! ```text
 //! newcomer                          seed                  member
 //!    ── MembersRequest, Join ─────────►
@@ -144,7 +148,8 @@ impl Discovery {
             _ => {}
         }
 
-        // The list has gone out first, so that a newcomer knows the members before it answers our ping.
+        // Handle the join only after the list has gone out, so that a newcomer knows the members before it answers our
+        // ping.
         let Some(join) = &message.join else { return };
         let Ok(name) = join.name.parse() else { return };
         let source = match from.transport {
@@ -165,7 +170,7 @@ impl Discovery {
         (!topology.options.is_loopback_only || from.address.ip().is_loopback()).then_some(topology)
     }
 
-    /// Handles a result of the detector. Returns the topologies for
+    /// Handles a result from the detector. Returns the topologies that the node may now join, which you pass to
     /// [`Membership::handle_candidate`](cluster_core::Membership::handle_candidate).
     pub fn handle_observation(
         &mut self,
@@ -208,7 +213,8 @@ impl Discovery {
         ended.retain(|id| !self.topologies.values().any(|topology| topology.candidates.contains_key(id)));
         for id in ended {
             let Some(peer) = detector.peers.get_mut(id) else { continue };
-            // The pings that look for a dead member must not pull back a machine that has moved to another cluster.
+            // Stop sending joins with our pings. We go on pinging dead members, and a join would pull back a machine
+            // that has moved to another cluster.
             peer.joins = Vec::new();
             if !peer.is_listed {
                 let name = peer.name.clone();

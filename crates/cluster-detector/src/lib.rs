@@ -1,7 +1,31 @@
 //! The failure detector that daemons run among themselves to decide which members are dead. It does no I/O.
-//! The terms are those of [SWIM] and [Lifeguard].
+//!
+//! A dead machine closes no connections and sends no goodbye, so the others have to notice its silence. They should do
+//! so in about a second, without mistaking packet loss or a short pause for a death, and without everyone pinging
+//! everyone. So each node is pinged by one daemon, which double-checks a missing ack through others and then tells the
+//! rest. `docs/operations/failure-detector.md` describes this from the operator's side.
+//!
+//! # Terms
+//!
+//! Most of the terms are those of [SWIM] and [Lifeguard].
+//!
+//! - A *peer* is another daemon that this one tracks. A daemon *lists* a node if it has that node as a member, and two
+//!   daemons' lists can differ. A *watcher* is a daemon without a node, so no other daemon lists it.
+//! - A *probe* is an attempt to get an *ack* from one peer. It pings in short *rounds*, until the peer answers or there
+//!   is a verdict. Regular work, such as starting probes, happens once per *interval* of 500 ms.
+//! - A node's *observer* is the daemon that pings it in every interval: normally its successor in the *ring*, which
+//!   orders the peers by the hashes of their names.
+//! - A *witness* is a daemon that is asked to ping a suspect on our behalf. It confirms the request right away with a
+//!   *nack*, which shows that our own network works.
+//! - A *description* is what a daemon says about its own node, and an *alert* is its verdict that a peer is dead. Both
+//!   are *news*, which goes to its *subscribers*: the daemons that list it.
+//! - The *grace period* is the extra time that a suspect gets if its machine is up, to cover a pause or a restart.
 //!
 //! # States of a peer
+//!
+//! A peer is *unanswered* if it has never sent an ack, *alive* while it does, and a *suspect* while an ack is overdue.
+//! For a dead peer, a connection to its TCP port tells us what has died: it's *unreachable* if the machine doesn't
+//! respond, *stopped* if the port is closed, and *frozen* if the port is open but the daemon doesn't answer.
 //!
 //! ```text
 //!             no ack
@@ -31,7 +55,7 @@
 //! 2. **A ping subscribes its sender to news:** the receiver's description, and its alerts.
 //! 3. **Each node names an *observer*,** which pings it twice per second. With equal lists, the observers form a
 //!    ring, as with `FD_SOCK` of [JGroups]. A daemon that would receive no alert about a member observes that member
-//!    itself. A *watcher* is a daemon that no other daemon lists.
+//!    itself.
 //! 4. A suspect is pinged in rounds, directly and through *witnesses*. A round counts only if a witness sends its
 //!    nack. So a daemon that is slow or cut off sends no alert, and decides for itself after the grace period.
 //! 5. A TCP connection distinguishes a dead machine from a process that is paused or restarts. Such a process has a

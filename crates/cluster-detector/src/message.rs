@@ -2,6 +2,9 @@
 //!
 //! Every field and variant has a number, which must never change or be reused. Receivers skip unknown fields and
 //! messages. A new field must be an `Option`, because earlier versions don't send it.
+//!
+//! The [crate documentation](crate#terms) explains how they are used, and `docs/internals/wire-formats.md` has the
+//! datagram format.
 
 use std::net::SocketAddr;
 
@@ -199,7 +202,7 @@ pub(crate) enum Body {
     /// News: the sender has changed. It does not show that the sender can be reached.
     #[n(5)]
     Description(#[n(0)] Description),
-    /// News: results of the sender.
+    /// News: the sender has found these peers dead.
     #[n(6)]
     Alerts(#[n(0)] Vec<Alert>),
     /// News: the sender no longer observes this node.
@@ -208,6 +211,7 @@ pub(crate) enum Body {
     /// The sender no longer lists the receiver.
     #[n(8)]
     Unsubscribe,
+    /// Asks for [`Body::DeadPeers`], because our digests differ.
     #[n(9)]
     DeadPeersRequest,
     /// Some of the peers that the sender considers dead. Unlike alerts, this may be out of date.
@@ -215,7 +219,7 @@ pub(crate) enum Body {
     DeadPeers(#[n(0)] Vec<NodeId>),
     #[n(11)]
     Guard(#[n(0)] GuardMessage),
-    /// News: the daemon of this node may be new, and then has no subscribers.
+    /// News: this node's daemon may have restarted and lost its subscribers, so they should ping it again.
     #[n(12)]
     Started(#[n(0)] NodeId),
     #[n(13)]
@@ -337,7 +341,7 @@ pub(crate) enum GuardMessage {
         #[n(1)]
         summary: Summary,
     },
-    /// Order to close all connections that leave a group.
+    /// Order to close every connection to a node outside this group.
     #[n(2)]
     Close {
         #[n(0)]
@@ -355,7 +359,7 @@ pub(crate) struct Summary {
     pub(crate) clearance: Clearance,
 }
 
-/// Digest of a set of nodes.
+/// A digest of a set of nodes, with which two daemons check that they mean the same set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub(crate) struct Group(u64);
@@ -364,6 +368,7 @@ pub(crate) struct Group(u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) enum Clearance {
+    /// The node has no connection that its other end may have closed.
     #[n(0)]
     Clear,
     /// The connection to this node may have been closed by its other end.

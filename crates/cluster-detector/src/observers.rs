@@ -1,8 +1,12 @@
 //! Chooses the peers that we ping in every interval.
 //!
-//! Every peer names its observer. We get the alerts of all our members, so we can rely on any observer that is a living
-//! member. That leaves the ends of these chains for us to ping, and one peer in each ring, because a ring can die as a
-//! whole.
+//! We need to hear about every member's death, but pinging them all wouldn't scale. Each peer names an *observer*,
+//! which pings it and sends an alert if it dies. We get the alerts of all our members, so we can rely on any observer
+//! that is a living member.
+//!
+//! Following the observers from peer to peer leads either to a peer whose observer we can't rely on, or around a ring.
+//! We ping the former ourselves, and also one peer in each ring, because a ring can die as a whole. In the second
+//! example, we list another tier whose nodes only list each other.
 //!
 //! ```text
 //! equal lists         local ─► a ─► b ─► c ─► local      "─►" means "observes"

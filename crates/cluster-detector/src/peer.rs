@@ -1,4 +1,6 @@
 //! What we know about one peer, and which evidence may change that.
+//!
+//! The [crate] documentation describes a peer's states, and defines the terms.
 
 use std::time::{Duration, Instant};
 
@@ -67,9 +69,12 @@ pub(crate) struct Peer {
 /// Whether a peer lists the local node, according to its last ping or ack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subscription {
+    /// The peer isn't known to list us, so it gets no news.
     None,
+    /// The peer lists us, so it gets our news and can be our observer.
     Active,
-    /// The peer was named as the observer, and has sent no pings. It still receives news.
+    /// The peer lists us, but stopped pinging us while it was our observer. It still gets our news, but can't be our
+    /// observer until we hear from it again.
     Inactive,
 }
 
@@ -78,6 +83,7 @@ pub(crate) enum Subscription {
 pub(crate) enum ConnectionAge {
     /// There may be a connection from before the verdict, which could be dead without anyone noticing.
     Old,
+    /// There is no connection.
     None,
     /// The connection was opened after the peer was found dead.
     New,
@@ -264,7 +270,7 @@ impl Peer {
         if matches!(liveness, Liveness::Frozen | Liveness::Stopped) {
             self.daemon_state = Some(liveness);
         }
-        // The node may run on without its daemon.
+        // The node may keep running without its daemon, but then it has no guard.
         self.is_guarded &= liveness != Liveness::Stopped;
         self.set_liveness(liveness, 0);
         true
@@ -278,9 +284,11 @@ impl Peer {
         self.set_connected(self.connection != ConnectionAge::None);
     }
 
-    /// Handles a port test. If the peer is dead, returns the verdict that follows from it.
+    /// Handles the result of a TCP port test. Returns a dead peer's verdict, `Stopped` or `Frozen`, if the test shows
+    /// that its machine is up and we can trust that.
     pub(crate) fn handle_port(&mut self, port: PortState) -> Option<Liveness> {
         // If the daemon vanished during an outage, the machine may have rebooted, and an old connection would be dead.
+        // Reporting `Stopped` would let that connection bring the member back up.
         let may_be_stale = self.is_unreachable()
             && self.connection == ConnectionAge::Old
             && self.daemon_state != Some(Liveness::Stopped);

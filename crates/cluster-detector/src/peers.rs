@@ -1,4 +1,7 @@
 //! All the peers, indexed by their state, and the ring of the living ones.
+//!
+//! The *ring* holds the living peers that list the local node, ordered by [`NodeId`]. Our successor in it is our
+//! observer.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,7 +24,7 @@ pub(crate) const WITNESSES: usize = 2;
 /// How many members we pick from, in the hope of finding witnesses that aren't suspects themselves.
 const WITNESS_CANDIDATES: usize = 8;
 
-/// All other fields are indexes of `all`, which [`Peers::update`] keeps in sync.
+/// The peers by id. The other fields are indexes of `all`, which [`Peers::update`] keeps in sync.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     all: BTreeMap<NodeId, Peer>,
@@ -135,12 +138,13 @@ impl Peers {
         Some(peer)
     }
 
-    /// Returns the peers whose first probe has ended without a result.
+    /// Returns the peers whose first probe has ended, and that have never answered.
     pub(crate) fn unanswered(&self) -> &BTreeSet<NodeId> {
         &self.unanswered
     }
 
-    /// Returns the peers that are expected to answer, and do not. An earlier incarnation may be dead.
+    /// Returns the peers that seem to be up, for example by their heartbeats, but don't answer. That includes those
+    /// that we found dead, because the verdict may be about an earlier incarnation.
     pub(crate) fn unwatched(&self) -> &BTreeSet<NodeId> {
         &self.unwatched
     }

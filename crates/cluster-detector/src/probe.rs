@@ -1,5 +1,10 @@
 //! A probe of one peer: the evidence so far, what to send in each round, and the verdict.
 //!
+//! A missing ack may be a lost packet, a broken link, a paused process, a dead machine or a fault on our own side. To
+//! tell them apart, a probe pings in *rounds*: first directly, then also through witnesses, while testing the peer's
+//! TCP port. A round is *witnessed* if a witness replies, which shows that our own network works. The [crate
+//! documentation](crate#terms) defines the other terms.
+//!
 //! All limits are counted in rounds. A round only ends when the local daemon gets to run, so its own pauses don't count
 //! against the peer.
 
@@ -151,7 +156,8 @@ impl Probe {
         }
     }
 
-    /// Drops the answer of the port if the machine has died in the grace period. That needs as much evidence as any death.
+    /// Forgets the port's answer once the port has stayed silent for as many rounds as any verdict takes. The machine
+    /// has then died during the grace period, and the peer is unreachable rather than frozen or stopped.
     pub(crate) fn expire_port(&mut self) {
         let tests = self.suspicion.port_tests;
         let witnessed = self.witnessed;
@@ -242,6 +248,7 @@ impl Probe {
         self.reported.is_some()
     }
 
+    /// Whether the probe only has to confirm another daemon's alert, which takes fewer rounds.
     pub(crate) fn verifies_alert(&self) -> bool {
         self.alerted_at.is_some()
     }
@@ -274,9 +281,10 @@ impl Probe {
         self.witnessed >= verified.unwrap_or(complete).min(complete)
     }
 
-    /// Returns the verdict, if the probe ends with this round. `grace_rounds` is the longest that a probe can last. A
-    /// daemon that `is_cut_off` ends all its suspicions in the same round, because its member list would otherwise
-    /// shrink first.
+    /// Returns the verdict, or `None` if the probe goes on. `grace_rounds` is the longest that a probe can last.
+    ///
+    /// A daemon that `is_cut_off` ends all its suspicions in the same round. Otherwise its members would go down one by
+    /// one before it noticed that it's isolated.
     pub(crate) fn result(&self, peer: &Peer, grace_rounds: u32, is_cut_off: bool) -> Option<ProbeResult> {
         // The port tells us what has died: the machine, the daemon, or just its ability to answer.
         let (own, has_grace) = match self.suspicion.port {
@@ -305,7 +313,8 @@ impl Probe {
 
         // From here on, the peer wasn't alive to begin with.
         let is_verified = self.witnessed >= VERIFICATION_ROUNDS;
-        // After a start without UDP, the witnesses reply only after seconds.
+        // The peer was up before we restarted, so give it its grace period, and wait for the witnesses that we have
+        // asked. After a start without UDP, they take seconds to reply.
         if peer.is_restored && !has_expired && (has_grace || (self.requested > 0 && !is_verified)) {
             return None;
         }

@@ -48,15 +48,19 @@ pub(crate) enum Search {
     None,
     /// All known addresses.
     Addresses,
-    /// These, and the further ports of this round. Each costs a handshake, so the machine should be known to run.
+    /// All known addresses, plus this round's share of the other [`PORTS`]. Each port costs a handshake, so only use
+    /// this on a machine that is known to be up.
     Ports { round: u32 },
 }
 
 /// How good an address is, from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
+    /// The address that the daemon has configured for itself.
     Advertised,
+    /// One of the machine's known addresses, with one of the usual ports.
     Own,
+    /// Any other source of its datagrams, such as a NAT mapping.
     Other,
 }
 
@@ -105,7 +109,7 @@ impl Route {
         *pings = pings.wrapping_add(1);
         let distance = if shares_machine || *pings <= SEARCH_ROUNDS { 1 } else { PINGS_PER_SEARCH };
         if pings.is_multiple_of(distance) {
-            // Round 3 has the first ports.
+            // `destinations` tries the first ports in round 3, so the offset makes the search start there.
             Search::Ports { round: *pings / distance + 2 }
         } else {
             Search::Addresses

@@ -45,7 +45,7 @@ impl SecretSurvey {
     /// Handles the messages that belong to a survey.
     pub fn handle_message(&mut self, detector: &mut Detector, from: Endpoint, message: &Message) {
         match &message.body {
-            // The members name a watcher to itself too.
+            // If we're a watcher, the members name us too, and we end up asking ourselves. Drop that entry.
             Some(Body::SecretsRequest) if detector.is_own(message) => {
                 self.reports.remove(&from.address);
             }

@@ -1,4 +1,7 @@
 //! Daemons that get our news without being living members, such as watchers.
+//!
+//! *News* is the local node's description and our alerts about dead peers. We can't tell when such a daemon goes away,
+//! so its ping only subscribes it for a limited time, the *lease*.
 
 use std::{
     collections::BTreeMap,

@@ -83,7 +83,8 @@ impl Runner<'_> {
         })
     }
 
-    /// Runs one check. If it passes, it returns a value for the next checks and a description for the user.
+    /// Runs one check, and reports its progress. If it passes, returns the value that it produced for the
+    /// later checks. The text next to that value is shown to the user.
     fn check<T>(&mut self, name: &str, check: impl FnOnce() -> Result<(T, String), Failure>) -> Option<T> {
         self.0(Progress::Begun(name.to_owned()));
         let (value, check) = match check() {

@@ -50,8 +50,8 @@ pub enum LoadError {
         /// The dynamic loader's message.
         message: String,
     },
-    /// The handshake in memory differs from the one that was checked. The library stays loaded, but isn't
-    /// used.
+    /// The [handshake](crate#terms) in memory differs from the one that was checked. The library stays
+    /// loaded, but isn't used.
     #[error("{}: its handshake in memory differs from the one in the file", .0.display())]
     OtherInMemory(PathBuf),
     /// The function tables don't match this program's. The library stays loaded, but isn't used.

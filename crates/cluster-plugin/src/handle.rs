@@ -41,7 +41,7 @@ pub trait Plugin: fmt::Debug + Send + Sync {
     /// Starts a strategy or connector. Its calls go to `host`.
     ///
     /// # Errors
-    /// [`PluginError`] if the instance cannot be started. A process of its own reports that later, with
+    /// [`PluginError`] if the instance cannot be started. An isolated plugin reports that later, with
     /// [`HostCallbacks::exited`].
     fn start(
         &self,

@@ -15,6 +15,17 @@
 //! user's permissions.
 //!
 //! To write a plugin, use `cluster-sdk`.
+//!
+//! # Terms
+//!
+//! - An **export** is a strategy or connector that a plugin provides, and an **instance** is a running one.
+//! - The **handshake** is a block of plain data in a plugin file, with the plugin's name, version, ABI and
+//!   exports. It can be read without running any code. `docs/internals/abi.md` has its layout.
+//! - A **sealed copy** is a copy of a plugin file that no process can change. It's what gets checked and
+//!   loaded, so the code can't be swapped in between.
+//! - A **pin** is an entry in `[plugins]` that allows one exact version of a plugin, by its hash: see
+//!   [`PluginPin`].
+//! - A **shipped** plugin is one that was installed with this program, as opposed to a third party's.
 
 #![cfg_attr(
     not(feature = "loader"),

@@ -1,9 +1,9 @@
 //! Loads plugins into this process.
 //!
-//! Only a sealed copy is ever loaded, because writing to a loaded library's file crashes the process. On
-//! Linux, the dynamic loader opens the copy through its descriptor's name in `/proc`. That descriptor is
-//! never closed: glibc identifies a library by the name it was opened with, so it would return the old
-//! library if the number were reused.
+//! Only a [sealed copy](crate#terms) is ever loaded, because writing to a loaded library's file crashes the
+//! process. On Linux, the dynamic loader opens the copy through its descriptor's name in `/proc`. That
+//! descriptor is never closed: glibc identifies a library by the name it was opened with, so it would return
+//! the old library if the number were reused.
 //!
 //! The macOS dynamic loader needs a real path, so there the open file is copied to a private directory,
 //! checked again, loaded and removed.
@@ -62,7 +62,8 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
         Source::File(plugin) => plugin,
     };
 
-    // Such a plugin can still run in its own process, which doesn't go through this function.
+    // A plugin that aborts on panic would take the daemon down with it. It can still run in its own process,
+    // which doesn't go through this function.
     if !plugin.manifest.unwinds {
         return Err(RejectReason::PanicAborts.at(&plugin.path).into());
     }

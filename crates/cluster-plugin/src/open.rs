@@ -53,7 +53,8 @@ pub fn open_plugin(
     isolation: &IsolationConfig,
     config: &Value,
 ) -> Result<PluginHandle, LoadError> {
-    // With a secret or with pins, a plugin's claim to be ours isn't enough. It must be on the shipped list,
+    // Shipped plugins run in-process by default, where they could read the cluster secret. So with a secret
+    // or with pins, a plugin's own claim to be shipped isn't enough. Its hash must be on the shipped list,
     // and then only the verified content is loaded.
     let (verified, is_foreign) = match source {
         Source::File(plugin) if registry.has_secret || plugin.content.is_some() => {

@@ -336,8 +336,9 @@ impl PluginRegistry {
     pub fn find(&self, kind: ExportKind, name: &str) -> Result<Source<'_>, LookupError> {
         let found: Vec<_> = self.sources().filter(|source| self.provides(*source, kind, name)).collect();
 
-        // A plugin that isn't here can't tell which names it has. It surely has the name of its table, so ours must not
-        // stand in for that, and it may have any name that no other plugin has.
+        // We can't see the exports of a pinned plugin that isn't installed, so we have to guess. It must have
+        // the name of its pin, and one of our plugins with that name mustn't silently run in its place. It
+        // may also have any name that no other plugin has, so such a name isn't reported as unknown.
         let is_unclaimed = found.is_empty() && !self.files.iter().any(|file| is_unpinned_with(file, name));
         if self.missing_pins.iter().any(|pin| pin == name || is_unclaimed) {
             return Err(LookupError {

@@ -1,4 +1,6 @@
-//! The manifest of a plugin's release, which lists a file for each platform.
+//! The manifest of a plugin's release: a TOML file that lists the plugin file and its hash for each platform.
+//!
+//! Pinning the manifest's hash lets one config file cover machines of different platforms.
 
 use std::collections::BTreeMap;
 

@@ -6,8 +6,8 @@
 //!  file: watch the file ----- after each change -------+
 //! ```
 //!
-//! **Invariant:** an error never removes a node. If a command or a request fails, or a file is missing or
-//! incomplete, no list is reported. If an item of a list is invalid, its node stays as it was last reported.
+//! **Invariant:** an error never removes a node. If a command or request fails, or a file is missing or incomplete, no
+//! list is reported. If a list item is invalid, its node stays as it was last reported.
 
 mod exec;
 mod file;

@@ -1,11 +1,11 @@
-//! Options that all strategies of this crate have.
+//! Options shared by all strategies in this crate.
 
-/// Shortest interval.
+/// The shortest allowed interval.
 pub(crate) const INTERVAL_MIN: std::time::Duration = std::time::Duration::from_millis(100);
-/// Longest interval.
+/// The longest allowed interval.
 pub(crate) const INTERVAL_MAX: std::time::Duration = std::time::Duration::from_secs(86_400);
 
-/// Defines the config of a strategy: its own options, followed by the options that map items to nodes.
+/// Defines a strategy's config: its own options, followed by those that map items to nodes.
 macro_rules! parser_options {
     (
         $(#[$meta:meta])*
@@ -58,7 +58,7 @@ macro_rules! parser_options {
 }
 pub(crate) use parser_options;
 
-/// Returns the errors of the option `command`.
+/// Validates the `command` option.
 pub(crate) fn command_errors(command: &[String]) -> Vec<cluster_sdk::ConfigError> {
     let mut errors = Vec::new();
     if command.first().is_none_or(String::is_empty) {
@@ -70,7 +70,7 @@ pub(crate) fn command_errors(command: &[String]) -> Vec<cluster_sdk::ConfigError
     errors
 }
 
-/// Returns the error of an interval that is too short or too long.
+/// Returns an error if `interval` is too short or too long.
 pub(crate) fn interval_error(interval: cluster_sdk::ConfigDuration) -> Option<cluster_sdk::ConfigError> {
     let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&interval.get());
     let message = || format!("{interval} is not between {INTERVAL_MIN:?} and {INTERVAL_MAX:?}");

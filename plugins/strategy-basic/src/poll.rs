@@ -1,4 +1,4 @@
-//! Converts the result of a fetch to a report and a health.
+//! Turns the result of a fetch into a report and a health status.
 
 use std::time::Duration;
 
@@ -6,17 +6,17 @@ use cluster_sdk::{Context, Reason, Result, View, anyhow::bail, http::HttpError};
 
 use crate::parser::ParsedNodes;
 
-/// Nodes of the last complete list. An invalid item or a failed page keeps its nodes from this list.
+/// The nodes from the last complete list. An invalid item or a failed page falls back on these.
 #[derive(Debug, Default)]
 pub(crate) struct KnownNodes(ParsedNodes);
 
-/// Reason why nodes are missing from the result.
+/// Why nodes are missing from the result.
 #[derive(Debug)]
 pub(crate) struct FetchError {
     pub(crate) reason: Reason,
-    /// Whether the source refuses access.
+    /// Whether the source denied access.
     pub(crate) is_denied: bool,
-    /// Shortest delay before the next fetch.
+    /// The minimum delay before the next fetch.
     pub(crate) retry_after: Option<Duration>,
 }
 
@@ -33,8 +33,8 @@ impl From<HttpError> for FetchError {
 }
 
 impl KnownNodes {
-    /// Returns the result of a lookup. If there are both nodes and an error, a later page has failed: the
-    /// nodes are then reported, and the lookup fails.
+    /// Returns the result of a lookup. Having both nodes and an error means that a later page failed, in which case the
+    /// nodes are reported but the lookup still fails.
     pub(crate) fn handle_fetch(
         &mut self,
         ctx: &Context,
@@ -63,7 +63,7 @@ impl KnownNodes {
     }
 }
 
-/// Reports the nodes and the health of the topology.
+/// Reports the nodes and the topology's health.
 pub(crate) fn report(ctx: &Context, nodes: Option<ParsedNodes>, error: Option<FetchError>) {
     let item_errors = nodes.as_ref().and_then(ParsedNodes::item_errors);
     let note = nodes.as_ref().and_then(ParsedNodes::note);

@@ -1,4 +1,4 @@
-//! Option for the part of node names before the `@`.
+//! The option for the part of a node name before the `@`.
 
 use std::str::FromStr;
 
@@ -8,7 +8,7 @@ use cluster_sdk::NodeName;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Basename(String);
 
-/// Error of a string that cannot be the first part of a node name.
+/// The string can't be used as the first part of a node name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} cannot be the first part of a node name; write the part before the @, for example \"app\"")]
 pub struct BasenameError(String);

@@ -1,4 +1,4 @@
-//! DNS client for one query to one server. It uses UDP, and TCP if the response was truncated.
+//! A DNS client that sends one query to one server. It uses UDP, and falls back to TCP if the response is truncated.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -21,11 +21,11 @@ use crate::{
     response::{self, Response},
 };
 
-/// DNS client. All its tasks end with the query.
+/// A DNS client. All of its tasks end with the query.
 #[derive(Clone)]
 pub(crate) struct DnsClient {
     provider: TokioRuntimeProvider,
-    /// Time limit for a UDP response, and for a TCP connection.
+    /// The timeout for a UDP response, and for a TCP connection.
     timeout: Duration,
 }
 
@@ -34,7 +34,7 @@ impl DnsClient {
         Self { provider: TokioRuntimeProvider::new(), timeout }
     }
 
-    /// Queries the records of a name.
+    /// Queries a name's records.
     pub(crate) async fn query(
         &self,
         server: SocketAddr,
@@ -51,8 +51,7 @@ impl DnsClient {
         response::parse(&message, name, kind)
     }
 
-    /// Returns the complete response of a server. With `is_extended`, it may have more than 512 bytes over
-    /// UDP (EDNS).
+    /// Returns a server's complete response. With `is_extended` (EDNS), it may exceed 512 bytes over UDP.
     async fn message(
         &self,
         server: SocketAddr,
@@ -62,7 +61,7 @@ impl DnsClient {
         let mut options = DnsRequestOptions::default();
         options.use_edns = is_extended;
         let request = DnsRequest::from_query(query.clone(), options);
-        // The resolver decides about retries.
+        // Retries are up to the resolver.
         let udp = UdpClientStream::builder(server, self.provider.clone())
             .with_timeout(Some(self.timeout))
             .with_max_retries(1)
@@ -107,7 +106,7 @@ impl std::fmt::Debug for DnsClient {
     }
 }
 
-/// Whether the server may not support EDNS.
+/// Whether this response code suggests that the server doesn't support EDNS.
 fn may_lack_edns(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::FormErr | ResponseCode::NotImp | ResponseCode::BADVERS)
 }

@@ -1,4 +1,4 @@
-//! Combines the lookups of one round.
+//! Combines the lookups from one round.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,10 +6,10 @@ use cluster_sdk::{Completeness, Node, Reason, View};
 
 use crate::{basename::Basename, error::LookupError, naming::Naming, resolver::Lookup};
 
-/// Maximum number of reasons that are reported separately.
+/// The maximum number of reasons to report individually.
 const REASONS_MAX: usize = 4;
 
-/// Lookups of one round, one for each name.
+/// One round's lookups, one per name.
 #[derive(Debug, Default)]
 pub(crate) struct Discovery {
     views: Vec<View>,
@@ -20,15 +20,15 @@ pub(crate) struct Discovery {
     ttl: Option<u32>,
 }
 
-/// Result of a round.
+/// The result of a round.
 #[derive(Debug)]
 pub(crate) struct DiscoveryResult {
-    /// List of each name, or of the only name. Empty if no name could be looked up.
+    /// One view per name. Empty if no name could be looked up.
     pub(crate) views: Vec<View>,
     pub(crate) reason: Option<Reason>,
-    /// Errors that did not affect the lists.
+    /// Errors that didn't affect the views.
     pub(crate) note: Option<Reason>,
-    /// Time until the first answer expires. `None` after a failure.
+    /// How long until the first answer expires. `None` after a failure.
     pub(crate) ttl: Option<Duration>,
 }
 
@@ -40,7 +40,7 @@ impl DiscoveryResult {
 }
 
 impl Discovery {
-    /// Handles the lookup of one name. `part` is the query, if there are several.
+    /// Adds the lookup for one name. If there are several queries, `part` says which one this is.
     pub(crate) fn add_lookup(
         &mut self,
         part: Option<&str>,
@@ -59,7 +59,7 @@ impl Discovery {
             nodes.extend(found);
             self.reasons.extend(wrong.into_iter().map(Reason::from));
         }
-        // Several records can lead to one node: a pod has an SRV record for each of its ports.
+        // Several records can lead to the same node: a pod has an SRV record for each of its ports.
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
         nodes.dedup_by(|a, b| a.name() == b.name());
         let mut view = if lookup.has_failed() || lookup.is_partial {
@@ -71,7 +71,7 @@ impl Discovery {
         self.views.push(view);
     }
 
-    /// Returns the result. If all lookups failed, there is no list.
+    /// Returns the result. If every lookup failed, it has no views.
     pub(crate) fn finish(mut self) -> DiscoveryResult {
         let ttl =
             if self.has_failed { None } else { self.ttl.map(|seconds| Duration::from_secs(seconds.into())) };
@@ -79,8 +79,8 @@ impl Discovery {
         if self.has_failed && self.views.iter().all(is_unknown) {
             self.views.clear();
         }
-        // An unknown part must be reported first. Otherwise, its nodes could be missing from the reports of
-        // the other parts. Empty parts are last, so that restored nodes count as theirs, and stay for `prune.hold`.
+        // Report unknown parts first, or their nodes could be missing from the other parts' reports. Empty parts go
+        // last, so that restored nodes count as theirs and stay for `prune.hold`.
         self.views.sort_by_key(|view| (view.completeness == Completeness::Complete, view.nodes.is_empty()));
         DiscoveryResult {
             views: self.views,
@@ -91,7 +91,7 @@ impl Discovery {
     }
 }
 
-/// Joins different reasons.
+/// Joins the distinct reasons.
 fn join_reasons(reasons: Vec<Reason>) -> Option<Reason> {
     let mut different: Vec<Reason> = Vec::new();
     for reason in reasons {

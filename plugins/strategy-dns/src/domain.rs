@@ -1,4 +1,4 @@
-//! Options with DNS names.
+//! Options that hold DNS names.
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
@@ -8,7 +8,7 @@ use hickory_resolver::proto::rr::Name;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Domain(Name);
 
-/// Error of a string that is not a DNS name, with a suggested fix.
+/// The string isn't a valid DNS name. The message suggests a fix.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} {reason}")]
 pub struct DomainError {

@@ -1,4 +1,4 @@
-//! Errors of DNS lookups, with suggested fixes.
+//! DNS lookup errors, with suggested fixes.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -8,19 +8,19 @@ use hickory_resolver::proto::{
     rr::{Name, RecordType},
 };
 
-/// Error of one DNS server. Another server may have the answer.
+/// An error from one DNS server. Another server may still have the answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ServerError {
-    /// The server did not answer one query in this time.
+    /// The server didn't answer a query within this time.
     #[error("no answer within {}ms", within.as_millis())]
     Timeout { within: Duration, port: u16 },
-    /// The query could not be sent, or the answer not received.
+    /// Sending the query or receiving the answer failed.
     #[error("cannot reach the server: {0}")]
     Unreachable(String),
     /// The answer needs TCP, and TCP failed. The number is the port.
     #[error("the answer does not fit into UDP, and TCP failed: {0}")]
     NoTcp(String, u16),
-    /// The server truncated the answer over TCP too.
+    /// The server truncated the answer even over TCP.
     #[error("the answer is truncated, even over TCP")]
     Truncated,
     /// The server answered with an error.
@@ -32,38 +32,38 @@ pub(crate) enum ServerError {
     /// The name is an alias, and its target does not exist.
     #[error("NXDOMAIN for {0}, the target of an alias")]
     DanglingAlias(Name),
-    /// The aliases form a loop, or a chain that is too long.
+    /// The aliases form a loop, or their chain is too long.
     #[error("more than {0} aliases in a row")]
     TooManyAliases(usize),
 }
 
-/// Error of the lookup of one name.
+/// Why looking up a name failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LookupError {
     /// A server answered that the name does not exist.
     #[error("{} at {server}: NXDOMAIN{}", names(tried), contradiction(*found))]
     NoSuchName {
-        /// Names that were looked up, in the order of the search list.
+        /// The names that were tried, in search list order.
         tried: Vec<Name>,
-        /// Server that answered last.
+        /// The last server that answered.
         server: SocketAddr,
-        /// Type of records that the same server found, which contradicts its answer.
+        /// A record type that the same server did return, which contradicts its answer.
         found: Option<RecordType>,
     },
     /// No server had a usable answer.
     #[error("{} ({}){}", name.to_ascii(), types(kinds), servers(errors))]
     Servers {
-        /// Name that was looked up.
+        /// The name that was looked up.
         name: Name,
-        /// Types of records that failed with the same errors.
+        /// The record types that failed with these same errors.
         kinds: Vec<RecordType>,
-        /// Error of each server.
+        /// Each server's error.
         errors: Vec<(SocketAddr, ServerError)>,
     },
-    /// The name is a Service of Kubernetes with a cluster IP.
+    /// The name is a Kubernetes Service with a cluster IP.
     #[error("the Service {} is not headless: its name has a virtual address, and not those of its pods", .0.to_ascii())]
     NotHeadless(Name),
-    /// Invented names in the same domain have the same records.
+    /// Made-up names in the same domain return the same records.
     #[error("{} has only the records of a wildcard", .0.to_ascii())]
     Wildcard(Name),
 }
@@ -90,12 +90,12 @@ impl ServerError {
 }
 
 impl LookupError {
-    /// Whether the server answered that there are no records. All other errors leave it open.
+    /// Whether the server definitely said that there are no records. Any other error leaves that open.
     pub(crate) fn is_answer(&self) -> bool {
         matches!(self, Self::NoSuchName { found: None, .. } | Self::Wildcard(_))
     }
 
-    /// Adds the record types of another error with the same cause. Returns whether it has the same cause.
+    /// Merges in another error's record types if it has the same cause, and returns whether it did.
     pub(crate) fn merge(&mut self, other: &Self) -> bool {
         match (self, other) {
             (
@@ -157,7 +157,7 @@ fn contradiction(found: Option<RecordType>) -> String {
     found.unwrap_or_default()
 }
 
-/// Returns the name of an error in the DNS protocol.
+/// Returns a response code's name in the DNS protocol.
 fn code_name(code: ResponseCode) -> String {
     match code {
         ResponseCode::ServFail => "SERVFAIL".to_owned(),

@@ -1,4 +1,4 @@
-//! Strategies that find nodes with DNS: `DNSPoll`, `Kubernetes.DNS` and `Kubernetes.DNSSRV` of libcluster.
+//! Strategies that find nodes through DNS: libcluster's `DNSPoll`, `Kubernetes.DNS` and `Kubernetes.DNSSRV`.
 //!
 //! ```text
 //!  resolv.conf ─► resolver_config ─┐                         schedule: time of the next lookup
@@ -9,10 +9,10 @@
 //!           client: one query over UDP, and over TCP if the response was truncated
 //! ```
 //!
-//! **Invariant:** an error never removes a node. Only a response without an error and without records means
-//! that there are no nodes. If a name cannot be looked up for any other reason, the discovery result is
-//! partial, or there is none. The modules that interpret responses (`response`, `discovery`, `naming`,
-//! `search_list`, `selection`, `schedule`) use no clock and no socket.
+//! **Invariant:** an error never removes a node. Only a successful response with no records means that there are no
+//! nodes. If a lookup fails for any other reason, the discovery result is partial, or there is none. The modules that
+//! interpret responses (`response`, `discovery`, `naming`, `search_list`, `selection`, `schedule`) use neither clocks
+//! nor sockets.
 
 mod basename;
 mod client;

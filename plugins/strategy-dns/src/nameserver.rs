@@ -1,15 +1,15 @@
-//! Addresses of name servers in configs and in `resolv.conf`.
+//! Name server addresses, as written in a config or in `resolv.conf`.
 
 use std::{fmt, net::SocketAddr, str::FromStr};
 
-/// Default port of DNS.
+/// The default DNS port.
 const PORT: u16 = 53;
 
 /// Address of a name server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Nameserver(SocketAddr);
 
-/// Error of a string that is not the address of a name server.
+/// The string isn't a valid name server address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid name server address; write 10.0.0.10, 10.0.0.10:53, fd00::10 or [fd00::10]:53")]
 pub struct NameserverError(String);
@@ -24,7 +24,7 @@ impl FromStr for Nameserver {
     type Err = NameserverError;
 
     fn from_str(text: &str) -> Result<Self, NameserverError> {
-        // With the default port added, std also reads a link-local address with its interface: `fe80::1%2`.
+        // Once we add the default port, std can also parse a link-local address with a scope: `fe80::1%2`.
         let forms = [text.to_owned(), format!("{text}:{PORT}"), format!("[{text}]:{PORT}")];
         let address = forms.iter().find_map(|form| form.parse().ok()).or_else(|| bracketed(text));
         match address {
@@ -34,7 +34,7 @@ impl FromStr for Nameserver {
     }
 }
 
-/// Parses `[10.0.0.10]:53`, the syntax of OpenBSD for a port, or an address in brackets.
+/// Parses `[10.0.0.10]:53`, which is OpenBSD's syntax for a port, or just an address in brackets.
 fn bracketed(text: &str) -> Option<SocketAddr> {
     let (ip, rest) = text.strip_prefix('[')?.split_once(']')?;
     let port = match rest {

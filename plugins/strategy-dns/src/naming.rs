@@ -1,4 +1,4 @@
-//! Names of nodes from DNS records, in the forms of libcluster.
+//! Derives node names from DNS records, the same way libcluster does.
 
 use std::{
     collections::BTreeSet,
@@ -36,18 +36,17 @@ pub enum ResourceType {
     Srv,
 }
 
-/// Types of records to look up, and the names of nodes that follow from them.
+/// Which record types to look up, and how to turn them into node names.
 #[derive(Debug, Clone)]
 pub(crate) enum Naming {
-    /// `BASENAME@ADDRESS`, from records of these types. The targets of SRV records are looked up in this
-    /// family.
+    /// `BASENAME@ADDRESS`, from records of these types. SRV targets are looked up in this family.
     Addresses { types: Vec<RecordType>, family: IpFamily },
     /// `BASENAME@TARGET`, from SRV records.
     Targets,
 }
 
 impl IpFamily {
-    /// Returns the types of the records with such addresses.
+    /// Returns the record types for this family's addresses.
     pub(crate) fn types(self) -> &'static [RecordType] {
         match self {
             Self::Both => &[RecordType::A, RecordType::AAAA],
@@ -58,7 +57,7 @@ impl IpFamily {
 }
 
 impl Naming {
-    /// Names nodes after their addresses, with those of the types that can lead to the family.
+    /// Names nodes after their addresses, using those `wanted` types that can yield an address in `family`.
     pub(crate) fn addresses(wanted: &[ResourceType], family: IpFamily) -> Self {
         let all = [
             (ResourceType::A, RecordType::A, family != IpFamily::Ipv6),
@@ -69,7 +68,7 @@ impl Naming {
         Self::Addresses { types: used.map(|(_, kind, _)| kind).collect(), family }
     }
 
-    /// Returns the types of records to look up.
+    /// Returns the record types to look up.
     pub(crate) fn types(&self) -> &[RecordType] {
         match self {
             Self::Addresses { types, .. } => types,
@@ -77,7 +76,7 @@ impl Naming {
         }
     }
 
-    /// Returns the nodes of the records, with possible duplicates, and the errors of invalid names.
+    /// Returns the nodes for these records, possibly with duplicates, and an error for each invalid name.
     pub(crate) fn nodes(&self, basename: &Basename, records: &Records) -> (Vec<Node>, Vec<String>) {
         let (mut nodes, mut errors) = (Vec::new(), Vec::new());
         for data in &records.data {
@@ -131,7 +130,7 @@ impl Naming {
     }
 }
 
-/// Formats an address like `inet:ntoa/1` of Erlang, because it is part of the names of real nodes.
+/// Formats an address exactly like Erlang's `inet:ntoa/1`, whose output is part of real nodes' names.
 fn format_like_erlang(address: IpAddr) -> String {
     match address {
         IpAddr::V6(ip) => match ip.segments() {

@@ -1,4 +1,4 @@
-//! Options that all strategies of this crate have.
+//! Options shared by all strategies in this crate.
 
 use std::{num::NonZeroU32, path::PathBuf, time::Duration};
 
@@ -10,16 +10,16 @@ use crate::{
     schedule::Schedule,
 };
 
-/// Shortest interval.
+/// The shortest allowed interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Maximum number of name servers.
+/// The maximum number of name servers.
 const SERVERS_MAX: usize = 8;
-/// Limits of the options `attempts` and `timeout`.
+/// The limits for `attempts` and `timeout`.
 const ATTEMPTS_MAX: u32 = 10;
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// Defines the config of a strategy: its own options, followed by the common options.
+/// Defines a strategy's config: its own options, followed by the common ones.
 macro_rules! dns_options {
     (
         $(#[$meta:meta])*
@@ -73,7 +73,7 @@ macro_rules! dns_options {
 }
 pub(crate) use dns_options;
 
-/// Common options of the three strategies.
+/// The options that all three strategies share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommonOptions<'a> {
     pub(crate) polling_interval: ConfigDuration,

@@ -1,4 +1,4 @@
-//! One round of lookups, for all three strategies.
+//! Runs a round of lookups. All three strategies share this code.
 
 use std::{collections::BTreeMap, mem, time::Duration};
 
@@ -20,7 +20,7 @@ use crate::{
     selection::Selection,
 };
 
-/// Names to look up, with all settings, and the state between two rounds.
+/// The names to look up, their settings, and the state that carries over between rounds.
 #[derive(Debug)]
 pub(crate) struct Poller {
     queries: Vec<Query>,
@@ -28,26 +28,26 @@ pub(crate) struct Poller {
     coverage: Coverage,
     resolver_config: ResolverConfig,
     schedule: Schedule,
-    /// One for each query.
+    /// One per query.
     histories: Vec<History>,
-    /// Time until the first answer of the last round expires.
+    /// How long until the first of the last round's answers expires.
     ttl: Duration,
-    /// Whether the last answers had no records, so that only changes are logged.
+    /// Whether the last answers had no records. We track this so that only changes are logged.
     is_empty: bool,
 }
 
-/// How many of the records of a name an answer contains.
+/// How many of a name's records an answer contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Coverage {
-    /// All records, because the name is a headless Service of Kubernetes.
+    /// All records, because the name is a headless Kubernetes Service.
     Service,
     /// All records, unless the answer is a [`Selection`].
     AllOrSelection,
-    /// An unknown share, so no node is ever missing.
+    /// An unknown fraction, so a node never counts as missing.
     Unknown,
 }
 
-/// State of one query that is kept between rounds.
+/// Per-query state that carries over between rounds.
 #[derive(Debug, Default)]
 struct History {
     in_use: InUse,
@@ -73,8 +73,8 @@ impl Poller {
         }
     }
 
-    /// Looks up all names. Each name is a part with its own view: the last one is returned, and the others
-    /// are reported. If any name fails, all views are reported, and the result is an error.
+    /// Looks up all names. Each name is a part with its own view: the last view is returned, and the others are
+    /// reported. If any name fails, all views are reported and this returns an error.
     pub(crate) async fn discover(&mut self, ctx: &Context) -> Result<View> {
         let mut histories = mem::take(&mut self.histories);
         let result = self.look_up_all(local_basename(ctx).as_ref(), &mut histories).await;
@@ -82,7 +82,7 @@ impl Poller {
         let DiscoveryResult { mut views, reason, note, ttl } = result?;
         self.ttl = ttl.unwrap_or_default();
         self.log_change(&views);
-        // A node that has moved to another name, or that was restored, must not be missing before its name is reported.
+        // A node that has moved to another name, or was restored, must not go missing before its name is reported.
         if views.len() > 1 {
             for mut view in views.iter().filter(|view| view.completeness == Completeness::Complete).cloned() {
                 view.completeness = Completeness::Partial;

@@ -1,4 +1,4 @@
-//! Option `query` of the strategy `dns`: DNS names, each with an optional basename.
+//! The `dns` strategy's `query` option: DNS names, each with an optional basename.
 
 use std::{fmt, str::FromStr};
 
@@ -6,7 +6,7 @@ use cluster_sdk::anyhow;
 
 use crate::{basename::Basename, domain::Domain};
 
-/// Maximum number of queries in one topology.
+/// The maximum number of queries per topology.
 const QUERIES_MAX: usize = 64;
 
 /// A DNS name and the basename of its nodes, written as `NAME` or `BASENAME@NAME`.
@@ -17,7 +17,7 @@ pub struct Query {
     pub(crate) domain: Domain,
 }
 
-/// Returns the queries without duplicates. Those without a basename get `default`.
+/// Deduplicates the queries, giving `default` to those that have no basename.
 pub(crate) fn with_basename(queries: &[Query], default: Option<&Basename>) -> Vec<Query> {
     let mut unique = Vec::new();
     for Query { basename, domain } in queries {

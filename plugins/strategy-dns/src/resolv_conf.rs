@@ -1,4 +1,4 @@
-//! Content of `resolv.conf`: name servers, search list and options.
+//! Parses `resolv.conf`: name servers, search list and options.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -9,20 +9,20 @@ use crate::{
     search_list::SearchList,
 };
 
-/// Maximum number of servers. Further ones are ignored. resolv.conf(5) allows three.
+/// The maximum number of servers; any others are ignored. resolv.conf(5) only allows three.
 const SERVERS_MAX: usize = 8;
-/// Maximum length of the search list.
+/// The maximum length of the search list.
 const SEARCH_MAX: usize = 32;
 /// Limits from resolv.conf(5).
 const NDOTS_MAX: usize = 15;
 const TIMEOUT_SECS_MAX: u64 = 30;
 const ATTEMPTS_MAX: u32 = 5;
-/// Time limit and number of queries if neither the config nor the file sets them. These are the defaults of
-/// `inet_res` in Erlang, which libcluster uses.
+/// The timeout and number of attempts if neither the config nor the file sets them. These are the defaults of Erlang's
+/// `inet_res`, which libcluster uses.
 const TIMEOUT_SECS_DEFAULT: u64 = 2;
 const ATTEMPTS_DEFAULT: u32 = 3;
 
-/// Content of a file.
+/// A parsed `resolv.conf`.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ResolvConf {
     pub(crate) servers: Vec<SocketAddr>,
@@ -31,7 +31,7 @@ pub(crate) struct ResolvConf {
     pub(crate) attempts: u32,
 }
 
-/// Error of a file without a valid name server.
+/// The file has no valid name server.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ResolvConfError {
     /// No line begins with `nameserver`.
@@ -40,7 +40,7 @@ pub(crate) enum ResolvConfError {
     /// The lines that begin with `nameserver` contain no valid address.
     #[error("line {line}: {source}")]
     InvalidServer {
-        /// Number of the first such line, starting at 1.
+        /// The first such line's number, starting at 1.
         line: usize,
         #[source]
         source: NameserverError,
@@ -54,9 +54,9 @@ impl ResolvConf {
         Self { servers, search: SearchList::default(), timeout, attempts: ATTEMPTS_DEFAULT }
     }
 
-    /// Parses the text. Invalid lines are ignored, as in every resolver, unless no server is left.
+    /// Parses the file's text. Like every resolver, this ignores invalid lines, unless that leaves no server.
     pub(crate) fn parse(text: &str) -> Result<Self, ResolvConfError> {
-        // The first line replaces the defaults of glibc.
+        // Prepend a line that replaces glibc's defaults with ours.
         let defaults = format!("options timeout:{TIMEOUT_SECS_DEFAULT} attempts:{ATTEMPTS_DEFAULT}\n");
         let (conf, _invalid) = resolv_conf::Config::parse_with_errors((defaults + text).as_bytes());
         let domains = conf.get_last_search_or_domain().filter_map(|name| domain(name)).take(SEARCH_MAX);
@@ -70,7 +70,7 @@ impl ResolvConf {
     }
 }
 
-/// Returns the name servers. The crate `resolv-conf` rejects those with a port.
+/// Returns the name servers. We parse them ourselves, because the `resolv-conf` crate rejects those with a port.
 fn servers(text: &str) -> Result<Vec<SocketAddr>, ResolvConfError> {
     let (mut servers, mut first_error) = (Vec::new(), None);
     for (line, text) in (1..).zip(text.lines()) {
@@ -88,7 +88,7 @@ fn servers(text: &str) -> Result<Vec<SocketAddr>, ResolvConfError> {
     if servers.is_empty() { Err(first_error.unwrap_or(ResolvConfError::NoServer)) } else { Ok(servers) }
 }
 
-/// Parses an entry of the search list. The root domain has no effect.
+/// Parses a search list entry, skipping the root domain because it has no effect.
 fn domain(text: &str) -> Option<Name> {
     Name::from_ascii(text).ok().filter(|name| !name.is_root())
 }

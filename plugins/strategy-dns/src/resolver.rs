@@ -1,4 +1,4 @@
-//! Resolver: applies the search list, queries several servers and follows aliases.
+//! The resolver, which applies the search list, tries several servers and follows aliases.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,47 +16,47 @@ use crate::{
     wildcard::{Origin, Wildcard, invented_names},
 };
 
-/// Maximum number of names, or of targets of one name, that are looked up at the same time.
+/// The maximum number of names, or of one name's targets, to look up concurrently.
 pub(crate) const CONCURRENT_LOOKUPS_MAX: usize = 8;
 
-/// Resolver for one lookup of all names.
+/// A resolver for one round of lookups.
 #[derive(Debug)]
 pub(crate) struct Resolver {
     pub(crate) client: DnsClient,
-    /// Name servers. If one has no usable answer, the next one is queried.
+    /// The name servers. If one has no usable answer, we try the next.
     pub(crate) servers: Vec<SocketAddr>,
     pub(crate) search: SearchList,
-    /// Number of queries to a server that does not answer.
+    /// How many times to query a server that doesn't answer.
     pub(crate) attempts: u32,
 }
 
-/// Result of the lookup of one name.
+/// The result of looking up one name.
 #[derive(Debug, Default)]
 pub(crate) struct Lookup {
-    /// Absolute name that has the records. `None` if there are no records.
+    /// The absolute name that has the records, or `None` if there are none.
     pub(crate) name: Option<Name>,
-    /// Records of each type that was answered. They are empty if the name has none, or does not exist.
+    /// The records for each type that was answered. They are empty if the name has none or doesn't exist.
     pub(crate) found: BTreeMap<RecordType, Records>,
     /// Whether the server may have left out records.
     pub(crate) is_partial: bool,
     pub(crate) failures: Vec<LookupError>,
-    /// Errors that do not affect the records: those of earlier names of the search list, and missing targets.
+    /// Errors that don't affect the records: those for earlier names in the search list, and missing targets.
     pub(crate) skipped: Vec<LookupError>,
-    /// Why the records may not be those of the nodes.
+    /// Why the records may not belong to the nodes.
     pub(crate) doubt: Option<LookupError>,
 }
 
-/// Results of earlier lookups of one name.
+/// What earlier lookups of a name have found.
 #[derive(Debug, Default)]
 pub(crate) struct InUse {
-    /// Absolute name that last had records.
+    /// The absolute name that last had records.
     pub(crate) name: Option<Name>,
-    /// Last records that were not those of a wildcard.
+    /// The last records that didn't come from a wildcard.
     own_records: Vec<RData>,
     wildcard: Wildcard,
 }
 
-/// Final result of the queries for one absolute name and one type.
+/// The final result of querying one absolute name for one type.
 enum QueryResult {
     Records(Records),
     /// The name does not exist, according to this server.
@@ -64,12 +64,12 @@ enum QueryResult {
 }
 
 impl Resolver {
-    /// Looks up the records of the first candidate that has any. A wildcard counts only for the name as it is `written`,
-    /// and only until a name has had records of its own.
+    /// Looks up the records of the first candidate that has any. A wildcard only counts for the name as `written`, and
+    /// only until a name has had records of its own.
     ///
-    /// As in `inet_res` of Erlang, neither an empty answer nor an error ends the search. The exception is
-    /// `in_use`, the name that had the records before: a later name belongs to other nodes. If no name has
-    /// records, an error of any name fails the lookup.
+    /// As in Erlang's `inet_res`, neither an empty answer nor an error ends the search. The exception is `in_use`, the
+    /// name that had the records before, because any later name would belong to other nodes. If no name has records, an
+    /// error for any of them fails the lookup.
     pub(crate) async fn lookup(
         &self,
         written: &Name,
@@ -106,8 +106,8 @@ impl Resolver {
                         }
                         continue;
                     }
-                    // The next lookup repeats a failed test, except for a written name. Some servers never answer an
-                    // invented name, and each lookup would wait for the time-out.
+                    // The next lookup repeats a failed test, except for the name as written: some servers never answer
+                    // for a made-up name, so every lookup would wait for the timeout.
                     Origin::Unknown if !is_written => {}
                     Origin::Unknown | Origin::Own => in_use.own_records = lookup.records().cloned().collect(),
                 }
@@ -137,7 +137,7 @@ impl Resolver {
         Lookup { found, failures, ..Lookup::default() }
     }
 
-    /// Tests whether invented names next to `name` have all of its records. Without a wildcard, that takes one lookup.
+    /// Tests whether made-up siblings of `name` have all of its records. Without a wildcard, this takes one lookup.
     async fn origin(
         &self,
         name: &Name,
@@ -164,9 +164,10 @@ impl Resolver {
         Origin::Own
     }
 
-    /// Returns an error if the name of a lookup is a Service of Kubernetes that is not headless, or an alias of one. Such
-    /// a Service has one address of each family, and is the target of its own SRV records. A headless one has its pods
-    /// there. `CoreDNS` 1.8.4 shows the alias of an `ExternalName` only in answers with addresses.
+    /// Returns an error if a lookup's name is a Kubernetes Service that isn't headless, or an alias of one.
+    ///
+    /// Such a Service has one address per family and is the target of its own SRV records, whereas a headless one
+    /// points them at its pods. `CoreDNS` 1.8.4 only reveals an `ExternalName`'s alias in answers with addresses.
     pub(crate) async fn check_headless(&self, lookup: &Lookup) -> Result<(), LookupError> {
         let canonical = lookup.found.values().find_map(|records| records.canonical.as_ref());
         let Some(name) = canonical.or(lookup.name.as_ref()).filter(|name| is_service_name(name)) else {
@@ -185,7 +186,7 @@ impl Resolver {
         if is_virtual { Err(LookupError::NotHeadless(name.clone())) } else { Ok(()) }
     }
 
-    /// Replaces the SRV records of a lookup with the addresses of their targets.
+    /// Replaces a lookup's SRV records with their targets' addresses.
     pub(crate) async fn resolve_targets(&self, lookup: &mut Lookup, kinds: &[RecordType]) {
         let Some(records) = lookup.found.get_mut(&RecordType::SRV) else { return };
         let target = |data| match data {
@@ -239,8 +240,8 @@ impl Resolver {
         }
     }
 
-    /// Queries one server after another until an answer is usable. Servers that did not answer are queried
-    /// again after the others.
+    /// Tries each server in turn until there is a usable answer. Servers that timed out are retried after the
+    /// others.
     async fn query_servers(
         &self,
         name: &Name,
@@ -286,7 +287,7 @@ impl Lookup {
         self.found.values().flat_map(|records| &records.data)
     }
 
-    /// Whether an error leaves open which records the name has.
+    /// Whether an error leaves it unclear which records the name has.
     pub(crate) fn has_failed(&self) -> bool {
         self.failures.iter().any(|failure| !failure.is_answer())
     }

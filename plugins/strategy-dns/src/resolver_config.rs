@@ -1,4 +1,4 @@
-//! Resolver settings: the name servers of the config, or those of `resolv.conf`.
+//! Resolver settings, with the name servers from either the config or `resolv.conf`.
 
 use std::{
     fs::File,
@@ -13,19 +13,19 @@ use tokio::task::spawn_blocking;
 
 use crate::{client::DnsClient, resolv_conf::ResolvConf, resolver::Resolver};
 
-/// Maximum size of the file in bytes.
+/// The maximum size of `resolv.conf`, in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Source of the name servers.
+/// Where the name servers come from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ServerSource {
     /// Addresses from the config. All names are then absolute.
     Addresses(Vec<SocketAddr>),
-    /// File that is read before each lookup.
+    /// A file, which is reread before each lookup.
     File(PathBuf),
 }
 
-/// Settings of the resolver from the config.
+/// The resolver settings from the config.
 #[derive(Debug, Clone)]
 pub(crate) struct ResolverConfig {
     pub(crate) source: ServerSource,
@@ -34,7 +34,7 @@ pub(crate) struct ResolverConfig {
 }
 
 impl ResolverConfig {
-    /// Creates the resolver. Reads the file.
+    /// Creates the resolver, reading the file if there is one.
     pub(crate) async fn resolver(&self) -> Result<Result<Resolver, Reason>> {
         let path = match &self.source {
             ServerSource::Addresses(servers) => return Ok(Ok(self.build(ResolvConf::new(servers.clone())))),

@@ -1,9 +1,9 @@
-//! Interpretation of a DNS response.
+//! Interprets DNS responses.
 //!
-//! According to RFC 1034 and RFC 2308, a response contains records of the name, an alias (with or without the
-//! records of its target), no data of this type, or the error that the name does not exist. Everything else
-//! is a [`ServerError`]. Some responses only look empty: a referral, and an alias whose target the server did
-//! not resolve.
+//! According to RFC 1034 and RFC 2308, a response contains one of four things: the name's records, an alias (with or
+//! without its target's records), no data of this type, or an error saying that the name doesn't exist. Anything else
+//! is a [`ServerError`]. Some responses only look empty: a referral, and an alias whose target the server didn't
+//! resolve.
 
 use std::net::IpAddr;
 
@@ -14,41 +14,43 @@ use hickory_resolver::proto::{
 
 use crate::error::ServerError;
 
-/// Maximum number of aliases in a row.
+/// The maximum length of an alias chain.
 pub(crate) const ALIASES_MAX: usize = 16;
 
-/// Content of a response.
+/// What a response says.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Response {
-    /// Records of the name.
+    /// The name's records.
     Records(Records),
     /// The name exists, but has no records of this type.
     NoData,
     /// The name does not exist.
     NoSuchName,
-    /// The name is an alias, and the response does not contain the records of its target.
+    /// The name is an alias, and the response doesn't include its target's records.
     Alias(Alias),
 }
 
-/// Records of one name and type. The default has no records and a TTL of 0: a cache may keep an empty answer
-/// for a long time, and lookups at the usual interval find the first node earlier.
+/// The records for one name and type.
+///
+/// The default has no records and a TTL of 0. A cache may keep an empty answer for a long time, and polling at the
+/// usual interval finds the first node sooner.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Records {
     pub(crate) data: Vec<RData>,
-    /// Name that has the records, if the queried name is an alias.
+    /// The name that has the records, if the queried name is an alias.
     pub(crate) canonical: Option<Name>,
-    /// Addresses of the targets, if the server added them.
+    /// The targets' addresses, if the server included them.
     pub(crate) glue: Vec<(Name, IpAddr)>,
-    /// Time in seconds until the first record, or the first alias on the way, expires.
+    /// Seconds until the first record, or the first alias along the way, expires.
     pub(crate) ttl: u32,
 }
 
-/// Target of one or several aliases.
+/// The end of a chain of one or more aliases.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Alias {
     pub(crate) target: Name,
     pub(crate) ttl: u32,
-    /// Number of aliases in a row.
+    /// The length of the chain.
     pub(crate) count: usize,
 }
 
@@ -79,7 +81,7 @@ pub(crate) fn parse(message: &Message, name: &Name, kind: RecordType) -> Result<
     }
 }
 
-/// Follows the aliases that are in the response.
+/// Follows the aliases within the response.
 fn follow(message: &Message, name: &Name, kind: RecordType) -> Result<Alias, ServerError> {
     let mut alias = Alias { target: name.clone(), ttl: u32::MAX, count: 0 };
     while records(message, &alias.target, kind).next().is_none() {

@@ -1,10 +1,10 @@
-//! Delays between lookups that are specific to DNS.
+//! DNS-specific delays between lookups.
 
 use std::time::Duration;
 
 use cluster_sdk::Backoff;
 
-/// Limits of the delays. `random` arguments are between 0 and 1.
+/// Bounds for the delays. The `random` arguments are between 0 and 1.
 #[derive(Debug)]
 pub(crate) struct Schedule {
     ttl_max: Duration,
@@ -17,7 +17,7 @@ impl Schedule {
         Self { ttl_max, backoff: Backoff { first: Backoff::default().first.min(interval), cap: interval } }
     }
 
-    /// Returns the shortest delay after a success. Until the TTL is over, a cache would repeat its responses.
+    /// Returns the minimum delay after a success. Until the TTL expires, a cache would just repeat its answers.
     pub(crate) fn until_expiry(&self, ttl: Duration, random: f64) -> Duration {
         ttl.min(self.ttl_max).mul_f64(1.0 + 0.1 * random)
     }

@@ -1,25 +1,25 @@
-//! Search list of `resolv.conf`: the absolute names that a relative name can stand for.
+//! The search list from `resolv.conf`, which gives the absolute names that a relative name can stand for.
 
 use hickory_resolver::proto::rr::Name;
 
-/// Search list of a machine.
+/// A machine's search list.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct SearchList {
-    /// Domains to append, in this order.
+    /// The domains to append, in order.
     pub(crate) domains: Vec<Name>,
-    /// Option `ndots`. If it is 0, also a name without a dot is first tried as it is written.
+    /// The `ndots` option. If it's 0, even a name without a dot is first tried as written.
     pub(crate) ndots: usize,
 }
 
-/// Zone of the Services in Kubernetes, unless the cluster has another domain.
+/// The zone for Kubernetes Services, unless the cluster has another domain.
 const SERVICE_ZONE_DEFAULT: &str = "svc.cluster.local.";
 
 impl SearchList {
-    /// Returns the absolute names to look up, in order. A name of Kubernetes stays in its cluster: a Service without
-    /// ready pods does not exist, and a wildcard in another domain would take its place.
+    /// Returns the absolute names to look up, in order. A Kubernetes name is kept within its cluster, because a Service
+    /// without ready pods doesn't exist in DNS, and a wildcard in another domain would take its place.
     ///
-    /// Names of Kubernetes end with `svc`, or with `svc` and the domain of the cluster. If `is_service`, shorter
-    /// names are Services too.
+    /// Kubernetes names end in `svc`, optionally followed by the cluster domain. If `is_service` is set, shorter names
+    /// are Services too.
     pub(crate) fn candidates(&self, name: &Name, is_service: bool) -> Vec<Name> {
         let (mut candidates, mut absolute) = (self.all_candidates(name), name.clone());
         absolute.set_fqdn(true);
@@ -29,14 +29,14 @@ impl SearchList {
         }
         let ends_with_svc = name.iter().next_back().is_some_and(is_svc);
         if (is_service || ends_with_svc) && self.service_zones().next().is_some() {
-            // `SERVICE.NAMESPACE` may also exist in the public DNS. A longer name is not that of a Service.
+            // `SERVICE.NAMESPACE` may also exist in public DNS. A longer name can't be a Service's.
             let is_other = !ends_with_svc && name.num_labels() > 2;
             candidates.retain(|it| self.is_in_cluster(it) || (is_other && *it == absolute));
         }
         candidates
     }
 
-    /// Whether an absolute name is in the zone of the Services of Kubernetes.
+    /// Whether an absolute name is in the zone for Kubernetes Services.
     pub(crate) fn is_in_cluster(&self, name: &Name) -> bool {
         let default = Name::from_ascii(SERVICE_ZONE_DEFAULT).ok();
         self.service_zones().chain(&default).any(|zone| zone.zone_of(name))
@@ -48,14 +48,14 @@ impl SearchList {
         self.domains.iter().filter(move |it| it.iter().next().is_some_and(is_svc) && has_namespace(it))
     }
 
-    /// Returns the names of all domains, in order.
+    /// Returns the candidates from every domain, in order.
     ///
-    /// A name with a dot is first tried as it is written, whatever `ndots` is. `inet_res` of Erlang does the
-    /// same, so libcluster finds the same nodes.
+    /// A name with a dot is first tried as written, regardless of `ndots`. Erlang's `inet_res` does the same, so
+    /// libcluster finds the same nodes.
     fn all_candidates(&self, name: &Name) -> Vec<Name> {
         let mut absolute = name.clone();
         absolute.set_fqdn(true);
-        // A name that is too long with the domain cannot exist.
+        // A name that gets too long once the domain is appended can't exist.
         let appended = self.domains.iter().filter_map(|domain| name.clone().append_domain(domain).ok());
         let mut candidates: Vec<Name> = appended
             .map(|mut name| {

@@ -1,9 +1,9 @@
-//! Answers that may be a random selection of the records of a name.
+//! Handles answers that may be a random selection of a name's records.
 //!
 //! Amazon Route 53 [returns at most eight
-//! records](https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/routing-policy-multivalue.html), and
-//! such an answer looks like that of a name with exactly eight records. A record that it lacks is therefore
-//! retained, until it has been absent for longer than chance can explain.
+//! records](https://docs.aws.amazon.com/Route53/latest/DeveloperGuide/routing-policy-multivalue.html), and such an
+//! answer looks just like one for a name with exactly eight. So we retain a missing record until it has been absent for
+//! longer than chance can explain.
 
 use std::time::{Duration, Instant};
 
@@ -12,35 +12,33 @@ use hickory_resolver::proto::rr::RData;
 
 use crate::response::Records;
 
-/// Number of records in a selection.
+/// The number of records in a selection.
 const SELECTION_LEN: u16 = 8;
-/// Probability with which an absence may be chance. With an answer every 5 s, that is one false removal in 20
-/// years.
+/// The probability below which an absence is no longer put down to chance. With an answer every 5 s, that's one false
+/// removal in 20 years.
 const CHANCE_MAX: f64 = 1e-9;
-/// Maximum time for which answers count as copies from a cache. It limits the time until a removal.
+/// The longest that answers count as cached copies. This bounds how long a removal takes.
 const CACHED_MAX: Duration = Duration::from_secs(300);
-/// Maximum number of known records. AWS Cloud Map allows 1,000 instances in a service.
+/// The maximum number of records to remember. AWS Cloud Map allows 1,000 instances per service.
 const KNOWN_MAX: u16 = 1_000;
 
-/// Recent answers for one name and one type of records.
+/// The recent answers for one name and record type.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
-    /// Known records, each with the number of answers since it was last returned, in ascending order.
+    /// The known records, each with the number of answers since it was last returned, sorted by that number.
     known: Vec<(RData, i32)>,
-    /// Number of answers since the start. Nodes that were restored from disk may have been absent from all of
-    /// them.
+    /// The number of answers since startup. Nodes that were restored from disk may have been absent from all of them.
     answers: i32,
-    /// Whether `known` has all records of the name.
+    /// Whether `known` has all of the name's records.
     is_complete: bool,
-    /// Time until which a cache may repeat the last counted answer.
+    /// Until when a cache may repeat the last answer that we counted.
     cached_until: Option<Instant>,
     /// Whether the last answer had more records than a selection.
     was_larger: bool,
 }
 
 impl Selection {
-    /// Handles an answer, and adds the retained records to it. Returns whether it then has all records of the
-    /// name.
+    /// Handles an answer and adds the retained records to it. Returns whether it now has all of the name's records.
     pub(crate) fn handle_answer(&mut self, now: Instant, records: &mut Records) -> Completeness {
         let is_selection = records.data.len() == usize::from(SELECTION_LEN) && !self.was_larger;
         self.was_larger = records.data.len() > usize::from(SELECTION_LEN);

@@ -1,33 +1,33 @@
-//! Test for a wildcard (RFC 4592). A wildcard answers for each name that does not exist, and so for the name of
-//! the nodes as soon as its records are deleted.
+//! Detects wildcards (RFC 4592). A wildcard answers for every name that doesn't exist, which includes the nodes' name
+//! as soon as its records are deleted.
 
 use std::collections::VecDeque;
 
 use hickory_resolver::proto::rr::{Name, RData};
 
-/// A load balancer answers each name with some of its addresses. With this number of invented names for each known
-/// record, and one record in each answer, less than one test in 10,000 misses a record.
+/// A load balancer answers each name with only some of its addresses. With this many made-up names per known record,
+/// and one record per answer, fewer than one test in 10,000 misses a record.
 const NAMES_PER_RECORD: usize = 16;
-/// Maximum number of invented names in one test.
+/// The maximum number of made-up names per test.
 const INVENTED_NAMES_MAX: usize = 256;
-/// Maximum number of remembered records.
+/// The maximum number of records to remember.
 const RECORDS_MAX: usize = 256;
 
-/// Records of invented names in earlier tests, the oldest first. With these records, a test detects a known wildcard
-/// also if its own lookups fail.
+/// The records that made-up names returned in earlier tests, oldest first. They let a test recognize a known wildcard
+/// even if its own lookups fail.
 #[derive(Debug, Default)]
 pub(crate) struct Wildcard(VecDeque<RData>);
 
-/// Source of the records of a name.
+/// Where a name's records come from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Own,
     Wildcard,
-    /// The lookup of an invented name failed.
+    /// Looking up a made-up name failed.
     Unknown,
 }
 
-/// Returns names next to `name` that no zone is expected to have. They differ, because a cache would repeat its answer.
+/// Returns siblings of `name` that no zone should have. They all differ, because a cache would repeat its answer.
 pub(crate) fn invented_names(name: &Name) -> impl Iterator<Item = Name> {
     (0..INVENTED_NAMES_MAX).map_while(|number| {
         name.base_name().prepend_label(format!("cluster-host-wildcard-test-{number}")).ok()
@@ -35,7 +35,7 @@ pub(crate) fn invented_names(name: &Name) -> impl Iterator<Item = Name> {
 }
 
 impl Wildcard {
-    /// Returns the number of invented names that a test needs to find all records.
+    /// Returns how many made-up names a test needs to find all records.
     pub(crate) fn names_needed(&self) -> usize {
         NAMES_PER_RECORD * self.0.len()
     }

@@ -1,4 +1,4 @@
-//! Signed requests to a service of AWS.
+//! Signed requests to an AWS service.
 
 use std::time::SystemTime;
 
@@ -19,7 +19,7 @@ const NO_REGION: &str = "no region: set `regions`, or AWS_REGION, or `region` in
 const NO_CREDENTIALS: &str = "no AWS credentials: tried AWS_ACCESS_KEY_ID, the profile in ~/.aws, \
      AWS_WEB_IDENTITY_TOKEN_FILE, AWS_CONTAINER_CREDENTIALS_RELATIVE_URI and _FULL_URI, the instance's metadata";
 
-/// API of one service in one region.
+/// One service's API in one region.
 pub(crate) struct Api<'a> {
     pub(crate) region: String,
     service: &'static str,
@@ -29,8 +29,8 @@ pub(crate) struct Api<'a> {
 }
 
 impl<'a> Api<'a> {
-    /// Loads the credentials, and returns the API of each region. The AWS settings provide the default region
-    /// and endpoint.
+    /// Loads the credentials and returns the API for each region. The default region and endpoint come from the AWS
+    /// settings.
     pub(crate) async fn in_regions(
         service: &'static str,
         regions: &[String],
@@ -61,7 +61,7 @@ impl<'a> Api<'a> {
         Ok(apis.collect())
     }
 
-    /// Signs and sends a request. The request must only read, because it is repeated after a failure.
+    /// Signs and sends a request. It must be read-only, because it is retried after a failure.
     pub(crate) async fn post(
         &self,
         headers: &[(&str, &str)],

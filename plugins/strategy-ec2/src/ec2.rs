@@ -1,4 +1,4 @@
-//! Strategy `ec2`: the running instances of Amazon EC2.
+//! The `ec2` strategy, which finds running Amazon EC2 instances.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,12 +16,12 @@ use crate::{
 };
 
 const CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
-/// Filter for the tag that Auto Scaling adds to each instance of a group.
+/// The filter for the tag that Auto Scaling adds to every instance in a group.
 const GROUP_FILTER: &str = "tag:aws:autoscaling:groupName";
-/// States in which the operating system of an instance shuts down.
+/// The states in which an instance's operating system is shutting down.
 const STOPPING: [&str; 2] = ["shutting-down", "stopping"];
 
-/// Strategy `ec2`.
+/// The `ec2` strategy.
 pub struct Ec2;
 
 /// Finds running Amazon EC2 instances.
@@ -176,7 +176,7 @@ fn items<'a, 'xml>(parent: Element<'a, 'xml>, name: &str) -> impl Iterator<Item 
     lists.flat_map(|list| list.children()).filter(Element::is_element)
 }
 
-/// Returns the text of the child with this name, or otherwise of the first such element further inside.
+/// Returns the text of the child with this name, falling back to the first such descendant.
 fn text<'a>(parent: Element<'a, '_>, name: &str) -> Option<&'a str> {
     parent.children().chain(parent.descendants()).find(|element| element.has_tag_name(name))?.text()
 }

@@ -1,4 +1,4 @@
-//! Strategy `ecs`: the running tasks of Amazon ECS.
+//! The `ecs` strategy, which finds running Amazon ECS tasks.
 
 use std::time::Duration;
 
@@ -17,10 +17,10 @@ use crate::{
 };
 
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
-/// Maximum number of tasks that `DescribeTasks` accepts.
+/// The maximum number of tasks that `DescribeTasks` accepts.
 const PAGE_TASKS_MAX: usize = 100;
 
-/// Strategy `ecs`.
+/// The `ecs` strategy.
 pub struct Ecs;
 
 /// Finds running Amazon ECS tasks. They must use the `awsvpc` network mode.
@@ -49,7 +49,7 @@ pub struct EcsConfig {
     http: HttpClient,
 }
 
-/// Tasks with one desired status. `ListTasks` cannot return several.
+/// The tasks with one desired status, since `ListTasks` can't return several at once.
 struct TaskList<'a> {
     config: &'a EcsConfig,
     desired_status: &'static str,
@@ -90,14 +90,14 @@ struct Task {
     tags: Vec<Pair>,
 }
 
-/// Network interface or volume of a task.
+/// A task's network interface or volume.
 #[derive(Deserialize)]
 struct Attachment {
     #[serde(default)]
     details: Vec<Pair>,
 }
 
-/// Tag of a task, or detail of an attachment.
+/// A task's tag, or an attachment's detail.
 #[derive(Deserialize)]
 struct Pair {
     #[serde(alias = "name")]
@@ -130,7 +130,7 @@ impl Discover for Ecs {
 
     async fn discover(&mut self, config: &EcsConfig, ctx: &Context) -> Result<View> {
         let apis = Api::in_regions("ecs", &config.regions, config.endpoint.as_deref(), &config.http).await?;
-        // In this order, a task that begins to stop between two requests is not missed.
+        // In this order, we can't miss a task that starts stopping between the two requests.
         let lists = ["RUNNING", "STOPPED"].map(|desired_status| TaskList { config, desired_status });
         lookup::discover(&lists, &apis, &config.name, ctx).await
     }
@@ -170,7 +170,7 @@ impl EcsConfig {
     }
 
     async fn describe_tasks(&self, api: &Api<'_>, arns: &[String]) -> Result<Vec<Task>> {
-        // ECS refuses an empty list.
+        // ECS rejects an empty list.
         if arns.is_empty() {
             return Ok(Vec::new());
         }
@@ -185,7 +185,7 @@ impl EcsConfig {
 }
 
 impl Task {
-    /// Returns the condition while the containers run. See the
+    /// Returns the task's condition, or `None` if its containers aren't running. See the
     /// [lifecycle](https://docs.aws.amazon.com/AmazonECS/latest/developerguide/task-lifecycle-explanation.html).
     fn condition(&self) -> Option<Condition> {
         match (self.last_status.as_str(), self.desired_status.as_deref(), self.health_status.as_deref()) {

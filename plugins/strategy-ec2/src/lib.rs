@@ -1,8 +1,7 @@
-//! Strategies `ec2` and `ecs`: discover the running instances of Amazon EC2, and the running tasks of Amazon
-//! ECS.
+//! The `ec2` and `ecs` strategies, which discover running Amazon EC2 instances and Amazon ECS tasks.
 //!
-//! The AWS SDK for Rust provides the credentials and signs the requests. `cluster-sdk` provides the interval,
-//! the retries and the errors.
+//! The AWS SDK for Rust loads the credentials and signs the requests. `cluster-sdk` takes care of the polling interval,
+//! retries and errors.
 
 mod api;
 mod ec2;

@@ -1,4 +1,4 @@
-//! One lookup of instances or tasks: all pages of all regions.
+//! A single lookup of instances or tasks, across all pages and regions.
 
 use std::collections::BTreeMap;
 
@@ -6,19 +6,19 @@ use cluster_sdk::{ConfigDuration, Context, NameTemplate, Node, Placeholders, Res
 
 use crate::api::Api;
 
-/// Maximum number of pages in one region.
+/// The maximum number of pages per region.
 const PAGES_MAX: usize = 1_000;
 
-/// Attributes of an instance or a task. `id` identifies the instance or task, and `ip` is its address.
+/// An instance's or task's attributes. `id` identifies it, and `ip` is its address.
 pub(crate) type Attributes = BTreeMap<String, String>;
 
-/// Instance or task.
+/// An instance or a task.
 pub(crate) struct Item {
     pub(crate) attributes: Attributes,
     pub(crate) condition: Condition,
 }
 
-/// Health of an instance or a task, according to AWS.
+/// An instance's or task's health, according to AWS.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Condition {
     Ready,
@@ -26,13 +26,13 @@ pub(crate) enum Condition {
     Stopping,
 }
 
-/// Part of the instances or tasks of a region.
+/// One page of a region's instances or tasks.
 pub(crate) struct Page {
     pub(crate) items: Vec<Item>,
     pub(crate) next_token: Option<String>,
 }
 
-/// List that a service returns in pages.
+/// A list that a service returns in pages.
 pub(crate) trait PagedList {
     /// Requests a page. The first page has no token.
     async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page>;
@@ -42,7 +42,7 @@ pub(crate) fn default_polling_interval() -> ConfigDuration {
     ConfigDuration::from_secs(30)
 }
 
-/// Returns the nodes of all regions. If a page fails, the result is partial, so that no node is removed.
+/// Returns the nodes in all regions. If a page fails, the result is partial, so that no node is removed.
 pub(crate) async fn discover(
     lists: &[impl PagedList],
     apis: &[Api<'_>],
@@ -63,7 +63,7 @@ pub(crate) async fn discover(
     ctx.view_unless_failed(nodes, first_error)
 }
 
-/// Adds the items of each page, up to the first page that fails.
+/// Adds each page's items, stopping at the first page that fails.
 async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Item>) -> Result<()> {
     let mut token = None;
     for _ in 0..PAGES_MAX {
@@ -77,7 +77,7 @@ async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Item>) 
     bail!("the list has more than {PAGES_MAX} pages")
 }
 
-/// Returns the node of an instance or a task. If no name can be formed, the topology shows the reason.
+/// Converts an instance or task to a node. If no name can be built, the topology shows why.
 fn node(item: &Item, template: &NameTemplate<impl Placeholders>, ctx: &Context) -> Option<Node> {
     let Item { attributes, condition } = item;
     let mut node = match template.name(attributes) {

@@ -1,7 +1,8 @@
-//! Finds the algorithm of a server that OpenSSL supports, and this strategy does not.
+//! Finds out whether a server uses an algorithm that OpenSSL supports but this strategy doesn't.
 //!
-//! The error of a connection does not name it. If the key of the server is not supported, the server does not even
-//! send its certificate. So a second handshake offers more algorithms, and ends when the certificate has arrived.
+//! The connection error doesn't name the algorithm, and if the server's key is unsupported, the server doesn't even
+//! send its certificate. So we do a second handshake that offers more algorithms, and abort it once the certificate
+//! arrives.
 
 use std::sync::{Arc, OnceLock};
 
@@ -33,8 +34,8 @@ use crate::{
     settings::{Server, Settings},
 };
 
-/// Schemes of [RFC 8446](https://www.rfc-editor.org/rfc/rfc8446#section-4.2.3) that ring lacks. The last ones
-/// are `rsa_pss_pss_*`.
+/// The schemes from [RFC 8446](https://www.rfc-editor.org/rfc/rfc8446#section-4.2.3) that ring lacks. The last ones are
+/// `rsa_pss_pss_*`.
 const FURTHER_SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::ECDSA_NISTP521_SHA512,
     SignatureScheme::ED448,
@@ -42,7 +43,7 @@ const FURTHER_SCHEMES: [SignatureScheme; 5] = [
     SignatureScheme::Unknown(0x080a),
     SignatureScheme::Unknown(0x080b),
 ];
-/// Signatures for which tokio-postgres-rustls 0.14 computes the channel binding.
+/// The signatures for which tokio-postgres-rustls 0.14 can compute the channel binding.
 const BINDING_SIGNATURES: [ObjectIdentifier; 6] = [
     rfc5912::SHA_1_WITH_RSA_ENCRYPTION,
     rfc5912::SHA_256_WITH_RSA_ENCRYPTION,
@@ -51,16 +52,16 @@ const BINDING_SIGNATURES: [ObjectIdentifier; 6] = [
     rfc5912::ECDSA_WITH_SHA_256,
     rfc5912::ECDSA_WITH_SHA_384,
 ];
-/// Length of an encoded RSA key with 2048 bits, the smallest one that ring accepts.
+/// The encoded length of a 2048-bit RSA key, the smallest that ring accepts.
 const RSA_KEY_BYTES_MIN: usize = 268;
 const HELP: &str = "use certificates with keys of RSA (2048 bits or more), ECDSA P-256 or P-384, and sign them with \
                     SHA-256 or SHA-384, without PSS";
 
-/// Verifier that records the certificates of the server, and refuses each of them.
+/// A verifier that records the server's certificates, and then rejects them.
 #[derive(Debug, Default)]
 struct Recorder(OnceLock<Vec<Certificate>>);
 
-/// Returns the unsupported algorithm that explains the error of a connection with TLS, if there is one.
+/// Returns the unsupported algorithm that explains a TLS connection error, if there is one.
 pub(crate) async fn find_unsupported(
     server: &Server,
     settings: &Settings,
@@ -88,7 +89,7 @@ pub(crate) async fn find_unsupported(
     Some(Reason::new(format!("{usage}, which is not supported")).with_help(HELP))
 }
 
-/// Returns the certificates of a server, without verifying them. Neither the user nor a password is sent.
+/// Fetches a server's certificates without verifying them. No user name or password is sent.
 async fn read_chain(server: &Server, settings: &Settings) -> Option<Vec<Certificate>> {
     let recorder = Arc::new(Recorder::default());
     let mut tls = TlsOptions::default().client_config_with(Arc::<Recorder>::clone(&recorder)).ok()?;
@@ -97,7 +98,7 @@ async fn read_chain(server: &Server, settings: &Settings) -> Option<Vec<Certific
     recorder.0.get().cloned()
 }
 
-/// Describes the first signature of a chain that cannot be verified.
+/// Describes the first signature in a chain that can't be verified.
 fn unsupported_in_chain(chain: &[Certificate], settings: &Settings) -> Option<String> {
     let trusted = settings.tls.ca_certificates().ok()?.unwrap_or_default();
     let trusted: Vec<_> = trusted.iter().filter_map(|der| Certificate::from_der(der).ok()).collect();
@@ -115,7 +116,7 @@ fn unsupported_in_chain(chain: &[Certificate], settings: &Settings) -> Option<St
     })
 }
 
-/// Returns the name of the key in a certificate, unless it is supported.
+/// Names a certificate's key type if it's unsupported.
 fn unsupported_key(certificate: &Certificate) -> Option<String> {
     let key = &certificate.tbs_certificate.subject_public_key_info;
     if key.algorithm.oid == rfc5912::RSA_ENCRYPTION
@@ -129,13 +130,13 @@ fn unsupported_key(certificate: &Certificate) -> Option<String> {
 }
 
 fn name(algorithm: &AlgorithmIdentifierOwned) -> String {
-    // The parameter of a key of ECDSA is its curve.
+    // An ECDSA key's parameter is its curve.
     let curve = algorithm.parameters.as_ref().and_then(|it| it.decode_as::<ObjectIdentifier>().ok());
     let known = tls::algorithm_name(&encode(algorithm));
     known.map_or_else(|| format!("the algorithm {}", curve.unwrap_or(algorithm.oid)), str::to_owned)
 }
 
-/// Returns an identifier in the form of rustls: DER without the outer sequence.
+/// Encodes an identifier the way rustls does: DER without the outer sequence.
 fn encode(algorithm: &AlgorithmIdentifierOwned) -> Vec<u8> {
     let parameters = algorithm.parameters.as_ref().and_then(|it| it.to_der().ok());
     [algorithm.oid.to_der().ok(), parameters].into_iter().flatten().flatten().collect()

@@ -1,4 +1,4 @@
-//! Connection to the database, and the notifications that arrive through it.
+//! The database connection, and the notifications that arrive on it.
 
 use std::{collections::BTreeMap, future::poll_fn, time::Duration};
 
@@ -16,18 +16,17 @@ use crate::{
     tls::{self, OpenedConnection},
 };
 
-/// Time after which a node of `libcluster_postgres` is gone: three of its heartbeats.
+/// How long until a `libcluster_postgres` node counts as gone: three of its heartbeats.
 const HEARTBEAT_TTL: Duration = Duration::from_secs(15);
-/// Maximum number of nodes of `libcluster_postgres`.
+/// The maximum number of `libcluster_postgres` nodes to track.
 const HEARTBEATS_MAX: usize = 10_000;
 
-/// Begins a transaction that the settings of the server, the database and the role do not change. `SET LOCAL`
-/// does not reach other clients of PgBouncer.
+/// Begins a transaction that is unaffected by server, database and role settings. `SET LOCAL` doesn't leak to other
+/// PgBouncer clients.
 ///
-/// - Stricter isolation fails if two nodes write at the same time.
-/// - The time limits are a little longer than that of the SDK. They end a query whose client is gone.
-/// - A commit would wait indefinitely for a synchronous standby that is down. A lost renewal is repeated
-///   anyway.
+/// - Stricter isolation would fail when two nodes write at the same time.
+/// - The timeouts are slightly longer than the SDK's. They end a query whose client is gone.
+/// - A commit would wait forever for a synchronous standby that is down. A lost renewal is repeated anyway.
 /// - A policy that hides rows is an error, not an empty list.
 const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL statement_timeout = '6s';
@@ -43,28 +42,28 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 pub(crate) struct Connection {
     client: Client,
     received: watch::Receiver<Received>,
-    /// Warning that the connection has no TLS, although `sslmode` prefers it.
+    /// A warning that the connection isn't using TLS, although `sslmode` prefers it.
     pub(crate) fallback: Option<Check>,
 }
 
-/// Messages that the server has sent without a request.
+/// The asynchronous messages that the server has sent.
 #[derive(Debug, Default)]
 struct Received {
-    /// Number of changes of the table.
+    /// How many times the table has changed.
     changes: u64,
     /// Nodes that use `libcluster_postgres`, and when they sent their last heartbeat.
     heartbeats: BTreeMap<NodeName, Instant>,
-    /// Why the connection has ended.
+    /// Why the connection ended.
     end: Option<Reason>,
 }
 
-/// Channels on which notifications arrive. It has no `Debug`, because the name for heartbeats is a secret.
+/// The channels that notifications arrive on. There is no `Debug`, because the heartbeat channel's name is a secret.
 #[derive(Clone)]
 pub(crate) struct Channels {
-    /// Channel for changes of the table. The payload is the name of the cluster.
+    /// The channel for changes to the table. The payload is the cluster name.
     pub(crate) changes: String,
     pub(crate) cluster: String,
-    /// Channel of `libcluster_postgres`. The payload is the name of a node.
+    /// The `libcluster_postgres` channel. The payload is a node name.
     pub(crate) heartbeats: Option<String>,
 }
 
@@ -104,7 +103,7 @@ impl Connection {
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, Error> {
         let client = &self.client;
-        // The requests are sent in the order of their first poll. After an error, `COMMIT` rolls back.
+        // The requests are sent in the order they're first polled. After an error, `COMMIT` rolls back.
         let (begun, rows, committed) = join3(
             client.batch_execute(BEGIN),
             client.query_typed(statement, parameters),
@@ -114,7 +113,7 @@ impl Connection {
         begun.and(rows).and_then(|rows| committed.map(|()| rows))
     }
 
-    /// Waits for a notification that was not counted by [`Connection::changes`].
+    /// Waits for a notification that [`Connection::changes`] hasn't counted yet.
     pub(crate) async fn changed(&mut self) -> Result<()> {
         let is_open = self.received.changed().await.is_ok();
         match &self.received.borrow().end {

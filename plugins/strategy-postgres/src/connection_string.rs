@@ -1,8 +1,7 @@
-//! Syntax of connection strings: <https://www.postgresql.org/docs/17/libpq-connect.html#LIBPQ-CONNSTRING>.
+//! Connection string syntax: <https://www.postgresql.org/docs/17/libpq-connect.html#LIBPQ-CONNSTRING>.
 //!
-//! The parser of the client library is not used: it refuses most parameters, and does not show which ones
-//! were set. Errors contain no part of the string, because any part can belong to a password that is not
-//! escaped.
+//! We don't use the client library's parser, because it rejects most parameters and doesn't tell which ones were set.
+//! Errors never quote the string, since any part of it could belong to an unescaped password.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +11,12 @@ use cluster_sdk::{
 };
 use percent_encoding::percent_decode_str;
 
-/// Values by the keywords of libpq. The last value of a keyword counts.
+/// Values by libpq keyword. If a keyword is repeated, the last value wins.
 pub(crate) type Parameters = BTreeMap<String, String>;
 
 const ESCAPE_HELP: &str = "in a user or password, write `@` as %40, `/` as %2F, `?` as %3F and `%` as %25";
 
-/// Parses a URL, or pairs of the form `keyword=value`.
+/// Parses a URL, or `keyword=value` pairs.
 pub(crate) fn parse(text: &str) -> Result<Parameters> {
     match ["postgres://", "postgresql://", "ecto://"].iter().find_map(|scheme| text.strip_prefix(scheme)) {
         Some(rest) => parse_url(rest),
@@ -91,7 +90,7 @@ fn parse_pairs(text: &str) -> Result<Parameters> {
     Ok(parameters)
 }
 
-/// Returns the value at the start of a text, without its quotes and backslashes, and the remaining text.
+/// Splits off the value at the start of `text`, removing its quotes and backslashes. Also returns the remaining text.
 fn split_value(text: &str) -> Result<(String, &str)> {
     let quoted = text.strip_prefix('\'');
     let (mut characters, mut value) = (quoted.unwrap_or(text).chars(), String::new());
@@ -108,7 +107,7 @@ fn split_value(text: &str) -> Result<(String, &str)> {
     Ok((value, characters.as_str()))
 }
 
-/// Whether a text has the form of a keyword.
+/// Whether `text` looks like a keyword.
 pub(crate) fn is_keyword(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }

@@ -1,4 +1,4 @@
-//! Errors of the database, with suggested fixes.
+//! Database errors, with suggested fixes.
 
 use std::{error::Error as _, iter};
 
@@ -14,7 +14,7 @@ use tokio_postgres::error::{Error, SqlState};
 pub(crate) const READ_ONLY_HELP: &str =
     "name the primary server in url; if url names several, the strategy selects it";
 
-/// Returns the reason for an error while doing something, such as "connecting to PostgreSQL".
+/// Explains an error that occurred while `doing` something, such as "connecting to PostgreSQL".
 pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
     if tls_error(err).is_some_and(is_unknown_self_signed) {
         return Reason::new(
@@ -34,9 +34,9 @@ pub(crate) fn reason(doing: &str, err: &Error) -> Reason {
     }
 }
 
-/// Whether libpq would make a second attempt: with TLS if the first one was without, or the reverse.
+/// Whether libpq would try again: with TLS if the first attempt was without, or vice versa.
 pub(crate) fn depends_on_tls(err: &Error) -> bool {
-    // PostgreSQL reports the first code if no line of pg_hba.conf matches, and PgBouncer the second.
+    // If no line in pg_hba.conf matches, PostgreSQL reports the first code and PgBouncer the second.
     let codes = [SqlState::INVALID_AUTHORIZATION_SPECIFICATION, SqlState::PROTOCOL_VIOLATION];
     err.code().is_some_and(|code| codes.contains(code))
         || tls_error(err).is_some_and(|err| !lacks_algorithm(err))
@@ -55,8 +55,8 @@ fn lacks_algorithm(err: &rustls::Error) -> bool {
     )
 }
 
-/// Whether the server uses a CA certificate as its own, as `openssl req -x509` creates it. rustls has no
-/// variant for this error of webpki, and does not export its type.
+/// Whether the server presents a CA certificate as its own, which is what `openssl req -x509` creates. rustls has no
+/// variant for this webpki error, and doesn't export its type.
 fn is_unknown_self_signed(err: &rustls::Error) -> bool {
     matches!(err, rustls::Error::InvalidCertificate(CertificateError::Other(cause))
         if format!("{cause:?}").contains("CaUsedAsEndEntity"))
@@ -82,8 +82,7 @@ fn help(err: &Error) -> Option<&'static str> {
     Some(help)
 }
 
-/// Returns the error of rustls among the causes. It is inside an [`io::Error`](std::io::Error), whose
-/// `source` skips it.
+/// Finds the rustls error among the causes. It's wrapped in an [`io::Error`](std::io::Error), whose `source` skips it.
 pub(crate) fn tls_error(err: &Error) -> Option<&rustls::Error> {
     iter::successors(err.source(), |&cause| cause.source()).find_map(|cause| {
         let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);

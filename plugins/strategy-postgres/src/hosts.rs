@@ -1,7 +1,7 @@
-//! Selects one address of the hosts in `url`, and compares it with the others.
+//! Picks one address among the hosts in `url`, and keeps comparing it with the others.
 //!
-//! A connection to a former primary works as well as one to its successor. So only the other addresses show that
-//! the nodes are split.
+//! A connection to a former primary works just as well as one to its successor, so only the other addresses can reveal
+//! that the nodes are split.
 
 use std::{cell::RefCell, rc::Rc};
 
@@ -20,16 +20,16 @@ use crate::{
 
 const GRANT_HELP: &str = "grant EXECUTE on pg_control_system and pg_current_wal_lsn to the user in url";
 
-/// Hosts of one connection.
+/// The hosts behind one connection.
 #[derive(Debug)]
 pub(crate) struct Hosts {
     own: Endpoint,
     history: History,
     age: Age,
     survey: Rc<RefCell<Survey>>,
-    /// Failed checks for the other servers that accepted writes at the last review.
+    /// A failed check for each other server that accepted writes at the last review.
     rivals: Vec<Check>,
-    /// The tasks end with this value.
+    /// Dropping this aborts the tasks.
     _monitors: JoinSet<()>,
 }
 
@@ -70,8 +70,7 @@ impl Hosts {
         Ok((hosts, connection))
     }
 
-    /// Compares the own host with the others. An error ends the connection, and the next one uses the better
-    /// host.
+    /// Compares our host with the others. An error closes the connection, and the next one uses the better host.
     pub(crate) async fn review(&mut self, connection: &Connection) -> Result<(), Reason> {
         self.rivals.clear();
         if !self.is_contested() {
@@ -84,7 +83,7 @@ impl Hosts {
         let mut all: Vec<_> =
             self.survey.borrow().observations.values().filter_map(ObservedServer::primary).collect();
         let own = all.iter().copied().find(|it| it.endpoint == self.own);
-        // A node that starts now does not find this address, so only a later timeline justifies it.
+        // A node starting now wouldn't find this address, so only a later timeline justifies staying on it.
         if let Some(own) = own
             && self.survey.borrow().has_moved
             && all.iter().any(|other| *other != own && !own.is_newer_than(*other))
@@ -159,7 +158,7 @@ impl Hosts {
         Err(Reason::join(reasons).unwrap_or(refusal))
     }
 
-    /// Returns why the successor of a former primary is not used, as the end of a message, and the fix.
+    /// Explains why a former primary's successor isn't being used. Returns a message suffix and the fix.
     fn successor(&self, former: Endpoint) -> (String, &'static str) {
         let survey = self.survey.borrow();
         let is_unknown = |it: &&ObservedServer| it.primary().is_some_and(|it| it.identity.is_none());
@@ -172,7 +171,7 @@ impl Hosts {
         }
     }
 
-    /// Returns the read-only copy of a server that has the latest timeline, if the server has an earlier one.
+    /// Returns the server's read-only copy with the latest timeline, if that is later than the server's own.
     fn later_read_only(&self, endpoint: Endpoint) -> Option<(Identity, String)> {
         let survey = self.survey.borrow();
         let identity = survey.observations.get(&endpoint)?.identity()?;

@@ -1,17 +1,16 @@
-//! Strategy `postgres`: the nodes meet in a table of a PostgreSQL database.
+//! The `postgres` strategy, in which nodes find each other through a PostgreSQL table.
 //!
-//! The SDK decides when to write and to read: see [`cluster_sdk::Registry`]. `store` keeps the entries that
-//! were read, so that each list reads only the changes. `table` has the SQL, and `connection` the connection
-//! and its notifications. `survey` makes an `observation` of each address of each host. `hosts` selects
-//! one of them, by the rules in `timeline`.
+//! The SDK decides when to write and when to read: see [`cluster_sdk::Registry`]. `store` caches the entries it has
+//! read, so that each list only needs to read the changes. `table` has the SQL, and `connection` handles the connection
+//! and its notifications. `survey` makes an `observation` of every address of every host, and `hosts` picks one of them
+//! by the rules in `timeline`.
 //!
-//! A connection string has the meaning that it has for libpq: `connection_string` parses it, `settings` adds
-//! the environment and the options, and `tls` selects the checks for the certificate of the server. If TLS
-//! fails, `algorithms` finds out whether the server needs an algorithm that is not supported.
+//! A connection string means the same as it does to libpq: `connection_string` parses it, `settings` adds the
+//! environment and the options, and `tls` decides how to verify the server's certificate. If TLS fails, `algorithms`
+//! finds out whether the server needs an unsupported algorithm.
 //!
-//! All statements work in the transaction mode of PgBouncer: none is prepared, and none needs a state of the
-//! session. Only notifications need a session. If they do not arrive, the strategy reads the changes every
-//! second.
+//! Every statement works in PgBouncer's transaction mode: none is prepared, and none relies on session state. Only
+//! notifications need a session. If they don't arrive, the strategy polls for changes every second.
 
 mod algorithms;
 mod connection;

@@ -1,4 +1,4 @@
-//! State of one address of a host: whether the server there accepts writes, and its timeline.
+//! The state of one host address: whether the server there accepts writes, and which timeline it's on.
 
 use cluster_sdk::{Check, Reason};
 use tokio_postgres::{Error, Row, types::Type};
@@ -11,33 +11,33 @@ use crate::{
     timeline::{Endpoint, Identity, Primary},
 };
 
-/// By default, each role may call these functions. The timeline of `pg_control_checkpoint` would be late: it
-/// changes only with the first checkpoint after a promotion.
+/// By default, any role may call these functions. The timeline from `pg_control_checkpoint` would lag, because it only
+/// changes at the first checkpoint after a promotion.
 const IDENTITY: &str = "SELECT system_identifier, pg_postmaster_start_time() AS started_at,
         ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::bigint AS timeline
     FROM pg_control_system()";
-/// A standby shows its timeline to all roles only in the control file, which may be one restartpoint behind.
+/// On a standby, only the control file shows the timeline to every role, and it may be one restartpoint behind.
 const STANDBY_IDENTITY: &str = "SELECT system_identifier,
         greatest(timeline_id, min_recovery_end_timeline)::bigint AS timeline
     FROM pg_control_system(), pg_control_checkpoint(), pg_control_recovery()";
 const START: &str = "SELECT pg_postmaster_start_time() AS started_at";
-/// Names a session at a former primary after the timeline that the node uses. That changes no data, and ends with the
-/// session.
+/// Names our session on a former primary after the timeline that this node uses. This changes no data, and only lasts
+/// as long as the session.
 const SHOW_SUCCESSOR: &str =
     "SELECT set_config('application_name', 'cluster-host uses timeline ' || $1, false)";
-/// Reads these names. Only sessions of the own role count. The session of a machine without power stays for hours, but
-/// is idle.
+/// Reads those session names. Only our own role's sessions count. If a machine loses power, its session lingers for
+/// hours, but is idle.
 const SUCCESSOR: &str = "SELECT
         max(substring(application_name FROM '^cluster-host uses timeline ([0-9]{1,10})$')::bigint) AS timeline
     FROM pg_stat_activity WHERE usename = session_user AND state_change > now() - interval '1 minute'";
 
-/// Result of the last attempt at one address.
+/// The result of the last attempt at one address.
 #[derive(Debug, Clone)]
 pub(crate) struct ObservedServer {
-    /// Host and port, for messages.
+    /// The host and port, for messages.
     pub(crate) name: String,
     pub(crate) state: State,
-    /// Warning that the connection has no TLS, although `sslmode` prefers it.
+    /// A warning that the connection isn't using TLS, although `sslmode` prefers it.
     pub(crate) fallback: Option<Check>,
 }
 
@@ -89,8 +89,8 @@ impl ObservedServer {
 }
 
 impl Login<'_> {
-    /// Examines a server, and returns the connection if the server has answered. If `kept` fails, a new
-    /// connection decides, because servers close idle connections.
+    /// Examines a server, and returns the connection if it answered. If `kept` fails, we try again on a new connection,
+    /// because servers close idle ones.
     pub(crate) async fn observe(
         self,
         endpoint: Endpoint,
@@ -120,11 +120,11 @@ impl Login<'_> {
     }
 }
 
-/// Reads the state of a server. The result is never [`State::Failed`].
+/// Reads a server's state. The result is never [`State::Failed`].
 pub(crate) async fn examine(endpoint: Endpoint, connection: &Connection) -> Result<State, Error> {
     let rows = connection.query("SELECT current_setting('transaction_read_only')::bool", &[]).await?;
     if rows.first().is_some_and(|row| row.try_get(0).unwrap_or(false)) {
-        // The other statement would write an error to the log of a standby in each interval.
+        // On a standby, `IDENTITY` would write an error to the server's log at every interval.
         let recovery = optional_row(connection, "SELECT pg_is_in_recovery()").await?;
         let is_standby = recovery.is_some_and(|row| row.try_get(0).unwrap_or(false));
         let row = optional_row(connection, if is_standby { STANDBY_IDENTITY } else { IDENTITY }).await?;
@@ -142,17 +142,17 @@ pub(crate) async fn examine(endpoint: Endpoint, connection: &Connection) -> Resu
     Ok(State::Writable(Primary { endpoint, identity, started_at, successor }))
 }
 
-/// Shows at a primary that this node uses another copy, which has precedence. Otherwise, a node that reaches only
-/// this primary could not detect the other one.
+/// Records on a primary that this node uses another copy, which takes precedence. Without this, a node that can only
+/// reach this primary couldn't detect the other one.
 pub(crate) async fn show_successor(connection: &Connection, successor: Identity) -> Result<(), Error> {
     connection.query(SHOW_SUCCESSOR, &[(&successor.timeline, Type::INT8)]).await.map(drop)
 }
 
-/// Returns `None` if the functions were revoked, or the server only resembles PostgreSQL.
+/// Returns `None` if access to the functions was revoked, or the server only resembles PostgreSQL.
 async fn optional_row(connection: &Connection, statement: &str) -> Result<Option<Row>, Error> {
     match connection.query(statement, &[]).await {
         Ok(rows) => Ok(rows.into_iter().next()),
-        // Class 57 is a time-out or a shutdown.
+        // Class 57 is a timeout or a shutdown.
         Err(err) if err.code().is_some_and(|code| !code.code().starts_with("57")) => Ok(None),
         Err(err) => Err(err),
     }

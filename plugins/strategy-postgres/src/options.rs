@@ -1,4 +1,4 @@
-//! Options of the strategy.
+//! The strategy's options.
 
 use std::{path::PathBuf, time::Duration};
 

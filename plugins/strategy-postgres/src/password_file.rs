@@ -1,4 +1,4 @@
-//! Password file of libpq: <https://www.postgresql.org/docs/17/libpq-pgpass.html>.
+//! libpq's password file: <https://www.postgresql.org/docs/17/libpq-pgpass.html>.
 
 use std::{
     fs,
@@ -9,10 +9,10 @@ use std::{
 
 use cluster_sdk::{Result, Secret};
 
-/// Whether the rights of the file were logged. With several hosts, the file is read in each interval.
+/// Whether we have already warned about the file's permissions. With several hosts, it's read at every interval.
 static HAS_WARNED: AtomicBool = AtomicBool::new(false);
 
-/// Returns the password of the first line that matches a host, a port, a database and a user.
+/// Returns the password from the first line that matches the host, port, database and user.
 pub(crate) fn find(path: &Path, wanted: [&str; 4]) -> Result<Option<String>> {
     let Some(file) = fs::metadata(path).ok().filter(|file| file.is_file() && file.len() > 0) else {
         return Ok(None);
@@ -34,7 +34,7 @@ pub(crate) fn find(path: &Path, wanted: [&str; 4]) -> Result<Option<String>> {
     }))
 }
 
-/// Splits a line at each `:` that has no `\` before it.
+/// Splits a line at every `:` that isn't escaped with `\`.
 fn fields(line: &str) -> Vec<String> {
     let (mut fields, mut field, mut characters) = (Vec::new(), String::new(), line.chars());
     while let Some(character) = characters.next() {

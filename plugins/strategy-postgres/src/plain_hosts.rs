@@ -1,4 +1,4 @@
-//! Logs the fallback to plain text once for each host, and not for each connection.
+//! Logs a fallback to plaintext once per host, rather than once per connection.
 
 use std::{
     collections::BTreeSet,
@@ -7,10 +7,10 @@ use std::{
 
 use cluster_sdk::Check;
 
-/// Maximum number of hosts in [`PlainHosts`]. The addresses of a name may change indefinitely.
+/// The maximum number of hosts in [`PlainHosts`], since a name's addresses may keep changing forever.
 const PLAIN_HOSTS_MAX: usize = 256;
 
-/// Hosts whose fallback to plain text was logged. All clones share them.
+/// The hosts whose fallback to plaintext has been logged. Clones share the same set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PlainHosts(Arc<Mutex<BTreeSet<String>>>);
 

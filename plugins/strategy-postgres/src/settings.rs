@@ -1,7 +1,6 @@
-//! Meaning of the parameters of a connection:
-//! <https://www.postgresql.org/docs/18/libpq-connect.html#LIBPQ-PARAMKEYWORDS>.
+//! Interprets the connection parameters: <https://www.postgresql.org/docs/18/libpq-connect.html#LIBPQ-PARAMKEYWORDS>.
 //!
-//! The options of the strategy have priority over `url`, and `url` over the environment.
+//! The strategy's options take precedence over `url`, and `url` over the environment.
 
 use std::{env, fmt, net::IpAddr, path::PathBuf, time::Duration};
 
@@ -20,18 +19,17 @@ use crate::{
     platform::DEFAULT_SOCKET_DIRECTORY,
 };
 
-/// Time limit for a TCP connection to one address of a host, so that the error names that address.
+/// The TCP connect timeout for one of a host's addresses, so that the error can name that address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const DEFAULT_PORT: u16 = 5432;
 
-/// Values of a parameter that the strategy supports.
+/// Which of a parameter's values the strategy supports.
 enum Values {
     Any,
     Only(&'static [&'static str]),
 }
 
-/// Parameters that take effect or restrict a connection: the keyword, its environment variable, and its
-/// values.
+/// The parameters that affect or restrict a connection: keyword, environment variable and supported values.
 const PARAMETERS: [(&str, &str, Values); 36] = [
     ("host", "PGHOST", Values::Any),
     ("hostaddr", "PGHOSTADDR", Values::Any),
@@ -45,7 +43,7 @@ const PARAMETERS: [(&str, &str, Values); 36] = [
     ("fallback_application_name", "", Values::Any),
     ("channel_binding", "PGCHANNELBINDING", Values::Only(&["disable", "prefer", "require"])),
     ("target_session_attrs", "PGTARGETSESSIONATTRS", Values::Only(&["any", "read-write", "primary"])),
-    // node-postgres calls "require" "no-verify".
+    // "no-verify" is what node-postgres calls "require".
     (
         "sslmode",
         "PGSSLMODE",
@@ -73,11 +71,11 @@ const PARAMETERS: [(&str, &str, Values); 36] = [
     ("min_protocol_version", "PGMINPROTOCOLVERSION", Values::Only(&["3.0"])),
     ("max_protocol_version", "PGMAXPROTOCOLVERSION", Values::Only(&["3.0", "3.2", "latest"])),
     ("sslcompression", "", Values::Only(&["0", "1"])),
-    // Prisma. The option `table` sets the schema.
+    // From Prisma. Here, the `table` option sets the schema.
     ("schema", "", Values::Only(&["public"])),
 ];
 
-/// Parameters without effect. They tune an application that shares the string, or give it further ways to log in.
+/// Parameters that we ignore. They tune an application that shares the string, or give it other ways to log in.
 const WITHOUT_EFFECT: [&str; 31] = [
     // libpq
     "connect_timeout",
@@ -115,14 +113,14 @@ const WITHOUT_EFFECT: [&str; 31] = [
     "supa",
 ];
 
-/// Settings for one connection. They have no `Debug`, because they contain a password.
+/// The settings for one connection. There is no `Debug`, because they contain a password.
 pub(crate) struct Settings {
     pub(crate) servers: Vec<Server>,
-    /// Whether a host that refuses writes is skipped.
+    /// Whether to skip hosts that refuse writes.
     pub(crate) needs_primary: bool,
     pub(crate) mode: SslMode,
     pub(crate) tls: TlsOptions,
-    /// Whether the handshake contains the name of the host.
+    /// Whether the TLS handshake includes the hostname (SNI).
     pub(crate) has_sni: bool,
     password_file: Option<PathBuf>,
 }
@@ -130,7 +128,7 @@ pub(crate) struct Settings {
 /// One of the hosts in a connection string.
 #[derive(Clone)]
 pub(crate) struct Server {
-    /// Host name, address, or directory of the Unix socket.
+    /// A hostname, an address, or the Unix socket's directory.
     pub(crate) name: String,
     pub(crate) is_socket: bool,
     pub(crate) config: Config,
@@ -138,7 +136,7 @@ pub(crate) struct Server {
 }
 
 impl Settings {
-    /// Combines the options, the connection string and the environment. No file is read.
+    /// Combines the options, the connection string and the environment, without reading any file.
     pub(crate) fn new(options: &PostgresConfig, url: &str) -> Result<Self> {
         let in_url = connection_string::parse(url)?;
         let all = with_environment(&in_url)?;
@@ -171,7 +169,7 @@ impl Settings {
         })
     }
 
-    /// Returns the settings with the current content of `url` and of the passwords.
+    /// Builds the settings from the current contents of `url` and the passwords.
     pub(crate) fn read(options: &PostgresConfig) -> Result<Self> {
         let url = options.url.reveal().context("reading url")?;
         let mut settings = Self::new(options, &url).context("url")?;
@@ -179,7 +177,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Reads the option `password`. Without any other password, it reads the password file.
+    /// Reads the `password` option. If there is no other password, falls back to the password file.
     fn read_passwords(&mut self, option: Option<&Secret>) -> Result<()> {
         let option = option.map(Secret::reveal).transpose().context("reading password")?;
         for Server { name, config, port, .. } in &mut self.servers {
@@ -204,7 +202,7 @@ impl Server {
         !self.is_socket && self.config.get_hostaddrs().is_empty() && self.name.parse::<IpAddr>().is_err()
     }
 
-    /// Returns the host at one result of its lookup. TLS still uses the name.
+    /// Returns this host at one of the addresses it resolved to. TLS still uses the name.
     pub(crate) fn at(&self, address: Option<IpAddr>) -> Self {
         let mut server = self.clone();
         if let Some(address) = address {
@@ -226,7 +224,7 @@ impl fmt::Display for Server {
     }
 }
 
-/// Adds the environment variables to the parameters, and refuses those that are not supported.
+/// Fills in the parameters from environment variables, and rejects unsupported ones.
 fn with_environment(in_url: &Parameters) -> Result<Parameters> {
     let is_known = |keyword: &str| {
         WITHOUT_EFFECT.contains(&keyword) || PARAMETERS.iter().any(|(known, ..)| *known == keyword)
@@ -263,7 +261,7 @@ fn with_environment(in_url: &Parameters) -> Result<Parameters> {
     Ok(all)
 }
 
-/// Returns the mode. No parameter weakens another one: only `url` and the option override the environment.
+/// Returns the TLS mode. No parameter can weaken another: only `url` and the option override the environment.
 fn ssl_mode(
     option: Option<SslMode>,
     in_url: &Parameters,
@@ -332,7 +330,7 @@ fn servers(all: &Parameters) -> Result<Vec<Server>> {
     (0..count).map(server).collect()
 }
 
-/// Returns the settings that are the same for all hosts.
+/// Returns the settings that all hosts share.
 fn common_config(all: &Parameters) -> Result<Config> {
     let mut config = Config::new();
     let user = value(all, "user").map(str::to_owned).or_else(|| whoami::username().ok());
@@ -356,12 +354,12 @@ fn common_config(all: &Parameters) -> Result<Config> {
     Ok(config)
 }
 
-/// Returns the value of a parameter. An empty value selects the default.
+/// Returns a parameter's value. An empty value selects the default.
 fn value<'a>(parameters: &'a Parameters, keyword: &str) -> Option<&'a str> {
     parameters.get(keyword).map(String::as_str).filter(|value| !value.is_empty())
 }
 
-/// Returns the path in a parameter, or else a file in the home directory, if it exists.
+/// Returns the path in a parameter, falling back to a file in the home directory if that exists.
 fn file(parameters: &Parameters, keyword: &str, default: &str) -> Option<PathBuf> {
     value(parameters, keyword).map(PathBuf::from).or_else(|| home_file(default))
 }

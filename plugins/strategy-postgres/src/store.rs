@@ -1,4 +1,4 @@
-//! The table as a store of the SDK.
+//! Exposes the table to the SDK as a store.
 
 use std::{
     collections::BTreeMap,
@@ -27,32 +27,32 @@ use crate::{
     table::{IDENTIFIER_BYTES_MAX, TableName},
 };
 
-/// Time between two lists if notifications do not arrive.
+/// How often to poll if notifications don't arrive.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Average number of nodes that search for expired entries in one interval. If all did, the load would be
+/// How many nodes, on average, sweep for expired entries in each interval. If they all did, the load would be
 /// quadratic.
 const SWEEPS_PER_INTERVAL: f64 = 8.0;
 
-/// Strategy `postgres`.
+/// The `postgres` strategy.
 #[derive(Debug)]
 pub struct Postgres {
     connection: Connection,
     hosts: Hosts,
     table: TableName,
     cluster: String,
-    /// Channel of `libcluster_postgres`.
+    /// The `libcluster_postgres` channel.
     channel: Option<Secret>,
-    /// Entries that have not expired, by the text in the column `name`.
+    /// The unexpired entries, keyed by the `name` column.
     entries: BTreeMap<String, Entry>,
-    /// Time of the last list, by the clock of the database.
+    /// When we last listed the table, by the database's clock.
     listed_until: Option<SystemTime>,
-    /// Number of lists that may read only changes, before one reads all entries. Only that one notices
-    /// deleted rows. It starts at the number of entries, so that the load stays linear.
+    /// How many more lists may read just the changes before we do a full read, which is the only way to notice deleted
+    /// rows. It starts at the number of entries, so that the load stays linear.
     partial_lists: usize,
     listed_at: Instant,
-    /// Number of notifications before the last list.
+    /// How many notifications had arrived before the last list.
     changes: u64,
-    /// Whether notifications arrive, as far as is known.
+    /// Whether notifications are arriving, as far as we know.
     is_notified: bool,
     has_announced: bool,
 }
@@ -63,7 +63,7 @@ struct Entry {
     node: Result<Node, Reason>,
     /// When this version of the entry was first read.
     read_at: Instant,
-    /// When the entry of a node that left ends. No change of the table shows that.
+    /// When a departed node's entry ends. No change to the table marks that moment.
     ends_at: Option<Instant>,
 }
 
@@ -92,18 +92,18 @@ impl Registry for Postgres {
         let mut channel =
             config.channel_name.as_ref().map(Secret::reveal).transpose().context("reading channel_name")?;
         if let Some(name) = &mut channel {
-            // `LISTEN` and `NOTIFY` cut a long name, but `pg_notify` refuses it.
+            // `LISTEN` and `NOTIFY` truncate a long name, but `pg_notify` rejects it.
             name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));
         }
         let changes = table.channel().to_owned();
-        // libcluster_postgres sends to the lower case name, and listens to the exact one.
+        // libcluster_postgres sends on the lowercased name, but listens on the exact one.
         let names =
             [Some(changes.clone()), channel.clone(), channel.as_ref().map(|name| name.to_lowercase())];
         let channels = Channels { changes, cluster: cluster.to_owned(), heartbeats: channel.clone() };
         let (hosts, connection) = Hosts::connect(config, &channels).await?;
         let mut is_notified = true;
         for name in names.iter().flatten() {
-            // A standby server refuses to listen.
+            // A standby rejects `LISTEN`.
             is_notified &= match connection
                 .query(&format!("LISTEN \"{}\"", name.replace('"', "\"\"")), &[])
                 .await
@@ -175,7 +175,7 @@ impl Registry for Postgres {
             let cleaned = connection.query(&self.table.clean(), &[(&self.cluster, Type::TEXT)]).await;
             cleaned.map_err(|err| error::reason(&format!("deleting from the table {}", self.table), &err))?;
         } else if is_new {
-            // The entries were deleted. No change shows that.
+            // The entries were deleted, which doesn't show up as a change, so force a full read.
             self.partial_lists = 0;
         }
         self.has_announced = true;
@@ -184,7 +184,7 @@ impl Registry for Postgres {
 
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
         self.hosts.review(&self.connection).await?;
-        // Only renewals mark expired entries, and there may be no other node that renews its entry.
+        // Only renewals mark expired entries, and there may be no other node renewing its entry.
         let is_complete = self.partial_lists == 0 || !self.has_announced;
         let changes = self.connection.changes();
         let parameters: [Parameter<'_>; 3] = [
@@ -194,14 +194,14 @@ impl Registry for Postgres {
         ];
         let reading = format!("reading the table {}", self.table);
         let rows = match self.connection.query(&self.table.list(), &parameters).await {
-            // The first node that announces itself creates the table.
+            // The first node to announce itself creates the table.
             Err(err) if is_missing(&err) => Vec::new(),
             result => self.explained(&reading, result).await?,
         };
         self.listed_at = Instant::now();
         let (expects_notification, has_overdue) =
             self.apply(&rows, is_complete || rows.is_empty()).context(reading)?;
-        // The renewal of an overdue entry would not count as a change.
+        // Renewing an overdue entry wouldn't count as a change.
         self.partial_lists = match self.partial_lists.checked_sub(1) {
             _ if has_overdue || rows.is_empty() => 0,
             Some(lists) if !is_complete => lists,
@@ -238,7 +238,7 @@ impl Registry for Postgres {
 }
 
 impl Postgres {
-    /// Adds the cause and the fix to the error of a statement. A missing column is one of another layout.
+    /// Adds the cause and the fix to a statement's error. A missing column means that the table has another layout.
     async fn explained(&self, doing: &str, result: Result<Vec<Row>, Error>) -> Result<Vec<Row>, Reason> {
         if result.as_ref().is_err_and(|err| err.code() == Some(&SqlState::UNDEFINED_COLUMN))
             && let Ok([row]) = self.connection.query(&self.table.layout(), &[]).await.as_deref()
@@ -250,8 +250,8 @@ impl Postgres {
         result.map_err(|err| error::reason(doing, &err))
     }
 
-    /// Applies the rows of a list. Returns whether a notification must have arrived for one of them, and
-    /// whether one is overdue: it has expired, and no node has marked it yet.
+    /// Applies the rows from a list. Returns whether a notification should have arrived for any of them, and whether
+    /// any is overdue, meaning that it has expired but no node has marked it yet.
     fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<(bool, bool)> {
         let now = self.listed_at;
         let mut previous = if is_complete { mem::take(&mut self.entries) } else { BTreeMap::new() };
@@ -281,7 +281,7 @@ impl Postgres {
         self.entries.values().filter(|entry| entry.ends_at.is_none()).count()
     }
 
-    /// Returns all nodes. A node of `libcluster_postgres` may have used this strategy before.
+    /// Returns all nodes. A `libcluster_postgres` node may have used this strategy before.
     fn all(&self) -> Vec<Result<Node>> {
         let mut nodes: BTreeMap<_, _> =
             self.entries.iter().map(|(name, entry)| (name.clone(), entry.node.clone())).collect();
@@ -295,7 +295,7 @@ impl Postgres {
     }
 }
 
-/// Returns the node in a row. Any client may have written the row.
+/// Decodes the node in a row, which any client may have written.
 fn decode(row: &Row, name: &str, state: &str) -> Result<Node> {
     let mut node = Node::try_new(name)?;
     if let Ok(incarnation @ 1..) = u64::try_from(row.try_get::<_, i64>("incarnation").context("incarnation")?)

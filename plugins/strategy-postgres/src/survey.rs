@@ -1,7 +1,7 @@
-//! Observes each address of each host in `url`: all of them for a new connection, and the others in each
+//! Observes every address of every host in `url`: all of them when connecting, and then those not in use at every
 //! interval.
 //!
-//! Each address has its own connection, because a query costs less than a login.
+//! Each address keeps its own connection, because a query is cheaper than a login.
 
 use std::{
     cell::RefCell,
@@ -25,24 +25,24 @@ use crate::{
     timeline::{Endpoint, History, Identity},
 };
 
-/// Time for which the other hosts are awaited when one can be used. A frozen host causes this delay.
+/// How long to wait for the other hosts once one is usable. A frozen host causes this much delay.
 const OTHERS_WITHIN: Duration = Duration::from_secs(1);
-/// Time for a connection to one host, and for its answer. It ends before the time limit of the SDK.
+/// How long a host gets to accept a connection and answer. This expires before the SDK's timeout.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
-/// Maximum number of addresses of one name. Each of them costs a connection.
+/// The maximum number of addresses per name. Each one costs a connection.
 const ADDRESSES_MAX: usize = 16;
 
-/// Last state of all addresses.
+/// The last known state of every address.
 #[derive(Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) observations: BTreeMap<Endpoint, ObservedServer>,
-    /// Whether the name of the host in use has lost the address in use.
+    /// Whether the name of the host in use no longer resolves to the address in use.
     pub(crate) has_moved: bool,
 }
 
-/// Task that watches the addresses of one host, except the address in use.
+/// A task that watches one host's addresses, except the one in use.
 pub(crate) struct Monitor {
-    /// Position in `url`.
+    /// The host's position in `url`.
     pub(crate) host: usize,
     pub(crate) own: Endpoint,
     pub(crate) config: PostgresConfig,
@@ -53,7 +53,7 @@ pub(crate) struct Monitor {
 pub(crate) type Connections = BTreeMap<Endpoint, Connection>;
 
 impl Survey {
-    /// Connects to all addresses at the same time.
+    /// Connects to all addresses concurrently.
     pub(crate) async fn take(login: Login<'_>, history: &History) -> (Self, Connections) {
         let (mut observations, mut connections) = (BTreeMap::new(), Connections::new());
         let (mut lookups, mut attempts) = (FuturesUnordered::new(), FuturesUnordered::new());
@@ -80,7 +80,7 @@ impl Survey {
                 }
                 Some((endpoint, (observation, connection))) = attempts.next() => {
                     let until = match observation.state {
-                        // A slow successor must not lose against a former primary that is fast.
+                        // A slow successor must not lose to a fast former primary.
                         State::Writable(primary) if history.has_newer(primary) => Some(begin + ANSWER_WITHIN),
                         State::Writable(_) => Some(Instant::now() + OTHERS_WITHIN),
                         State::ReadOnly(_) if !login.settings.needs_primary => Some(Instant::now() + OTHERS_WITHIN),
@@ -97,8 +97,8 @@ impl Survey {
         (Self { observations, has_moved: false }, connections)
     }
 
-    /// Returns why addresses could not be compared. Many servers and networks lack IPv4 or IPv6. So if a
-    /// name answers only in one family, the other family does not count.
+    /// Returns why addresses couldn't be compared. Many servers and networks lack either IPv4 or IPv6, so if a name
+    /// only answers in one family, failures in the other don't count.
     pub(crate) fn failures(&self) -> impl Iterator<Item = &Reason> {
         let answers = |host, is_ipv4| {
             self.observations.iter().any(|(endpoint, observation)| {
@@ -126,7 +126,7 @@ impl Monitor {
         }
     }
 
-    /// Resolves the name again, and observes its addresses. Returns the connections that have answered.
+    /// Resolves the name again and observes its addresses. Returns the connections that answered.
     async fn observe(&self, settings: &Settings, mut kept: Connections) -> Connections {
         let Some(server) = settings.servers.get(self.host) else {
             self.survey.borrow_mut().observations.retain(|endpoint, _| !self.watches(*endpoint));
@@ -161,13 +161,13 @@ impl Monitor {
         join_all(attempts).await.into_iter().flatten().collect()
     }
 
-    /// Returns the identity of the host in use, if it is a copy of an observed primary and has precedence.
+    /// Returns the identity of the host in use, if it's a copy of an observed primary and takes precedence.
     fn own_if_preferred(&self, other: &ObservedServer) -> Option<Identity> {
         let (own, other) = (self.survey.borrow().observations.get(&self.own)?.primary()?, other.primary()?);
         if own.supersedes(other) { own.identity } else { None }
     }
 
-    /// Returns the addresses to observe. After a failure, they are the previous ones.
+    /// Returns the addresses to observe. If the lookup failed, these are the previous ones.
     fn handle_lookup(&self, server: &Server, resolved: Result<Vec<Endpoint>, Reason>) -> Vec<Endpoint> {
         let mut survey = self.survey.borrow_mut();
         let endpoints = match resolved {
@@ -203,7 +203,7 @@ impl Monitor {
     }
 }
 
-/// Returns the addresses of a host, in an order that does not depend on the resolver.
+/// Returns a host's addresses, in an order that doesn't depend on the resolver.
 async fn resolve(host: usize, server: &Server) -> Result<Vec<Endpoint>, Reason> {
     if !server.needs_lookup() {
         return Ok(vec![Endpoint { host, address: None }]);

@@ -1,21 +1,21 @@
-//! Table of the entries, and its SQL.
+//! The table that holds the entries, and its SQL.
 
 use std::{fmt, str::FromStr};
 
 use cluster_sdk::Reason;
 
-/// Maximum length of an identifier of PostgreSQL.
+/// The maximum length of a PostgreSQL identifier.
 pub(crate) const IDENTIFIER_BYTES_MAX: usize = 63;
 
-/// The comment of the table is this text, and the version of its layout.
+/// The table's comment is this text followed by its layout version.
 const LAYOUT_PREFIX: &str = "cluster-host layout ";
-/// Version of the layout. A later one may only add columns that have a default or allow null, so that older
-/// daemons keep running during a rollout.
+/// The layout version. Later versions may only add columns that have a default or are nullable, so that older daemons
+/// keep running during a rollout.
 const LAYOUT: u32 = 2;
-/// Columns of layout 1, which has no comment.
+/// The columns in layout 1, which has no comment.
 const FIRST_COLUMNS: [&str; 8] =
     ["cluster", "name", "incarnation", "addresses", "attributes", "state", "changed_at", "expires_at"];
-/// Columns of later layouts: the version that added each, its name, and its type.
+/// The columns from later layouts: the version that added each one, its name and its type.
 const ADDED_COLUMNS: [(u32, &str, &str); 1] = [(2, "failure", "text")];
 
 /// Name of the table, optionally with its schema: lower case letters, digits and `_`. The default schema is
@@ -33,12 +33,12 @@ const ADDED_COLUMNS: [(u32, &str, &str); 1] = [(2, "failure", "text")];
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableName(String);
 
-/// Error: the text is not a [`TableName`].
+/// The text isn't a valid [`TableName`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TableNameError;
 
 impl TableName {
-    /// Returns the channel for notifications about changes.
+    /// Returns the channel for change notifications.
     pub(crate) fn channel(&self) -> &str {
         self.parts().1
     }
@@ -52,11 +52,10 @@ impl TableName {
         format!("\"{schema}\".\"{table}\"")
     }
 
-    /// Creates the table. Several nodes may do so at the same time. Default privileges allow other roles only
-    /// to read it, which backups require.
+    /// Creates the table, which several nodes may do at the same time. Of their default privileges, other roles keep
+    /// only read access, which backups need.
     ///
-    /// Renewals change no column that has an index, so PostgreSQL updates them in place, in the free half
-    /// of a page.
+    /// Renewals don't touch any indexed column, so PostgreSQL updates them in place, in the free half of the page.
     pub(crate) fn create(&self) -> String {
         let table = self.quoted();
         format!(
@@ -88,7 +87,7 @@ impl TableName {
         )
     }
 
-    /// Returns the comment of the table, and the names of its columns.
+    /// Returns the table's comment and column names.
     pub(crate) fn layout(&self) -> String {
         let table = self.quoted();
         format!(
@@ -97,7 +96,7 @@ impl TableName {
         )
     }
 
-    /// Returns why a table with this comment and these columns cannot be used, with the fix.
+    /// Returns why a table with this comment and these columns is unusable, and how to fix it.
     pub(crate) fn layout_error(&self, comment: Option<&str>, columns: &[&str]) -> Option<Reason> {
         let lacks = |name: &&str| !columns.contains(name);
         let first: Vec<_> = FIRST_COLUMNS.into_iter().filter(lacks).collect();
@@ -124,10 +123,10 @@ impl TableName {
         )))
     }
 
-    /// Returns entries, with the current time. There is always a row, maybe without an entry.
+    /// Returns the entries along with the current time. There is always at least one row, though it may have no entry.
     ///
-    /// Parameters: cluster, time of the previous list, whether to read all entries instead of the changed
-    /// ones. A transaction may end after a later one, so the changes of the last seconds are read again.
+    /// Parameters: cluster, time of the previous list, and whether to read all entries instead of just the changed
+    /// ones. A transaction may commit after a later one, so the last few seconds of changes are read again.
     pub(crate) fn list(&self) -> String {
         let table = self.quoted();
         format!(
@@ -141,11 +140,10 @@ impl TableName {
         )
     }
 
-    /// Writes or renews an entry, and returns whether it is new. The entry of a later incarnation of the node stays
-    /// until it ends. A node that leaves changes only its own entry.
+    /// Writes or renews an entry, and returns whether it is new. An entry from a later incarnation of the node stays
+    /// until it ends. A node that leaves only changes its own entry.
     ///
-    /// Some renewals also sweep the table: they mark all expired entries, so the list needs to read only
-    /// changes.
+    /// Some renewals also sweep the table by marking all expired entries, so that a list only has to read changes.
     ///
     /// Parameters: cluster, name, incarnation, addresses, attributes, state, time to live in milliseconds,
     /// probability of a sweep, failure.

@@ -1,8 +1,8 @@
-//! Rules for the choice among hosts that accept writes. There is no I/O, and no clock is read.
+//! The rules for choosing among hosts that accept writes. This module does no I/O and reads no clock.
 //!
-//! A primary and its standbys have one system identifier. Each promotion begins a new
-//! [timeline](https://www.postgresql.org/docs/18/continuous-archiving.html#BACKUP-TIMELINES) with a greater
-//! number. So a former primary that returns has a smaller number than its successor.
+//! A primary and its standbys share one system identifier. Each promotion starts a new
+//! [timeline](https://www.postgresql.org/docs/18/continuous-archiving.html#BACKUP-TIMELINES) with a higher number, so a
+//! former primary that comes back has a lower number than its successor.
 
 use std::{
     cmp::Reverse,
@@ -13,44 +13,44 @@ use std::{
 
 use tokio::time::Instant;
 
-/// Time for which only an older timeline must answer before it is used. It outlasts a restart of the newer
-/// primary. After the restore of a backup, the newer timeline never returns.
+/// How long an older timeline must be the only one answering before we use it. This outlasts a restart of the newer
+/// primary. We can't wait forever: after a backup is restored, the newer timeline never comes back.
 pub(crate) const OLDER_AFTER: Duration = Duration::from_secs(60);
 
 /// One address of a host in `url`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Endpoint {
-    /// Position in `url`.
+    /// The host's position in `url`.
     pub(crate) host: usize,
-    /// `None` unless the address is the result of a lookup.
+    /// `None` unless the address came from a lookup.
     pub(crate) address: Option<IpAddr>,
 }
 
-/// Host that accepts writes.
+/// A host that accepts writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Primary {
     pub(crate) endpoint: Endpoint,
-    /// `None` if the server does not show it.
+    /// `None` if the server doesn't reveal it.
     pub(crate) identity: Option<Identity>,
-    /// Start of the server, in microseconds. Two hosts with the same start are two ways to one server.
+    /// When the server started, to the microsecond. Two hosts with the same start time are two routes to one server.
     pub(crate) started_at: Option<SystemTime>,
-    /// Timeline of another copy that other nodes use, according to their sessions at this server. It is later, or
-    /// the same.
+    /// The timeline of another copy that other nodes use, according to their sessions on this server. It's the same as
+    /// this server's, or later.
     pub(crate) successor: Option<Identity>,
 }
 
-/// Database of which a server is a copy, and the timeline of that copy.
+/// Which database a server is a copy of, and that copy's timeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) system: i64,
     pub(crate) timeline: i64,
 }
 
-/// Newest timeline that the strategy has seen. All clones share it.
+/// The newest timeline that the strategy has seen. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct History(Arc<Mutex<Option<Newest>>>);
 
-/// Timeline of a server, compared with the history.
+/// How a server's timeline compares with the history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Age {
     Newest,
@@ -58,7 +58,7 @@ pub(crate) enum Age {
     Refused {
         newest: i64,
     },
-    /// The server is older than this timeline, which has not answered for [`OLDER_AFTER`].
+    /// The server is older than this timeline, which hasn't answered for [`OLDER_AFTER`].
     Accepted {
         newest: i64,
     },
@@ -67,13 +67,13 @@ pub(crate) enum Age {
 #[derive(Debug, Clone, Copy)]
 struct Newest {
     identity: Identity,
-    /// Since when only older timelines answer.
+    /// Since when only older timelines have been answering.
     missed_since: Option<Instant>,
 }
 
 impl Primary {
-    /// Returns the host that all nodes choose: the first one, or its copy with the greatest timeline.
-    /// Within one timeline, the server that has run longest wins: that does not depend on the order in `url`.
+    /// Returns the host that every node picks: the first one, or its copy with the highest timeline. Within a timeline,
+    /// the longest-running server wins, which doesn't depend on the order in `url`.
     pub(crate) fn preferred(all: &[Self]) -> Option<Self> {
         let first = all.iter().min_by_key(|it| it.endpoint)?;
         let Some(Identity { system, .. }) = first.identity else { return Some(*first) };
@@ -89,7 +89,7 @@ impl Primary {
                 && (self.started_at, self.identity) == (other.started_at, other.identity))
     }
 
-    /// Whether all nodes that reach both copies of one database use this one, in each order of `url`.
+    /// Whether every node that can reach both copies of a database uses this one, whatever the order in `url`.
     pub(crate) fn supersedes(self, other: Self) -> bool {
         let is_earlier = self.started_at.zip(other.started_at).is_some_and(|(own, other)| own < other);
         self.is_newer_than(other)
@@ -114,8 +114,8 @@ impl History {
             || known.zip(primary.identity).is_some_and(|(known, own)| known.identity.is_newer_than(own))
     }
 
-    /// Handles a read-only host with a later timeline than the preferred one. No node can write there, so
-    /// further answers do not start [`OLDER_AFTER`] again.
+    /// Handles a read-only host with a later timeline than the preferred one. No node can write there, so further
+    /// answers from it don't restart [`OLDER_AFTER`].
     pub(crate) fn handle_read_only(&self, identity: Identity) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.is_none_or(|it| it.identity.system != identity.system || identity.is_newer_than(it.identity))
@@ -124,8 +124,8 @@ impl History {
         }
     }
 
-    /// Handles the preferred one of the hosts that answer now. A successor that other nodes use counts as one that
-    /// answers.
+    /// Handles the preferred host among those that answer. A successor that other nodes use counts as
+    /// answering.
     pub(crate) fn handle(&self, primary: Primary, now: Instant) -> Age {
         let Some(identity) = primary.identity else { return Age::Newest };
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);

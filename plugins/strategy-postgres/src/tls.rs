@@ -1,4 +1,4 @@
-//! Use of TLS, by the rules of libpq: <https://www.postgresql.org/docs/18/libpq-ssl.html>.
+//! TLS, following libpq's rules: <https://www.postgresql.org/docs/18/libpq-ssl.html>.
 
 use std::{cell::Cell, sync::Arc};
 
@@ -19,23 +19,23 @@ use crate::{
     settings::{Server, Settings},
 };
 
-/// New connection to one host.
+/// A new connection to one host.
 pub(crate) struct OpenedConnection {
     pub(crate) client: Client,
     pub(crate) driver:
         tokio_postgres::Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>,
-    /// Warning that the connection has no TLS, although `sslmode` prefers it.
+    /// A warning that the connection isn't using TLS, although `sslmode` prefers it.
     pub(crate) fallback: Option<Check>,
 }
 
-/// Connector that records whether the server has agreed to a handshake. The client library does not show that.
+/// A connector that records whether the server agreed to a handshake, which the client library doesn't expose.
 struct Observed<'a, T> {
     connector: T,
     has_handshake: &'a Cell<bool>,
 }
 
-/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets have no
-/// TLS. If only an algorithm is missing, there is no second attempt: libpq would use TLS.
+/// Connects to one host. As in libpq, "allow" and "prefer" make a second attempt, and Unix sockets don't use TLS. There
+/// is no second attempt if the only problem is a missing algorithm, because libpq would have used TLS.
 pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<OpenedConnection, Reason> {
     use config::SslMode::{Disable, Prefer, Require};
     let tls = client_config(settings).map_err(|err| Reason::from_error(&err))?;
@@ -62,7 +62,7 @@ pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Open
             }
             Err(err) => err,
         };
-        // The server may have received the password in plain text.
+        // The server may have received the password in plaintext.
         let is_plain_login =
             *negotiation == Prefer && !has_handshake.get() && err.code() == Some(&SqlState::INVALID_PASSWORD);
         let how = if is_plain_login { " without TLS" } else { how };
@@ -81,7 +81,7 @@ pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<Open
     Err(Reason::join(reasons).unwrap_or_else(|| "bug: no attempt to connect".into()))
 }
 
-/// Returns the warning about plain text. `failures` are those of the attempt with TLS.
+/// Returns the warning about plaintext. `failures` come from the attempt with TLS.
 fn fallback(server: &Server, failures: Vec<Reason>) -> Check {
     let cause = Reason::join(failures).unwrap_or_else(|| {
         Reason::new(format!("PostgreSQL at {server} does not offer TLS"))
@@ -95,14 +95,14 @@ fn fallback(server: &Server, failures: Vec<Reason>) -> Check {
     )
 }
 
-/// Reads the files, and returns the TLS configuration for one connection.
+/// Reads the files and returns the TLS configuration for one connection.
 fn client_config(settings: &Settings) -> Result<ClientConfig, TlsError> {
     let unused = TlsOptions::default();
     let tls = if settings.mode == SslMode::Disable { &unused } else { &settings.tls };
     let lenient = |verifier: LenientVerifier| tls.client_config_with(Arc::new(verifier));
     let mut config = match tls.ca_certificates()? {
         Some(ca) if settings.mode == SslMode::VerifyFull => lenient(LenientVerifier::new(ca)),
-        // If there is a CA file, libpq also verifies the chain in the weaker modes.
+        // Given a CA file, libpq verifies the chain even in the weaker modes.
         Some(ca) => lenient(LenientVerifier::any_name(ca)),
         None if settings.mode >= SslMode::VerifyCa => tls.client_config(),
         None => lenient(LenientVerifier::any_certificate()),

@@ -1,4 +1,8 @@
 //! Stays attached to the local BEAM node, and passes the daemon's requests on to it.
+//!
+//! Only that node can open and close its own connections. So we *attach* to it: we connect as a hidden node,
+//! and call functions on it. A [`session`] lasts as long as that connection, and a background task starts a
+//! new one whenever it ends.
 
 mod attach;
 mod connected_nodes;
@@ -44,7 +48,8 @@ pub(super) struct Sidecar {
 #[derive(Debug)]
 struct SidecarState {
     config: ErlangConfig,
-    /// Replaced when the BEAM node restarts, because its connections then belong to a new generation.
+    /// Replaced when the BEAM node restarts, so that late reports about its old connections are ignored. See
+    /// [`ConnectorContext::new_generation`].
     ctx: RefCell<ConnectorContext>,
     attachment: watch::Sender<Attachment>,
     /// The creation of the node we were last attached to. It changes when the node restarts.
@@ -135,7 +140,8 @@ impl SidecarState {
     fn handle_session(&self, session: &Rc<BeamSession>) {
         let creation = session.creation();
         match self.creation.replace(Some(creation)) {
-            // It's the same node as before, so a pause may be what ended the last session.
+            // The node hasn't restarted, so a pause may be what ended the last session. If so, it mustn't
+            // reconnect to the others right away: see `pauses.rs`.
             Some(before) if before == creation => session.handle_local_pause(),
             // The node has restarted, with new connections and an empty atom table.
             Some(_) => {

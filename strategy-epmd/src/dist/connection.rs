@@ -1,9 +1,9 @@
 //! An established connection to a node, with one task that reads and one that writes.
 //!
-//! A node closes a connection that stays silent for its `net_ticktime`, but the handshake doesn't tell us
-//! that value. So we send a tick every quarter of our own tick time, and also answer the node's ticks. A tick
-//! that arrives right after a write goes unanswered, or two daemons would bounce ticks back and forth
-//! forever.
+//! A node closes a connection that stays silent for its `net_ticktime`, so both sides send *ticks*, empty
+//! frames that act as keep-alives. The handshake doesn't tell us the node's value, so we send a tick every
+//! quarter of our own tick time, and also answer the node's ticks. A tick that arrives right after a write
+//! goes unanswered, or two daemons would bounce ticks back and forth forever.
 
 use std::{cell::Cell, rc::Rc, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Detects hidden nodes. epmd can't tell us, because hidden BEAM nodes register as visible too.
+//! Detects hidden nodes, such as remote shells, so that the strategies don't report them as members. epmd
+//! can't tell us, because hidden BEAM nodes register as visible too.
 //!
 //! A node reveals its capabilities in the handshake before any cookie is needed, so we start one and hang up
 //! at the challenge:

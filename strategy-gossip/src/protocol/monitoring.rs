@@ -1,5 +1,8 @@
-//! Decides when to switch from rare back to frequent heartbeats, because the failure detector has stopped
-//! watching all members.
+//! Decides when to switch from [rare back to frequent](super#terms) heartbeats.
+//!
+//! Rare heartbeats are only enough while the failure detector watches all members. If there is a *gap*, a
+//! member that it doesn't watch, then only heartbeats can show that this member has died. So we announce the
+//! gap in our own heartbeats, which asks everyone for frequent ones.
 //!
 //! Short gaps are normal: a new node's heartbeat arrives before its first answer to a ping, by seconds if the
 //! cluster is overloaded. Speeding up everyone's heartbeats would add to that load, so we only announce a gap
@@ -7,20 +10,24 @@
 
 use std::time::{Duration, Instant};
 
-/// The delay is this fraction of the heartbeat timeout. The rest is left for the frequent heartbeats to
-/// arrive.
+/// A gap is announced after the heartbeat timeout divided by this. The rest of the timeout is left for the
+/// frequent heartbeats to arrive.
 const DELAY_DIVISOR: u32 = 4;
 
-/// Any state returns to `Complete` once the failure detector watches all members.
+/// Whether the failure detector watches all members, and if not, how far the switch to frequent heartbeats
+/// has got. Any state returns to `Complete` once it watches all of them.
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) enum Monitoring {
-    /// All members are watched. An unwatched one leads to `Delayed`.
+    /// All members are watched, so rare heartbeats are enough. A gap leads to `Delayed`.
     Complete,
-    /// There is a gap that we haven't announced. At `until`, this becomes `Requested`.
+    /// There is a gap, but it may close by itself, so our heartbeats don't mention it yet. At `until`, this
+    /// becomes `Requested`.
     Delayed { until: Instant, deadline: Instant },
-    /// Our heartbeats ask everyone for frequent ones. At `deadline`, this becomes `Incomplete`.
+    /// We have been asking for frequent heartbeats since `since`, and the other nodes have until `deadline`
+    /// to respond. Then this becomes `Incomplete`.
     Requested { since: Instant, deadline: Instant },
-    /// Heartbeats are what shows that members are alive.
+    /// Some members aren't watched, or there is no failure detector. We rely on frequent heartbeats to show
+    /// who is alive.
     #[default]
     Incomplete,
 }
@@ -60,8 +67,9 @@ impl Monitoring {
         }
     }
 
-    /// Returns the time of our request, once, when every live node should have responded to it. A node that
-    /// hasn't is silent, even though its last, rare heartbeat came with a long timeout.
+    /// Once the deadline has passed, moves on to `Incomplete`, and returns when we asked for frequent
+    /// heartbeats. A node that we haven't heard since then is silent, even though its last, rare heartbeat
+    /// came with a long timeout.
     pub(super) fn take_deadline(&mut self, now: Instant) -> Option<Instant> {
         match *self {
             Self::Requested { since, deadline } if deadline <= now => {

@@ -1,7 +1,10 @@
 //! The table of other nodes, and the changes we have yet to report.
 //!
-//! An unchanged heartbeat only renews its node. Renewals are batched, while changes are reported almost at
-//! once.
+//! An unchanged heartbeat only *renews* its node, which keeps it from going [silent](super#terms). Renewals
+//! are reported in batches, and changes almost at once.
+//!
+//! Datagrams can arrive out of order. A *straggler*, which was sent before its node restarted or left,
+//! mustn't undo that, so the table also remembers each node's latest incarnation.
 
 use std::{
     collections::{BTreeMap, HashSet},
@@ -138,7 +141,11 @@ impl Peers {
     }
 
     /// Handles a heartbeat, or a leave message if the node is marked as left. `node` is the result of
-    /// [`Peers::describe`]. A leave is reported even for an unknown name, because the strategy may have restarted.
+    /// [`Peers::describe`]. A leave is reported even for an unknown name, because the strategy may have
+    /// restarted.
+    ///
+    /// Returns what changed, or why the message was dropped: it's a straggler, or there is no room for its
+    /// name.
     pub(super) fn handle_node(
         &mut self,
         now: Instant,
@@ -194,7 +201,8 @@ impl Peers {
         Ok(update)
     }
 
-    /// Handles a heartbeat that may be a recording. It is reported as a candidate, and changes nothing in the table.
+    /// Handles a heartbeat that may be a recording, without changing the table. It's reported as a
+    /// *candidate*, which the daemon only accepts once that node's failure detector answers.
     pub(super) fn handle_candidate(&mut self, node: Node) {
         if self.pending.len() < PEERS_MAX {
             self.pending.entry(node.name().clone()).or_insert_with(|| node.with_candidate());

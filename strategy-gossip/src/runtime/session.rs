@@ -46,7 +46,8 @@ pub(super) struct RunningTopology {
     secret_due: Instant,
     /// Time when the last heartbeat was received, or when the socket was opened.
     received_at: Instant,
-    /// When the first heartbeat interval ends, until it has. We may not have heard every node before then.
+    /// When we can expect to have heard every node: one heartbeat interval after the start, or shortly after
+    /// a watcher hears its first. `None` once that time has passed.
     complete_at: Option<Instant>,
     health: Problems,
     /// Time of the last change of the local node.

@@ -149,10 +149,10 @@ impl ClientConfig {
         let mut kube = Config::new(url);
         let pinned = config.kubernetes_trusted_peer_cert_file.clone();
         if pinned.is_some() {
-            // The verifier for these certificates replaces that of `kube`.
+            // Our own verifier replaces `kube`'s. Without a list of roots, `kube` would still try to load the system's.
             kube.root_cert = Some(Vec::new());
         } else if config.ca_file.is_none() && !config.insecure_skip_tls_verify {
-            // `kube` then uses the verifier for this file instead of one without certificates.
+            // `kube` verifies against this file, and rereads it so that the CA can rotate. The list of roots is unused.
             kube.root_cert = Some(Vec::new());
             kube.root_cert_file = Some(readable(&config.service_account("ca.crt"))?);
         }

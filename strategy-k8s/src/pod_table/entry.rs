@@ -23,15 +23,18 @@ pub(super) struct PodEntry {
 /// State of a pod in the topology.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum PodState {
+    /// The pod is reported as this node, which may be marked as not ready or as leaving.
     Node(Node),
     /// The pod has ended.
     Excluded,
-    /// No object contains the pod, except with an address of the other IP family.
+    /// The pod isn't reported, because no object lists it, or only with an address of the IP family that we
+    /// don't use.
     #[default]
     Unlisted,
     /// The pod has no valid node name.
     NamingError(NamingError),
-    /// This is our own pod, but the local node isn't called by this name.
+    /// This is our own pod, but other nodes would call it by this name, which isn't the local node's. It
+    /// isn't reported, or the local node would connect to itself.
     OwnPod(NodeName),
 }
 

@@ -49,12 +49,12 @@ impl RetryState {
         self.failures > 0
     }
 
-    /// Returns when the current watch becomes healthy, if that must be reported.
+    /// After a failure, returns when the new watch will have lasted long enough to be reported as healthy.
     pub(crate) fn healthy_at(&self) -> Option<Instant> {
         self.healthy_at
     }
 
-    /// Whether a watch was permitted since the last polling.
+    /// Whether the API server has accepted a watch since we last fell back to polling.
     pub(crate) fn has_watched(&self) -> bool {
         self.last_watch.is_some()
     }
@@ -94,7 +94,7 @@ impl RetryState {
         }
     }
 
-    /// Handles an event of the watch.
+    /// Records that the watch has delivered an event, so it doesn't count as cut short.
     pub(crate) fn handle_event(&mut self) {
         self.short_watches = 0;
     }
@@ -111,12 +111,12 @@ impl RetryState {
         self.healthy_at = None;
     }
 
-    /// Handles a failure of the current watch.
+    /// Records that the current watch has failed, so that it isn't reported as healthy after all.
     pub(crate) fn reset_healthy_at(&mut self) {
         self.healthy_at = None;
     }
 
-    /// Handles a success.
+    /// Resets the backoff and the count of double-checks after a success.
     pub(crate) fn recover(&mut self) {
         self.failures = 0;
         self.rechecks = 0;

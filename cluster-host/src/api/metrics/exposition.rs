@@ -1,19 +1,19 @@
-//! Collects metrics, and writes them in the text format of Prometheus.
+//! Collects metrics and writes them in the Prometheus text format.
 
 use prometheus::{
     Error, TextEncoder,
     proto::{Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType},
 };
 
-/// Metrics of one scrape, in the order in which they were added.
+/// One scrape's metrics, in insertion order.
 #[derive(Debug, Default)]
 pub(super) struct Exposition(Vec<MetricFamily>);
 
-/// Labels of a sample, in the order of the output.
+/// A sample's labels, in output order.
 pub(super) type Labels<'a, const N: usize> = [(&'static str, &'a str); N];
 
 impl Exposition {
-    /// Adds a metric whose value only grows. Its name ends with `_total`.
+    /// Adds a metric whose value only grows. Its name ends in `_total`.
     pub(super) fn counter<'a, const N: usize>(
         &mut self,
         name: &str,
@@ -30,7 +30,7 @@ impl Exposition {
         self.add(name, help, MetricType::COUNTER, samples.into_iter().map(metric).collect());
     }
 
-    /// Adds a metric whose value can grow and shrink.
+    /// Adds a metric whose value can go up and down.
     pub(super) fn gauge<'a, const N: usize>(
         &mut self,
         name: &str,
@@ -65,7 +65,7 @@ impl Exposition {
     }
 }
 
-/// Converts a count to a float, the only number type of Prometheus. Counts are exact up to 2^53.
+/// Converts a count to a float, Prometheus's only number type. Counts are exact up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "Prometheus has only floats")]
 pub(super) fn float(count: u64) -> f64 {
     count as f64

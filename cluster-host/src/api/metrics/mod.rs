@@ -1,11 +1,12 @@
 //! Metrics in the Prometheus text format.
 //!
-//! Only events that are not visible in the current state have counters ([`Counters`](crate::Counters));
-//! everything else is read when Prometheus scrapes. No metric contains the name or the address of a node.
-//! `docs/operations/monitoring.md` lists all metrics, and `deploy` has alert rules and a dashboard.
+//! Only things that can't be read from the current state have counters ([`Counters`](crate::Counters)); everything else
+//! is read at scrape time. No metric contains a node's name or address. `docs/operations/monitoring.md` lists all
+//! metrics, and `deploy` has alert rules and a dashboard.
 //!
-//! **Invariant:** the number of label values is limited: constants, names of topologies ([`TOPOLOGIES_MAX`]),
-//! as many names of services, and names of plugin counters with lower-case letters, digits and `_` ([`COUNTER_NAME_BYTES_MAX`]).
+//! **Invariant:** label cardinality is bounded. Label values are constants, topology names ([`TOPOLOGIES_MAX`]), as
+//! many service names, and plugin counter names made of lower-case letters, digits and `_`
+//! ([`COUNTER_NAME_BYTES_MAX`]).
 
 mod exposition;
 mod topology_view;
@@ -24,14 +25,14 @@ use self::{
 use super::Backend;
 use crate::{clock, platform::resident_bytes, state::StateHealth, status::by_service};
 
-/// Content type of [`exposition`].
+/// The content type of [`exposition`]'s output.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
-/// Maximum number of topologies, and of services, with metrics.
+/// How many topologies get metrics at most. The same limit applies to services.
 pub const TOPOLOGIES_MAX: usize = 256;
-/// Maximum length of the name of a plugin counter. Other names are omitted.
+/// The maximum length of a plugin counter's name. Counters with longer names are omitted.
 pub const COUNTER_NAME_BYTES_MAX: usize = 64;
 
-/// Beginning of the names of the counters for received datagrams, in the strategy `gossip`.
+/// The prefix of the `gossip` strategy's counters for received datagrams.
 const DATAGRAMS: &str = "datagrams_";
 const HEALTHS: [Health; 5] =
     [Health::Starting, Health::Running, Health::Degraded, Health::Denied, Health::Stopped];
@@ -59,7 +60,7 @@ const HEALTHS: [Health; 5] =
 /// ```
 ///
 /// # Errors
-/// A name is invalid. This is a bug.
+/// Fails if a name is invalid, which would be a bug.
 pub fn exposition(backend: &dyn Backend) -> Result<String, prometheus::Error> {
     let (_, snapshot) = backend.log().snapshot();
     let mut topologies = backend.topologies();

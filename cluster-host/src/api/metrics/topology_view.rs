@@ -1,4 +1,4 @@
-//! Members of each topology: their number by state, and a hash of those that are up.
+//! Per-topology member counts by state, and a hash of the members that are up.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use cluster_client::Topology;
 use cluster_core::{ConnectionState, Member, MemberState, MemberTopology, Snapshot, TopologyName};
 use sha2::{Digest as _, Sha256};
 
-/// States in the order of the labels.
+/// The states, in label order.
 const STATES: [MemberState; 4] =
     [MemberState::Discovered, MemberState::Up, MemberState::Down, MemberState::Leaving];
 
@@ -14,7 +14,7 @@ const STATES: [MemberState; 4] =
 #[derive(Debug, Default)]
 pub(super) struct StateCounts([u64; STATES.len()]);
 
-/// Metrics of the members of one topology.
+/// One topology's member metrics.
 #[derive(Debug, Default)]
 pub(super) struct TopologyGauges {
     pub(super) counts: StateCounts,
@@ -38,7 +38,7 @@ impl StateCounts {
 }
 
 impl TopologyGauges {
-    /// Computes the metrics of all topologies in one pass over the members.
+    /// Computes the metrics for all topologies in one pass over the members.
     pub(super) fn all<'a>(
         snapshot: &Snapshot,
         topologies: &'a [Topology],
@@ -46,7 +46,7 @@ impl TopologyGauges {
         let mut views: BTreeMap<_, Self> =
             topologies.iter().map(|topology| (&topology.name, Self::default())).collect();
         for member in snapshot.members.values() {
-            // The local node belongs to each topology, although no strategy reports it.
+            // The local node belongs to every topology, although no strategy reports it.
             if member.is_self && member.state == MemberState::Up {
                 views.values_mut().for_each(|view| view.add_name(member));
             }
@@ -68,14 +68,14 @@ impl TopologyGauges {
         self.names.update(b"\n");
     }
 
-    /// Returns the first 48 bits of the SHA-256 of the sorted names, one per line. Prometheus stores it
-    /// exactly, because a float has 53 bits.
+    /// Returns the first 48 bits of the SHA-256 of the sorted names, one per line. That fits in a float's 53 bits, so
+    /// Prometheus stores it exactly.
     pub(super) fn hash(self) -> u64 {
         self.names.finalize().iter().take(6).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
     }
 }
 
-/// Whether a member is up in a topology: connected, or without a connector.
+/// Whether a member is up in a topology: either it is connected, or the topology has no connector.
 fn is_up_in(report: &MemberTopology, member: &Member) -> bool {
     member.state == MemberState::Up
         && matches!(report.connection, ConnectionState::Up | ConnectionState::None)

@@ -1,4 +1,4 @@
-//! Shows an error of a configuration with its line, for a terminal.
+//! Renders a config error together with its source line, for display on a terminal.
 
 use std::ops::Range;
 
@@ -10,14 +10,14 @@ use crate::{
     config::{Diagnostic, Severity},
 };
 
-/// Renders a diagnostic about the file with this text.
+/// Renders a diagnostic. `text` is the content of the file it refers to.
 pub(super) fn render(diagnostic: &Diagnostic, text: &str, colour: Colour) -> String {
     let Diagnostic { severity, file, line, path, message, help, offset, .. } = diagnostic;
     let level = if *severity == Severity::Error { Level::ERROR } else { Level::WARNING };
     let title =
         level.primary_title(if path.is_empty() { message.clone() } else { format!("{path}: {message}") });
     let file = file.to_string_lossy();
-    // A syntax error has no offset. Its line is not shown, because it can be a secret without quotes.
+    // A syntax error has no offset. We don't show its line, which could contain an unquoted secret.
     let group = match (*line, offset.and_then(|offset| redacted_line(text, offset))) {
         (Some(line), Some((source, key))) => {
             let snippet = Snippet::source(source).path(file).line_start(line);
@@ -30,8 +30,8 @@ pub(super) fn render(diagnostic: &Diagnostic, text: &str, colour: Colour) -> Str
     renderer.render(&[group.elements(help.iter().map(|help| Level::HELP.message(help)))])
 }
 
-/// Returns the line with the token at an offset, and the place of that token in the line. Strings and
-/// comments are left out, because any of them can be a secret.
+/// Returns the line containing the token at `offset`, and the token's range within that line. Strings and comments are
+/// redacted, because any of them could be a secret.
 fn redacted_line(text: &str, offset: usize) -> Option<(String, Range<usize>)> {
     let (mut line, mut place) = (String::new(), None);
     for token in Source::new(text).lex() {

@@ -16,7 +16,7 @@ use crate::cli::output::{Cell, Colour, Table, count, pairs, plain};
 struct ViewJson<'a> {
     strategy: &'a str,
     completeness: &'static str,
-    /// Time until the result expires. `null` if it does not expire.
+    /// How long the result stays valid, or `null` if it never expires.
     ttl_ms: Option<u128>,
     health: Option<&'static str>,
     reason: Option<&'a str>,

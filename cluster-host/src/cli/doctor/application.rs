@@ -1,4 +1,4 @@
-//! The check of the announced addresses, to which other machines send their requests.
+//! Checks the announced addresses, which is where other machines send their requests.
 
 use std::{io, time::Duration};
 
@@ -10,7 +10,7 @@ use crate::net::{host_and_port, is_loopback_host};
 const NAME: &str = "address";
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Connects to an address of the local node, if it has a port. `remote` is the host of a node on another machine.
+/// Connects to one of the local node's addresses, if it has a port. `remote` is the host of a node on another machine.
 pub(super) async fn check(address: &str, remote: Option<&String>) -> Option<Check> {
     let (host, port) = host_and_port(address);
     if is_loopback_host(host)

@@ -1,4 +1,4 @@
-//! The checks of the configuration and of the plugins that it needs.
+//! Checks the configuration and the plugins it needs.
 
 use std::path::Path;
 
@@ -8,11 +8,10 @@ use cluster_sdk::{Check, config::key_path};
 use super::report::{Phase, Report, Subject};
 use crate::config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig};
 
-/// Limit of the errors in the report.
+/// The maximum number of errors to report.
 const ERRORS_MAX: usize = 16;
 
-/// Reads a configuration. Returns `None` if the file has errors. Topologies whose plugins report errors are
-/// left out.
+/// Loads a config file, or returns `None` if it has errors. Topologies whose plugins report errors are left out.
 pub(super) fn check(path: &Path, registry: &mut PluginRegistry, report: &mut Report) -> Option<LoadedConfig> {
     let mut loaded = match Config::load(path, &|name| std::env::var(name).ok()) {
         Ok(loaded) => loaded,

@@ -1,4 +1,4 @@
-//! The checks of the daemon: whether it runs, with which configuration, and what it reports.
+//! Checks the daemon: whether it is running, with which configuration, and what it reports.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,15 +19,15 @@ use crate::{
     net::{host_and_port, neighbor_table_warning},
 };
 
-/// Limit of the members whose details are requested.
+/// The maximum number of members to fetch details for.
 const EXPLAINED_MAX: usize = 256;
 
 #[derive(Debug)]
 pub(super) enum Daemon {
-    /// The option `--without-daemon` is set.
+    /// `--without-daemon` was passed.
     Skipped,
     Unreachable(Reason),
-    /// The daemon has another local node than the configuration, so its state does not concern this one.
+    /// The daemon's local node isn't the one in the config file, so its state is irrelevant.
     OtherNode {
         address: String,
         node: NodeName,
@@ -36,16 +36,16 @@ pub(super) enum Daemon {
     Running(Box<DaemonState>),
 }
 
-/// Responses of the daemon.
+/// What the daemon told us.
 #[derive(Debug)]
 pub(super) struct DaemonState {
     address: String,
     members: Members,
     /// The daemon's own checks.
     checks: Vec<StatusCheck>,
-    /// Details of members, first of those that are not up.
+    /// Details about members. Those that aren't up are fetched first.
     explanations: BTreeMap<NodeName, Explanation>,
-    /// Result of a dry run of a reload.
+    /// The result of a dry-run reload.
     reload: Result<Reload, ClientError>,
     secrets: Vec<SecretHolder>,
 }
@@ -75,12 +75,12 @@ impl Daemon {
         }
     }
 
-    /// Returns the incarnation of the local node.
+    /// Returns the local node's incarnation.
     pub(super) fn incarnation(&self) -> Option<u64> {
         self.state()?.local_node()?.incarnation
     }
 
-    /// Returns the members that a topology reports, without the local node.
+    /// Returns the members that a topology reports, excluding the local node.
     pub(super) fn members_of(&self, topology: &str) -> impl Iterator<Item = &Arc<Member>> {
         let members = self.state().into_iter().flat_map(|state| &state.members.members);
         members.filter(move |member| {
@@ -102,7 +102,7 @@ impl Daemon {
         self.member(subject).is_some()
     }
 
-    /// Returns whether a member of a topology is up.
+    /// Returns whether a topology's member is up.
     pub(super) fn is_up(&self, subject: &Subject) -> bool {
         self.member(subject).is_some_and(|member| member.state == MemberState::Up)
     }
@@ -134,7 +134,7 @@ impl Daemon {
         Some(Check::fail("connection", details, fix))
     }
 
-    /// Adds the checks that need no configuration file. The daemon of the package for Elixir has none.
+    /// Adds the checks that work without a config file. The Elixir package's daemon doesn't have one.
     pub(super) fn check_without_config(&self, report: &mut Report) {
         if let Self::Unreachable(reason) = self {
             let check =
@@ -158,7 +158,7 @@ impl Daemon {
         }
     }
 
-    /// Adds the checks of the daemon, and the health that it reports for these topologies.
+    /// Adds the daemon checks, and the health that the daemon reports for `topologies`.
     pub(super) async fn check(
         &self,
         loaded: &LoadedConfig,
@@ -202,7 +202,7 @@ impl DaemonState {
         let mut others: Vec<_> = members.members.iter().filter(|member| !member.is_self).collect();
         others.sort_by_key(|member| member.is_up());
         for member in others.into_iter().take(EXPLAINED_MAX) {
-            // The member may be removed in the meantime.
+            // The member may have been removed in the meantime.
             if let Ok(explanation) = client.explain(&member.name).await {
                 explanations.insert(member.name.clone(), explanation);
             }
@@ -261,7 +261,7 @@ impl DaemonState {
         self.members.members.iter().find(|member| member.is_self)
     }
 
-    /// Checks that the daemon runs the current configuration.
+    /// Checks that the daemon is running the current configuration.
     fn check_config(&self, loaded: &LoadedConfig) -> Check {
         let address = &self.address;
         let reload = match &self.reload {
@@ -314,7 +314,7 @@ impl DaemonState {
         crowded.into_iter().chain(checks).collect()
     }
 
-    /// Finds an unfinished rotation. Daemons that don't answer have their own checks.
+    /// Detects an unfinished secret rotation. Daemons that don't answer are covered by other checks.
     fn check_secrets(&self) -> Option<Check> {
         let own = &self.secrets.first()?.secrets;
         let differing = self.secrets.iter().filter(|it| !it.secrets.is_empty() && it.secrets != *own);
@@ -330,7 +330,7 @@ impl DaemonState {
     }
 }
 
-/// Returns an error of the client as the reason of a check.
+/// Converts a client error into a check's reason.
 fn reason(error: &ClientError) -> Reason {
     let message = match &error.cause {
         Some(cause) => format!("{}: {cause}", error.message),

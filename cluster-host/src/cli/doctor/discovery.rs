@@ -1,4 +1,4 @@
-//! The check `discovery`: the result of a strategy that ran alone.
+//! The `discovery` check, which judges the result of running a strategy on its own.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -7,7 +7,7 @@ use cluster_plugin::{Discovered, DryRunResult};
 use cluster_sdk::Check;
 
 const NAME: &str = "discovery";
-/// Limit of the names in one line.
+/// The maximum number of names to show on one line.
 const NAMES_SHOWN_MAX: usize = 8;
 
 /// A strategy, and what it reported.
@@ -17,16 +17,16 @@ pub(super) struct Discovery<'a> {
     pub(super) result: &'a DryRunResult,
     /// The local node.
     pub(super) own: Option<&'a NodeName>,
-    /// Whether the members are learned from seeds. The daemon's check of the topology shows whether those answer.
+    /// Whether members are learned from seeds. If so, the daemon's own topology check shows whether the seeds answer.
     pub(super) has_seeds: bool,
-    /// Whether a check of the strategy itself failed or warned.
+    /// Whether one of the strategy's own checks failed or warned.
     pub(super) has_findings: bool,
     pub(super) elapsed: Duration,
     pub(super) time_limit: Duration,
 }
 
 impl Discovery<'_> {
-    /// Returns the first finding, or a passed check.
+    /// Returns the first finding, or a passing check if there is none.
     pub(super) fn check(&self) -> Check {
         let findings = [
             Self::no_result,
@@ -75,7 +75,7 @@ impl Discovery<'_> {
         Some(Check::fail(NAME, format!("{strategy} responds, but finds no nodes{details}"), fix))
     }
 
-    /// A healthy strategy may still report something.
+    /// Even a healthy strategy may have something to report.
     fn remark(&self) -> Option<Check> {
         let reason = self.reason()?;
         Some(Check::warn(NAME, format!("{}; {reason}", self.nodes()), self.fix(reason)))
@@ -91,7 +91,7 @@ impl Discovery<'_> {
         (self.others()?.is_empty() && !self.has_seeds).then(|| Check::warn(NAME, details, fix))
     }
 
-    /// The strategy has another name for a node at the host of the local node.
+    /// Warns if the strategy reports a node on the local node's host, but under a different name.
     fn other_name_of_this_node(&self) -> Option<Check> {
         let (own, view) = (self.own?, self.result.discovered.as_ref()?);
         if view.completeness == Completeness::Partial

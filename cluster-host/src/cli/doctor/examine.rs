@@ -4,8 +4,8 @@
 //! config ─ plugin ─ name ─ interfaces ─ [strategy] ─ discovery ─ [connector] ─ resolution ─ connections ─ daemon ─ clocks
 //! ```
 //!
-//! No check needs the daemon: each strategy runs alone, and strategies and connectors have checks of their
-//! own. They announce nothing, and they leave no connection open.
+//! None of the checks needs the daemon: each strategy runs on its own, and strategies and connectors bring their own
+//! checks. They announce nothing and leave no connection open.
 
 use std::{os::unix::net::UnixStream, path::PathBuf, time::Duration};
 
@@ -27,21 +27,21 @@ use crate::{
     net::CredentialFiles,
 };
 
-/// Options of `doctor`.
+/// The options for `doctor`.
 #[derive(Debug)]
 pub(super) struct DoctorRequest {
     /// `None` if only the running daemon is checked.
     pub(super) config: Option<PathBuf>,
-    /// The only topology to check.
+    /// Check only this topology.
     pub(super) topology: Option<String>,
-    /// The only node to check.
+    /// Check only this node.
     pub(super) node: Option<NodeName>,
-    /// Address of the daemon, if it differs from the one in the configuration.
+    /// The daemon's address, if it differs from the configured one.
     pub(super) api: Option<Address>,
     pub(super) instance: Option<Instance>,
     pub(super) credentials: CredentialFiles,
     pub(super) without_daemon: bool,
-    /// Limit of each strategy, and of each check of a connector.
+    /// The timeout for each strategy and each connector check.
     pub(super) time_limit: Duration,
 }
 
@@ -100,7 +100,7 @@ async fn read_daemon(request: &DoctorRequest, config: Option<&Config>) -> Daemon
         return Daemon::Skipped;
     }
     let instance = request.instance.as_ref();
-    // A daemon with a port also has its socket, which needs no token.
+    // A daemon that listens on a port still has its socket, which needs no token.
     let has_socket =
         matches!(Client::local(instance).address(), Address::Unix(path) if UnixStream::connect(path).is_ok());
     let configured = config.and_then(|it| it.api.listen.clone()).map(Address::from);

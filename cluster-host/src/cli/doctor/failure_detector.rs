@@ -1,4 +1,4 @@
-//! The check of the failure detector: UDP and TCP to each member and back, with one likely cause for each.
+//! Checks the failure detector by testing UDP and TCP to each member and back, and names one likely cause per member.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -18,18 +18,18 @@ const NAME: &str = "failure detector";
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Group {
     cause: Option<Cause>,
-    /// Whether the check only warns, because the cause is often intended.
+    /// Whether to warn rather than fail, because the cause is often intentional.
     is_warning: bool,
     port: u16,
 }
 
-/// Why a member does not pass.
+/// Why a member fails the check.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     NoAddress,
-    /// The local daemon listens only at a loopback address.
+    /// The local daemon only listens on a loopback address.
     LoopbackBind,
-    /// The daemon of the member answers the local one, but not at its address.
+    /// The member's daemon answers the local one, but not at the member's address.
     WrongAddress,
     OtherNode(NodeName),
     UnsupportedVersion(String),
@@ -38,11 +38,11 @@ enum Cause {
     Rejected,
     Silent,
     Blocked(Transport, Direction),
-    /// All paths pass, but the daemon has another result.
+    /// Every path works, but the daemon has come to a different conclusion.
     OtherResult(&'static str),
 }
 
-/// Direction in which a protocol fails, as seen from the local machine.
+/// The direction in which a protocol fails, as seen from this machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Direction {
     Both,
@@ -56,7 +56,7 @@ pub(super) async fn check(
     local: Option<&NodeName>,
     explanations: &BTreeMap<NodeName, Explanation>,
 ) -> Vec<Check> {
-    // The daemon may use a mapping of a NAT instead of the advertised address, which has to work too.
+    // The daemon may be using a NAT mapping instead of the advertised address, but that address has to work too.
     let address = |known: &Explanation| {
         let advertised = known.member.as_deref().and_then(advertised_address);
         Some((known.name.clone(), known.failure_detector_address.map(|used| advertised.unwrap_or(used))?))
@@ -77,7 +77,7 @@ pub(super) async fn check(
             _ if known.is_version_unsupported => known.daemon_version.clone().map(Cause::UnsupportedVersion),
             _ if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) => Some(Cause::LoopbackBind),
             Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::WrongAddress),
-            // The members share a machine, and another one has the first port.
+            // The members share a machine, and another of them has taken the first port.
             Some((Paths { other_node: Some(other), .. }, _))
                 if Some(other) == local || explanations.contains_key(other) =>
             {
@@ -87,7 +87,7 @@ pub(super) async fn check(
             None if known.failure_detector.is_some() => Some(Cause::NoAddress),
             None => continue,
         };
-        // A listed node may not have started yet, and a node with libcluster has no daemon.
+        // A listed node may not have started yet, and a libcluster node has no daemon.
         let is_up = known.member.as_ref().is_some_and(|member| member.is_up());
         let is_warning = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
             && (cause == Some(Cause::NoListener) || (cause == Some(Cause::Silent) && !is_up));

@@ -1,4 +1,4 @@
-//! The checks of this machine: the name of the local node, and the network interfaces.
+//! Checks this machine: the local node's name and the network interfaces.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::config::{ConnectConfig, LoadedConfig};
 
-/// Limit of the interfaces in one line.
+/// The maximum number of interfaces to show on one line.
 const INTERFACES_SHOWN_MAX: usize = 16;
 
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ struct Interface {
     addresses: BTreeSet<IpAddr>,
 }
 
-/// Checks this machine. `other_hosts` are the hosts in the names of the other nodes.
+/// Checks this machine. `other_hosts` are the host parts of the other nodes' names.
 pub(super) async fn check(loaded: &LoadedConfig, other_hosts: &[String], report: &mut Report) {
     let subject = Subject::default();
     let interfaces = interfaces();
@@ -59,7 +59,7 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
         Err(error) => {
             let details = format!("{host}, the host in {name}, has no address on this machine: {error}");
             let fix = format!("{}, or add the host to DNS or /etc/hosts", rename());
-            // The failure detector can use the source of heartbeats, and a connector cannot.
+            // The failure detector can fall back on the heartbeats' source address, but a connector can't.
             let connects = loaded.config.topologies.values().any(|it| it.connect != ConnectConfig::None);
             return if connects {
                 Check::fail("name", details, fix)
@@ -86,7 +86,8 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
             .map(|_| "; behind NAT, set `advertise` in [failure_detector]");
         return Check::fail("name", details, rename() + nat.unwrap_or_default());
     };
-    // Debian resolves the own host name to loopback. Without a connector, only the announced addresses matter then.
+    // Debian resolves its own hostname to loopback. That's harmless without a connector, because then only the
+    // announced addresses matter.
     let is_unused = !node.addresses.is_empty()
         && loaded.config.topologies.values().all(|it| it.connect == ConnectConfig::None);
     let is_remote = |host: &&String| host.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback());
@@ -101,7 +102,7 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
     Check::pass("name", format!("{name} has the address {address} of this machine"))
 }
 
-/// Returns whether an address belongs to this machine: no other address can be bound.
+/// Returns whether an address belongs to this machine, by trying to bind it.
 pub(super) fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind(SocketAddr::new(address, 0)).is_ok()
 }
@@ -127,7 +128,7 @@ fn check_interfaces(interfaces: &BTreeMap<String, Interface>) -> Check {
 
 fn interfaces() -> BTreeMap<String, Interface> {
     let mut interfaces = BTreeMap::<String, Interface>::new();
-    // If the system returns an error, no interface is shown.
+    // If the call fails, we simply show no interfaces.
     for found in getifaddrs().into_iter().flatten() {
         let interface = interfaces.entry(found.interface_name).or_default();
         interface.is_up = found.flags.contains(InterfaceFlags::IFF_UP);

@@ -1,14 +1,14 @@
-//! Creates the failed check for a node that was requested with `--node`, but that no strategy finds.
+//! Builds the failed check for a `--node` that no strategy finds.
 
 use std::collections::BTreeMap;
 
 use cluster_core::{Node, NodeName};
 use cluster_sdk::Check;
 
-/// Limit of the names in one line.
+/// The maximum number of names to show on one line.
 const NAMES_SHOWN_MAX: usize = 4;
 
-/// Returns a failed check with the most similar nodes that the strategy finds.
+/// Returns a failed check that lists the closest matches among the nodes the strategy did find.
 pub(super) fn unknown_node(strategy: &str, node: &NodeName, found: &BTreeMap<NodeName, Node>) -> Check {
     let first_part = |name: &NodeName| name.as_str().split('@').next().unwrap_or_default().to_owned();
     let same_host: Vec<&str> =

@@ -83,7 +83,7 @@ pub(super) struct DoctorArgs {
 
 #[derive(Serialize)]
 struct ReportJson<'a> {
-    /// Whether no check failed.
+    /// True if no check failed.
     healthy: bool,
     /// The last line of the text output.
     summary: String,
@@ -132,7 +132,7 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
         files.config.is_some() || (args.topology.is_none() && args.node.is_none()),
         "--topology and --node need --config"
     );
-    // Errors of the plugin directory are reported if a topology needs a plugin.
+    // A problem with the plugin directory is only reported if a topology needs a plugin.
     let is_given = files.plugins.is_empty() || !args.directory.is_default();
     let mut registry = plugins::registry(if is_given { &args.directory.plugins } else { &files.plugins })?;
     let request = DoctorRequest {
@@ -146,7 +146,7 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
         time_limit: args.timeout.get(),
     };
     let examined = runtime.block_on(examine::examine(&request, &mut registry));
-    // A name resolution may still hang.
+    // A hostname lookup may still be hanging, so don't wait for it.
     runtime.shutdown_background();
     let report = match examined {
         Ok(report) => report,
@@ -190,7 +190,7 @@ fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()>
             text => format!(" ({})", plain(&text)),
         };
         writeln!(out, "\n{}", colour.bold(&format!("to fix {}{subject}", plain(&check.name))))?;
-        // The lines are not indented, so that they can be copied.
+        // Don't indent the lines, so they can be copied as they are.
         for line in fix.trim_end().lines() {
             writeln!(out, "{}", plain(line))?;
         }

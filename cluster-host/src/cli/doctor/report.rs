@@ -1,8 +1,8 @@
-//! The report of `doctor`: all checks in their order, and a summary of the first failed one.
+//! `doctor`'s report: all checks in order, and a summary of the first failure.
 
 use cluster_sdk::{Check, CheckResult};
 
-/// Phase of a check. A failed check is usually the cause of failures in later phases.
+/// The phase that a check belongs to. An early failure is usually the cause of those in later phases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
     Config,
@@ -10,7 +10,7 @@ pub(super) enum Phase {
     NodeName,
     Interfaces,
     Discovery,
-    /// Conditions of all connections of a topology.
+    /// Preconditions shared by all of a topology's connections.
     Connector,
     Resolution,
     Connection,
@@ -21,7 +21,7 @@ pub(super) enum Phase {
     Clocks,
 }
 
-/// Subject of a check: the daemon, a topology, or a node in a topology.
+/// What a check is about: the daemon, a topology, or a node in a topology.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Subject {
     pub(super) topology: Option<String>,
@@ -65,7 +65,7 @@ impl Report {
         self.0.extend(other.0);
     }
 
-    /// Returns whether there is a check of this name.
+    /// Returns whether the report has a check with this name.
     pub(super) fn has(&self, check: &str) -> bool {
         self.0.iter().any(|entry| entry.check.name == check)
     }
@@ -74,7 +74,7 @@ impl Report {
         self.0.iter().any(|entry| entry.subject == *subject && entry.check.result == CheckResult::Fail)
     }
 
-    /// Sorts the checks by phase. Within a phase, their order stays.
+    /// Sorts the checks by phase, preserving their order within each phase.
     pub(super) fn sort(&mut self) {
         self.0.sort_by_key(|entry| entry.phase);
     }
@@ -87,13 +87,13 @@ impl Report {
         self.0.iter().all(|entry| entry.check.result != CheckResult::Fail)
     }
 
-    /// Returns the first failed check, or the first warning.
+    /// Returns the first failed check or, if none failed, the first warning.
     fn first_failure(&self) -> Option<&Entry> {
         let first = |result| self.0.iter().find(move |entry| entry.check.result == result);
         first(CheckResult::Fail).or_else(|| first(CheckResult::Warn))
     }
 
-    /// Returns one sentence with the first failed check, its details and the fix.
+    /// Sums up the first failed check, its details and its fix in one sentence.
     pub(super) fn summary(&self) -> String {
         let Some(Entry { subject, check, .. }) = self.first_failure() else {
             let passed = self.0.iter().filter(|entry| entry.check.result == CheckResult::Pass).count();

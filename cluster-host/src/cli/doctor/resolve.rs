@@ -1,13 +1,13 @@
-//! Resolves host names with the resolver of the system.
+//! Resolves hostnames with the system resolver.
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use tokio::{net::lookup_host, time::timeout};
 
-/// Limit of one look-up. A resolver waits five seconds for its first server.
+/// The timeout for one lookup. A resolver waits five seconds for its first nameserver.
 const TIMEOUT: Duration = Duration::from_secs(6);
 
-/// Returns the addresses of a host.
+/// Returns a host's addresses.
 pub(super) async fn resolve(host: &str) -> Result<Vec<IpAddr>, String> {
     if let Ok(address) = host.parse() {
         return Ok(vec![address]);

@@ -1,5 +1,4 @@
-//! The checks of one topology: its plugins, its strategy alone, and the connections to the nodes that it
-//! finds.
+//! Checks one topology: its plugins, its strategy on its own, and the connections to the nodes it finds.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,29 +23,29 @@ use crate::{
     config::{ConnectorConfig, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig, load_reason},
 };
 
-/// Limit of the nodes whose connection is checked. Nodes that are not up come first; `--node` selects one.
+/// The maximum number of nodes to check a connection to. Nodes that are up are skipped; `--node` picks one.
 const NODES_MAX: usize = 8;
-/// Limit of the names in one line.
+/// The maximum number of names to show on one line.
 const NAMES_SHOWN_MAX: usize = 8;
-/// Limit of the hosts that are resolved.
+/// The maximum number of hosts to resolve.
 const HOSTS_MAX: usize = 64;
 
-/// Everything that the checks of a topology need.
+/// Everything needed to check a topology.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopologyCheck<'a> {
     pub(super) loaded: &'a LoadedConfig,
     pub(super) registry: &'a PluginRegistry,
     pub(super) daemon: &'a Daemon,
-    /// The only node to check.
+    /// Check only this node.
     pub(super) node: Option<&'a NodeName>,
-    /// Limit of the strategy, and of each check of a connector.
+    /// The timeout for the strategy and for each connector check.
     pub(super) time_limit: Duration,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct TopologyResult {
     pub(super) report: Report,
-    /// Nodes that the strategy or the daemon knows, without the local node.
+    /// The nodes known to the strategy or the daemon, excluding the local node.
     pub(super) nodes: Vec<NodeName>,
 }
 
@@ -58,7 +57,7 @@ struct Component<'a> {
     name: &'a str,
     config: &'a PluginConfig,
     plugin: PluginHandle,
-    /// Such as `strategy epmd of strategy-epmd 0.1.0`.
+    /// For example, `strategy epmd of strategy-epmd 0.1.0`.
     description: String,
 }
 
@@ -108,7 +107,7 @@ impl TopologyCheck<'_> {
         Ok(Component { kind, name, config, plugin, description })
     }
 
-    /// Adds the members that the daemon knows to the discovered nodes, and removes the local node.
+    /// Adds the daemon's members to the discovered nodes, and removes the local node.
     fn with_members(&self, topology: &TopologyName, mut nodes: Nodes) -> Nodes {
         for member in self.daemon.members_of(topology.as_str()) {
             let node = Node::new(member.name.clone());
@@ -127,7 +126,7 @@ impl TopologyCheck<'_> {
         DryRun::new(component.kind, component.name, component.config.to_value(), &label, local)
     }
 
-    /// Runs the checks of a strategy or a connector. Returns `None` if it has none.
+    /// Runs a strategy's or connector's own checks. Returns `None` if it has none.
     async fn diagnose(
         &self,
         component: &Component<'_>,
@@ -143,7 +142,7 @@ impl TopologyCheck<'_> {
         })
     }
 
-    /// Runs the strategy alone, and its own checks at the same time.
+    /// Runs the strategy on its own, concurrently with its checks.
     async fn discover(
         &self,
         strategy: &Component<'_>,
@@ -199,7 +198,7 @@ impl TopologyCheck<'_> {
         nodes
     }
 
-    /// Runs the checks of the connector: for all connections, and for each node that is not up.
+    /// Runs the connector's checks: first the general ones, then those for each node that isn't up.
     async fn check_connections(
         &self,
         connector: &Component<'_>,
@@ -249,7 +248,7 @@ impl TopologyCheck<'_> {
         }
     }
 
-    /// Adds the connections that the daemon reports as down, if no check has found the cause.
+    /// Adds the connections that the daemon reports as down, unless another check has already found the cause.
     fn check_daemon_connections(&self, nodes: &Nodes, subject: &Subject, report: &mut Report) {
         for name in nodes.keys().filter(|name| self.is_requested(name)) {
             let subject = subject.node(name.as_str());
@@ -284,7 +283,7 @@ fn usable<'a>(
     }
 }
 
-/// Checks that the hosts in the names of the nodes have addresses.
+/// Checks that the hosts in the node names resolve.
 async fn check_resolution(nodes: &Nodes, subject: &Subject, report: &mut Report) {
     let is_name = |host: &&str| host.parse::<IpAddr>().is_err();
     let hosts: BTreeSet<&str> = nodes.keys().map(NodeName::host).filter(is_name).collect();

@@ -20,19 +20,19 @@ pub(super) struct Record {
     pub(super) ballot: Ballot,
     /// The node's own address. It's empty if the daemon has never answered.
     pub(super) address: String,
-    /// Addresses of the peers, including the node's own. During a vote, these are the founders.
+    /// The peers' addresses, including the node's own. During a vote, these are the founders.
     pub(super) peers: Vec<String>,
     /// Whether the program has ever had data in this directory.
     pub(super) has_had_data: bool,
 }
 
 impl Record {
-    /// Creates the record of a new disk.
+    /// Creates the record for a new disk.
     pub(super) fn new() -> Self {
         Self { ballot: Ballot { disk: fastrand::u32(..), ..Ballot::default() }, ..Self::default() }
     }
 
-    /// Reads the record in a directory. Without one, the disk is new.
+    /// Reads a directory's record. If there is none, the disk is new.
     pub(super) fn read(directory: &Path) -> anyhow::Result<Self> {
         let path = directory.join(FILE);
         let record = match fs::read(&path) {
@@ -52,7 +52,7 @@ impl Record {
 
     /// Records that the program has data, so the instance belongs to a cluster.
     pub(super) fn note_data(&mut self) {
-        // The data was put here by other means, such as from a backup, so it doesn't show that our vote has won.
+        // The data got here some other way, such as from a backup, so it doesn't prove that our vote won.
         if self.ballot.is_bound() {
             self.ballot.founders.clear();
         }
@@ -60,7 +60,7 @@ impl Record {
         self.has_had_data = true;
     }
 
-    /// Updates the addresses at a restart. The known ones keep their order, so the first founder stays first.
+    /// Updates the addresses on a restart. Known ones keep their order, so the first founder stays first.
     pub(super) fn note_peers(&mut self, own: String, answering: &[String]) {
         self.address = own;
 
@@ -91,7 +91,7 @@ pub(super) fn find_data(directory: &Path) -> io::Result<Option<PathBuf>> {
             continue;
         }
 
-        // What we can't look into counts as data, because the opposite mistake could found a second cluster.
+        // Anything we can't look into counts as data, because the opposite mistake could found a second cluster.
         let path = entry.path();
         let found = if path.is_dir() { find_data(&path).unwrap_or(Some(path)) } else { Some(path) };
         if found.is_some() {

@@ -11,14 +11,14 @@ use cluster_core::{
 
 use crate::cli::{ApiArgs, CommandError, output::headline};
 
-/// Attribute with an instance's ballot, as JSON.
+/// The attribute that holds an instance's ballot, as JSON.
 const BALLOT_ATTRIBUTE: &str = "form";
-/// Attribute in which an operator lists the disks that are lost for good. It can be set on any instance.
+/// The attribute in which an operator lists the disks that are lost for good. It can be set on any instance.
 const LOST_ATTRIBUTE: &str = "form_lost";
-/// Limit on the instances in a message.
+/// The maximum number of instances to name in a message.
 const NAMED_MAX: usize = 20;
 
-/// The instances of the local service, as the daemon sees them at one moment.
+/// A snapshot of the local service's instances, as the daemon sees them.
 pub(super) struct Survey {
     ballot: Ballot,
     local: UpdatedNode,
@@ -49,7 +49,7 @@ pub(super) async fn publish(api: &ApiArgs, ballot: Option<&Ballot>) -> Result<Up
 }
 
 impl Survey {
-    /// Publishes the local ballot, and reads those of the others.
+    /// Publishes the local ballot and reads everyone else's.
     pub(super) async fn take(api: &ApiArgs, ballot: &Ballot) -> Result<Self, CommandError> {
         let local = publish(api, Some(ballot)).await?;
         let list = api.clone().client()?.members().await?;
@@ -115,7 +115,7 @@ impl Survey {
         self.addresses_where(|_| true)
     }
 
-    /// Returns the addresses of some founders, one of which is this instance.
+    /// Returns the addresses of `founders`, one of which is this instance.
     pub(super) fn addresses_of(&self, founders: &[DiskId]) -> Vec<String> {
         self.addresses_where(|it| {
             it.disk().is_some_and(|disk| disk != self.ballot.disk && founders.contains(&disk))
@@ -223,7 +223,7 @@ impl Instance {
     }
 }
 
-/// Returns a member's first address with a port, or else its first one.
+/// Returns a member's first address that has a port, falling back to its first address.
 fn address(member: &Member) -> String {
     let addresses = member.addresses_or_host();
     addresses.min_by_key(|address| host_and_port(address).1.is_none()).unwrap_or_default().to_owned()

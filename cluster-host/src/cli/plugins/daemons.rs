@@ -1,4 +1,4 @@
-//! Finds the daemons of this machine, so that a command sees the plugins as they do.
+//! Finds the daemons on this machine, so that a command sees the same plugins they do.
 
 use std::{
     fs,
@@ -17,7 +17,7 @@ use crate::{
     config::{LoadedConfig, SYSTEM_DIRECTORY, installation::SERVICE_USER, load_plugin_settings},
 };
 
-// Without a doc comment, which would replace the description of the command.
+// No doc comment here: it would replace the command's description.
 #[derive(Debug, Clone, clap::Args)]
 pub(in crate::cli) struct DaemonArgs {
     #[command(flatten)]
@@ -27,18 +27,18 @@ pub(in crate::cli) struct DaemonArgs {
     pub(in crate::cli) instance: Option<Instance>,
 }
 
-/// A daemon of this machine. It may be stopped.
+/// A daemon on this machine, which may or may not be running.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LocalDaemon {
     /// `None` if it has no file, or one that another user controls.
     pub(super) config: Option<PathBuf>,
     pub(super) directories: Vec<PathBuf>,
-    /// User of the daemon, if this process is root and the daemon isn't.
+    /// The user that the daemon runs as, if this process is root and the daemon isn't.
     pub(super) user: Option<String>,
     /// Where the daemon answers, if it's running.
     pub(super) address: Option<Address>,
     pub(super) topologies: Vec<Topology>,
-    /// Its variables, each followed by a NUL. Only root can read them, and only while it runs.
+    /// Its environment variables, each terminated by a NUL. Only root can read them, and only while it's running.
     environment: Option<String>,
 }
 
@@ -105,12 +105,12 @@ impl DaemonArgs {
         Ok((selected, daemons))
     }
 
-    /// Returns the config file that the selected daemon probably has, and all files that count as those of daemons.
+    /// Returns the selected daemon's most likely config file, and every file that is assumed to belong to a daemon.
     fn usual_files(&self) -> (PathBuf, Vec<PathBuf>) {
         let local = PathBuf::from("cluster.toml");
         let mut files = vec![local.clone()];
 
-        // The systemd services use the plugins of the package, and not those that a user has in a home directory.
+        // The systemd services use the packaged plugins, not those in a user's home directory.
         let is_packaged = self.directory.plugins.iter().any(|directory| directory.starts_with("/usr"));
         if is_packaged || (self.directory.is_default() && Uid::effective().is_root()) {
             files.extend(entries(SYSTEM_DIRECTORY.as_ref()));
@@ -132,7 +132,7 @@ impl DaemonArgs {
 }
 
 impl LocalDaemon {
-    /// Returns the daemon's variable if possible, and otherwise that of this process.
+    /// Looks up a variable in the daemon's environment if we can read it, and otherwise in our own.
     pub(super) fn variable(&self, name: &str) -> Option<String> {
         let Some(all) = &self.environment else { return std::env::var(name).ok() };
         all.split('\0').find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
@@ -151,10 +151,10 @@ impl LocalDaemon {
     }
 }
 
-/// Asks the daemon at `own`, and those at the default sockets of this user and of the systemd services.
+/// Queries the daemon at `own`, and those at this user's and the systemd services' default sockets.
 fn running(own: &Address) -> Result<Vec<LocalDaemon>> {
     let mut sockets = Vec::new();
-    // A daemon at a port may run on another machine.
+    // A daemon reached over TCP may be on another machine.
     if let Address::Unix(socket) = own {
         sockets.push(socket.clone());
     }
@@ -197,7 +197,7 @@ pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
     paths
 }
 
-/// Whether two paths lead to the same place. It needn't exist yet.
+/// Whether two paths refer to the same file, which doesn't have to exist yet.
 pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
     let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
     resolve(one) == resolve(other)

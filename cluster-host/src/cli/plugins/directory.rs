@@ -1,4 +1,4 @@
-//! The option `--plugins`, and the plugins that this program finds with it.
+//! The `--plugins` option, and the plugins that this program finds through it.
 
 use std::{io::ErrorKind, path::PathBuf, sync::OnceLock};
 
@@ -11,7 +11,7 @@ use crate::{config::SYSTEM_DIRECTORY, platform};
 /// Plugins that are linked into this program.
 pub(in crate::cli) static BUILTINS: OnceLock<Vec<&'static PluginEntry>> = OnceLock::new();
 
-// Without a doc comment, which would replace the description of the command.
+// No doc comment here: it would replace the command's description.
 #[derive(Debug, Clone, clap::Args)]
 pub(in crate::cli) struct DirectoryArgs {
     /// Directory with plugin files; can be repeated
@@ -33,7 +33,7 @@ fn default_directory() -> PathBuf {
     installed().filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
 }
 
-/// Returns the plugins of a directory and of this program. Plugin processes run this program too.
+/// Returns the plugins in `directories` along with the built-in ones. Plugin processes run this same program.
 pub(in crate::cli) fn registry(directories: &[PathBuf]) -> Result<PluginRegistry> {
     let mut registry = PluginRegistry::scan_all(directories);
     for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
@@ -46,8 +46,8 @@ pub(in crate::cli) fn registry(directories: &[PathBuf]) -> Result<PluginRegistry
     Ok(registry.with_plugin_process(&platform::this_program()?))
 }
 
-/// Returns the file with the hashes of the shipped plugins. No option moves it, so it has the trust of the program. In a
-/// checkout, it is next to the program.
+/// Returns the file that lists the shipped plugins' hashes. No option can move it, so it is as trusted as the program
+/// itself. In a checkout, it sits next to the program.
 fn shipped_list() -> Option<PathBuf> {
     const FILE: &str = "shipped.sha256";
     let program = std::env::current_exe().ok()?;

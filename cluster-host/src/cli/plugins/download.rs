@@ -1,4 +1,4 @@
-//! Reads a file of a release from a path or a URL, into memory.
+//! Reads a release file into memory, from a path or a URL.
 
 use std::{
     fmt,
@@ -24,7 +24,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The variables that select a proxy.
 const PROXY_VARIABLES: &str = "HTTPS_PROXY https_proxy HTTP_PROXY http_proxy ALL_PROXY all_proxy";
 
-/// Place of a file.
+/// Where a file is.
 #[derive(Debug, Clone)]
 pub(super) enum Location {
     Path(PathBuf),
@@ -44,7 +44,7 @@ struct GithubAsset {
 }
 
 impl Location {
-    /// Returns the place of another file in the same directory.
+    /// Returns the location of another file in the same directory.
     pub(super) fn sibling(&self, name: &str) -> Result<Self> {
         Ok(match self {
             Self::Path(path) => Self::Path(path.with_file_name(name)),
@@ -52,7 +52,7 @@ impl Location {
         })
     }
 
-    /// Returns the place of the signature of this file.
+    /// Returns the location of this file's signature.
     pub(super) fn signature(&self) -> Self {
         match self.clone() {
             Self::Path(path) => Self::Path(path.with_added_extension("minisig")),
@@ -63,7 +63,7 @@ impl Location {
         }
     }
 
-    /// Returns the content. A server receives the `token`, but the servers that it redirects to don't.
+    /// Reads the file. The `token` is sent to the server, but not to any server that it redirects to.
     pub(super) async fn read(&self, bytes_max: u64, token: Option<&str>) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         match self {
@@ -95,7 +95,7 @@ async fn download(url: &Url, token: Option<&str>, bytes_max: u64) -> Result<Vec<
     };
     let mut response = get(url.as_str()).send().await?;
 
-    // GitHub ignores a token at the address that it shows for a release's file. A private one needs the API.
+    // GitHub ignores tokens on a release asset's download URL, so a private asset has to go through the API.
     if response.status() == StatusCode::NOT_FOUND
         && token.is_some()
         && let ["", owner, repository, "releases", "download", tag, file] =
@@ -118,7 +118,7 @@ async fn download(url: &Url, token: Option<&str>, bytes_max: u64) -> Result<Vec<
     receive(response, bytes_max).await
 }
 
-/// Reads a successful response, and stops after more than `bytes_max` bytes.
+/// Reads the body of a successful response, stopping once it exceeds `bytes_max`.
 async fn receive(response: Response, bytes_max: u64) -> Result<Vec<u8>> {
     let mut response = response.error_for_status()?;
     let total = response.content_length().map(|total| format!(" of {}", total / 1024)).unwrap_or_default();
@@ -136,7 +136,7 @@ async fn receive(response: Response, bytes_max: u64) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Returns the cause of a failed download, and its fix. The error's own message has the URL, with any credentials in it.
+/// Explains why a download failed and how to fix it. The error's own message would reveal any credentials in the URL.
 fn explain(error: &anyhow::Error) -> String {
     let request = error.downcast_ref::<reqwest::Error>();
     if let Some(status) = request.and_then(reqwest::Error::status) {
@@ -183,7 +183,7 @@ impl FromStr for Location {
 }
 
 impl fmt::Display for Location {
-    /// Leaves out the user and the query of a URL, which can contain credentials.
+    /// Omits a URL's user info and query, which can contain credentials.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Path(path) => path.display().fmt(f),

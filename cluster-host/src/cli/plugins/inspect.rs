@@ -1,4 +1,4 @@
-//! `cluster-host plugins inspect`: prints the details of a plugin file without running it.
+//! `cluster-host plugins inspect`: describes a plugin file without running it.
 
 use std::{io::Write, path::PathBuf, process::ExitCode};
 

@@ -77,7 +77,7 @@ pub(super) fn remove(args: &NameArgs, out: &mut dyn Write) -> Result<ExitCode> {
     change(&args.scope, out, |store| store.remove(&args.name))
 }
 
-/// Prepares a change, makes it unless a daemon would suffer, and prints its description.
+/// Prepares a change, commits it unless it would break a daemon, and prints what was done.
 fn change(
     args: &ScopeArgs,
     out: &mut dyn Write,
@@ -108,7 +108,7 @@ fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs
     let package = fetch(source, args.sha256, args.key.as_ref(), None)?;
     let plugin = store.add_version(&package)?;
 
-    // Where a pin selects the version, the plugin's own file stays as it is for the daemons without pins.
+    // If a pin selects the version, leave the plugin's own file alone for the daemons that have no pins.
     let is_pinned =
         plugin.manifest.exports.iter().any(|export| store.config.plugins.contains_key(&export.name));
     let description = if is_pinned {
@@ -124,7 +124,7 @@ fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs
     ))
 }
 
-/// Adds the pinned versions that are missing. It replaces no plugin file, because a daemon without pins may use that.
+/// Installs any missing pinned versions. Never replaces a plugin file, because a daemon without pins may be using it.
 fn install_pinned(store: &mut PluginStore) -> Result<String> {
     let pins = store.config.plugins.clone();
     ensure!(
@@ -154,7 +154,7 @@ fn install_pinned(store: &mut PluginStore) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// Returns the verified plugin for this machine.
+/// Fetches and verifies the plugin build for this machine.
 fn fetch(
     source: &Location,
     sha256: Option<ContentHash>,
@@ -185,7 +185,7 @@ fn fetch(
         );
     }
 
-    // The header of every library has this byte, and TOML can't have it.
+    // Every library has a NUL byte in its header, and TOML can't contain one.
     if bytes.contains(&0) {
         return Ok(Package { origin: source.to_string(), bytes, manifest: None });
     }

@@ -61,15 +61,15 @@ struct KindArgs {
     connector: bool,
 }
 
-/// Files and strings of the new project that depend on the kind of plugin.
+/// The parts of a new project that depend on the kind of plugin.
 struct CrateTemplate {
     /// `strategy` or `connector`.
     word: &'static str,
-    /// Description of the example in the project.
+    /// What the project's example does.
     what: &'static str,
     code: &'static str,
     tests: &'static str,
-    /// Configuration file of the daemon.
+    /// The daemon's config file.
     cluster: &'static str,
     /// Valid options, for `plugins test` and `discover`.
     config: &'static str,
@@ -119,13 +119,13 @@ const CONNECTOR: CrateTemplate = CrateTemplate {
 const SHIPPED_NAMES: &str = "authenticated_gossip dns ec2 ecs epmd erlang erlang_hosts exec file gossip http kubernetes \
                              kubernetes_dns kubernetes_dns_srv local_epmd postgres stdio tcp";
 
-/// Maximum mode of new directories. A plugin is not loaded if other users can write to its directory.
+/// The mode for new directories, before the umask. A plugin isn't loaded if other users can write to its directory.
 const DIRECTORY_MODE: u32 = 0o755;
 
 /// Runs the command.
 ///
 /// # Errors
-/// A file already exists or cannot be written. Files that were written before stay.
+/// Fails if a file already exists or can't be written. Any files written up to that point are left in place.
 pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let kind = args.kind.kind();
     let crate_name = format!("{}-{}", kind.word, args.name);
@@ -133,7 +133,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     ensure_free(&directory)?;
     create_directory(&directory).with_context(|| directory.display().to_string())?;
     let checkout = Sdk::of_checkout_around(&directory);
-    // Without its own workspace, Cargo would search the project in the workspace of the checkout.
+    // Unless the project is its own workspace, Cargo would look for it in the checkout's workspace.
     let mut manifest = include_str!("../../../templates/cargo.toml.template").to_owned();
     if checkout.is_some() {
         manifest.push_str("\n[workspace]\n");
@@ -177,7 +177,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         let text = values.iter().fold(template.to_owned(), |text, (name, value)| text.replace(name, value));
         write(&directory.join(name), text.as_bytes())?;
     }
-    // With this lock file, the project uses the same versions of dependencies as the SDK.
+    // Copy the lock file, so that the project uses the same dependency versions as the SDK.
     if let Some(lock) = sdk.lock() {
         write(&directory.join("Cargo.lock"), &lock)?;
     }

@@ -34,14 +34,14 @@ use crate::{
     io::atomic_file::{atomic_write, remove_if_present},
 };
 
-/// Extension of the file to which a rollback returns.
+/// The extension of the file that a rollback restores.
 const PREVIOUS: &str = "previous";
-/// Installed versions and manifests of one plugin that are kept without being pinned. That's four releases or more.
+/// How many unpinned versions and manifests to keep per plugin. That's at least four releases.
 const VERSIONS_MAX: usize = 8;
 const FILE_MODE: u32 = 0o644;
 const DIRECTORY_MODE: u32 = 0o755;
 
-/// Content of a plugin file.
+/// The contents of a plugin file.
 pub(super) struct Package {
     /// Its path or URL, for errors.
     pub(super) origin: String,
@@ -55,7 +55,7 @@ pub(super) struct PluginStore {
     /// Its canonical path.
     directory: PathBuf,
     is_new: bool,
-    /// The file that `--config` names, or else that of the selected daemon.
+    /// The file that `--config` names, or else the selected daemon's.
     pub(super) config_file: Option<PathBuf>,
     pub(super) config: Config,
     /// The plugins that this configuration has before the change.
@@ -108,7 +108,7 @@ impl PluginStore {
 
     /// Stages a version next to the others, where a pin can select it. The result has the path of the plugin's own file.
     pub(super) fn add_version(&mut self, package: &Package) -> Result<InspectedPlugin> {
-        // Its name is only known once it has been read from a file.
+        // We only learn the plugin's name by inspecting it as a file.
         let staged = self.stage(".unnamed".as_ref(), &package.bytes)?;
         let mut plugin = inspect_content(&staged).map_err(|rejected| {
             anyhow!(
@@ -140,7 +140,7 @@ impl PluginStore {
         let old = inspect_content(path).ok();
         let is_protected = inspect(path).is_ok();
         if is_protected && old.as_ref().is_some_and(|old| old.content == plugin.content) {
-            // Writing the file again would restart its strategies.
+            // Rewriting the file would restart its strategies.
             return Ok(format!("already {installed}"));
         }
 
@@ -203,7 +203,7 @@ impl PluginStore {
         Ok(format!("removed {}", path.display()))
     }
 
-    /// Makes the staged change, unless a daemon would have a new problem with it.
+    /// Applies the staged change, unless it would cause a new problem for a daemon.
     pub(super) fn commit(self) -> Result<()> {
         self.try_on_daemons()?;
 
@@ -268,7 +268,7 @@ impl PluginStore {
         Ok(())
     }
 
-    /// Writes a file that will replace the one at `path`, and returns where it waits until then.
+    /// Stages a file that will replace the one at `path`, and returns its path in the staging directory.
     fn stage(&mut self, path: &Path, bytes: &[u8]) -> Result<PathBuf> {
         let staged = self.change.staging.join(path.file_name().unwrap_or_default());
         create_directory(&self.change.staging)
@@ -282,8 +282,8 @@ impl PluginStore {
         self.stage(&plugin.with_added_extension(ContentHash::of_bytes(bytes).to_string()), bytes)
     }
 
-    /// Refuses a plugin that would take the file or a name of another one. It keeps the names that it already has, even
-    /// if cluster-host has since begun to ship them.
+    /// Refuses a plugin that would take over another plugin's file or one of its names. A plugin keeps the names it
+    /// already has, even if cluster-host has since started shipping them.
     fn check_names(&self, plugin: &InspectedPlugin, old: Option<&InspectedPlugin>) -> Result<()> {
         let InspectedPlugin { path, manifest, .. } = plugin;
         self.refuse_shipped(path)?;
@@ -316,7 +316,7 @@ impl PluginStore {
         Ok(())
     }
 
-    /// Whether a running daemon shows that it hasn't taken up this version, or that the version keeps crashing.
+    /// Whether a running daemon reports that it hasn't picked up this version, or that the version keeps crashing.
     fn has_failed(&self, plugin: &InspectedPlugin) -> bool {
         self.users_of(&plugin.path).iter().any(|topology| {
             let is_outdated = topology.plugin_version.as_ref() != Some(&plugin.manifest.version);
@@ -332,7 +332,7 @@ impl PluginStore {
             .collect()
     }
 
-    /// Returns the oldest versions of a plugin beyond the limit, except those that a daemon pins.
+    /// Returns a plugin's oldest versions beyond the limit, except those that a daemon pins.
     fn surplus_versions(&self, plugin: &Path) -> Result<Vec<PathBuf>> {
         let mut versions = self.files_of(plugin);
         versions.retain(|path| version_hash(path).is_some());
@@ -341,7 +341,7 @@ impl PluginStore {
 
         for daemon in &self.daemons {
             let Some(file) = &daemon.config else { continue };
-            // Nobody knows what such a file pins.
+            // We can't tell what this file pins, so keep everything.
             let Ok(loaded) = daemon.load(file) else { return Ok(Vec::new()) };
             let pins = loaded.config.plugins;
             let mut registry = registry(std::slice::from_ref(&self.directory))?;
@@ -362,7 +362,7 @@ impl PluginStore {
         })
     }
 
-    /// Returns the path of a plugin's own file. If that is damaged or absent, its versions still know the name.
+    /// Returns the path of a plugin's own file. If that file is damaged or missing, its versions still have the name.
     fn find(&self, name: &str) -> Option<PathBuf> {
         let mut found = Vec::new();
         for path in entries(&self.directory) {
@@ -375,7 +375,7 @@ impl PluginStore {
                 found.push((manifest.is_some_and(|it| it.is_shipped), own));
             }
         }
-        // If we have shipped a plugin of the same name since, the third party's is meant.
+        // If we have since shipped a plugin with the same name, the user means the third-party one.
         found.into_iter().min().map(|(_, path)| path)
     }
 }
@@ -389,13 +389,13 @@ impl Drop for PluginStore {
     }
 }
 
-/// Whether a text is a file name without any special meaning in a path or a URL.
+/// Whether `text` is a file name with no special meaning in a path or a URL.
 pub(super) fn is_plain_name(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphanumeric())
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "._-+".contains(it))
 }
 
-/// Returns `libdesks.so` for each of its versions, and any other path as it is.
+/// Maps any version of a plugin to its own file, such as `libdesks.so`. Other paths are returned unchanged.
 fn own_file(path: &Path) -> PathBuf {
     let is_version = version_hash(path).is_some() || path.extension() == Some(PREVIOUS.as_ref());
     if is_version { path.with_extension("") } else { path.to_owned() }
@@ -415,7 +415,7 @@ fn create_directory(directory: &Path) -> io::Result<()> {
     let missing = directory.ancestors().take_while(|it| !it.as_os_str().is_empty() && !it.exists());
     for new in Vec::from_iter(missing).into_iter().rev() {
         DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(new)?;
-        // The umask of root must not hide the directory from the daemon.
+        // Root's umask must not hide the directory from the daemon.
         fs::set_permissions(new, Permissions::from_mode(DIRECTORY_MODE))?;
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! `cluster-host plugins test`: runs the conformance test in a process of its own, and prints its results.
+//! `cluster-host plugins test`: runs the conformance test in a separate process and prints the results.
 
 use std::{
     io::{self, BufRead as _, BufReader, Write},
@@ -25,9 +25,9 @@ Examples:
   cluster-host plugins test target/debug/libstrategy_roster.so --config '{ path = \"nodes.txt\" }'
   cluster-host plugins test libstrategy_dns.so dns --config @dns.toml";
 
-/// Variable that marks the process which runs the plugin.
+/// The environment variable that marks the worker process, which runs the plugin.
 const WORKER: &str = "CLUSTER_HOST_TEST_WORKER";
-/// Beginning of a line with progress. All other output of that process is from the plugin.
+/// Marks a progress line. Any other output from the worker comes from the plugin.
 const PREFIX: &str = "\u{1e}progress ";
 
 #[derive(Debug, Clone, clap::Args)]
@@ -52,7 +52,7 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
             &config,
             &mut |progress| {
                 let line = format!("\n{PREFIX}{}\n", serde_json::json!(Some(progress)));
-                // Without a reader, the parent process has ended.
+                // If nobody is reading, the parent process has exited.
                 out.write_all(line.as_bytes()).and_then(|()| out.flush()).unwrap_or_default();
             },
         );
@@ -72,7 +72,7 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
     Ok(if failed == 0 { Exit::Success } else { Exit::Negative }.into())
 }
 
-/// Returns the numbers of the checks that have passed and failed.
+/// Prints the worker's results, and returns how many checks passed and how many failed.
 fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, usize)> {
     let (progress, mut running, mut counts) = (follow(worker), "file".to_owned(), (0, 0));
     loop {
@@ -114,7 +114,7 @@ fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, 
     }
 }
 
-/// Returns the progress of the worker, with `None` at its end. The output of the plugin goes to standard error.
+/// Streams the worker's progress, ending with `None`. The plugin's own output goes to standard error.
 fn follow(worker: &mut Child) -> Receiver<Option<Progress>> {
     let ((sender, progress), output) = (mpsc::channel(), worker.stdout.take());
     thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! Tries a change of the plugin directory on a daemon's configuration, before the change is made.
+//! Tests a change to the plugin directory against a daemon's configuration before it is applied.
 
 use std::path::{Path, PathBuf};
 
@@ -12,9 +12,9 @@ use crate::{
     config::{self, ConnectConfig, Diagnostic, LoadedConfig},
 };
 
-/// A change of the plugin directory that hasn't been made yet.
+/// A pending change to the plugin directory.
 pub(super) struct Change {
-    /// Directory with the new files.
+    /// The directory that holds the new files.
     pub(super) staging: PathBuf,
     /// Files that will be replaced or removed, with canonical directories.
     pub(super) obsolete: Vec<PathBuf>,

@@ -1,4 +1,4 @@
-//! The start of `run --stdio`: the check of the configuration, and the end of the first connection attempts.
+//! Startup of `run --stdio`: checking the configuration, and detecting when the first connection attempts are done.
 
 use std::time::{Duration, Instant};
 
@@ -11,21 +11,21 @@ use tracing::warn;
 
 use crate::config::{self, Diagnostic, LoadedConfig};
 
-/// Time for the answers to the first heartbeat of `gossip`. In a small cluster, all of them arrive within it.
+/// How long to wait for replies to `gossip`'s first heartbeat. In a small cluster, they all arrive within this time.
 const HEARTBEAT_ANSWERS: Duration = Duration::from_millis(100);
 
-/// Keys that lead to an option, such as `["topologies", "shop", "config", "port"]`.
+/// The path to an option, such as `["topologies", "shop", "config", "port"]`.
 #[derive(Debug, Deserialize)]
 pub(in crate::cli) struct OptionPath(Vec<String>);
 
-/// Detects when each topology has its first answer, and each node its first connection attempt.
+/// Detects when every topology has answered and every node has had its first connection attempt.
 #[derive(Debug, Default)]
 pub(super) struct FirstRound {
-    /// Time since which a strategy waits for heartbeats.
+    /// When we started waiting for a strategy's heartbeats.
     listening_since: Option<Instant>,
 }
 
-/// Checks a configuration. An option in `optional` that causes an error is left out, with a warning.
+/// Checks a configuration. If an option in `optional` causes an error, it is dropped with a warning.
 pub(in crate::cli) fn load(
     mut config: Value,
     mut optional: Vec<OptionPath>,
@@ -44,7 +44,7 @@ pub(in crate::cli) fn load(
             Err(errors) => errors,
         };
         let within = |path: String| errors.iter().find(|error| error.is_within(&path));
-        // An error about two options has the path of only one of them.
+        // An error that involves two options carries only one of their paths.
         let is_direct = optional.iter().any(|option| within(option.text()).is_some());
         let count = optional.len();
         optional.retain(|option| {
@@ -61,7 +61,7 @@ pub(in crate::cli) fn load(
     }
 }
 
-/// Sends the message `checked`, with the errors of a configuration.
+/// Sends the `checked` message with a configuration's errors.
 pub(in crate::cli) fn send_errors(errors: &[Diagnostic]) -> std::io::Result<()> {
     let errors: Vec<_> = errors.iter().map(without_file).collect();
     send(&json!({ "type": "checked", "errors": errors }))
@@ -92,14 +92,13 @@ impl OptionPath {
 }
 
 impl FirstRound {
-    /// Returns whether the first round is over. A failure ends it too, so that a node that is alone does not
-    /// wait.
+    /// Returns whether the first round is over. A failure also ends it, so that a lone node doesn't have to wait.
     pub(super) fn is_over(&mut self, snapshot: &Snapshot, now: Instant) -> bool {
         let is_awaited = |status: &TopologyStatus| {
             !status.answered && matches!(status.health, Health::Starting | Health::Running)
         };
-        // A strategy with heartbeats needs seconds until it knows that no further node exists. With seeds, the
-        // topology answers as soon as the learned members have.
+        // A heartbeat-based strategy takes seconds to be sure that there are no more nodes. With seeds, the topology
+        // answers as soon as the learned members have.
         for status in snapshot.topologies.values().filter(|status| is_awaited(status)) {
             if status.heartbeat_timeout_ms.is_none()
                 || status.seeds_answer.is_some()

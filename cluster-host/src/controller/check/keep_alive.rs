@@ -2,8 +2,9 @@
 //! application dies.
 //!
 //! Each check still opens a new connection, to prove that the application accepts clients. An idle connection
-//! would block a server that handles one client at a time, though, so we only keep it if the server answers a
-//! second one in the meantime. If that trial fails, we repeat it with a backoff of up to an hour.
+//! would block a server that handles one client at a time, though. So we run a *trial*: we only go on keeping
+//! connections if the server answers a second one while the first is open. A failed trial is repeated with a
+//! backoff of up to an hour.
 
 use std::{pin::pin, time::Duration};
 
@@ -36,11 +37,14 @@ pub(super) struct KeepAlive {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
-    /// A single refused connection doesn't fail this check, so there's no point in checking early.
+    /// Connections are never kept. `failure_threshold` asks for several failures, so noticing a crash early
+    /// wouldn't fail the check anyway.
     Off,
-    /// From this time on, a connection is kept for a trial. Success leads to `Harmless`.
+    /// We don't know whether an idle connection blocks the server: there has been no trial, or the last one
+    /// failed. From this time on, a connection is kept for the next trial, whose success leads to `Harmless`.
     Untested(Instant),
-    /// The server answers while a connection is open. A slow or failed check leads to `Untested`.
+    /// An idle connection doesn't block the server, so every check keeps one. A slow or failed check leads
+    /// back to `Untested`.
     Harmless,
 }
 
@@ -50,8 +54,8 @@ impl KeepAlive {
         Self { http, timeout, connection: None, state, pause: PAUSE_MIN, duration: Duration::ZERO }
     }
 
-    /// Runs the check. Time during which the idle connection may have blocked it doesn't count toward the
-    /// timeout.
+    /// Runs the check, and returns its result or a timeout. Time during which the idle connection may have
+    /// blocked it doesn't count toward the timeout.
     pub(super) async fn check(&mut self) -> Result<anyhow::Result<()>, Elapsed> {
         let keeps = match self.state {
             State::Off => false,

@@ -1,4 +1,8 @@
 //! Runs the local application's health check, and detects when the application restarts.
+//!
+//! Restarts matter because of *draining*: an operator or a stop hook marks the node as leaving, and the node
+//! should get traffic again once the application has restarted. See "A new start" in
+//! `docs/guides/services.md`.
 
 mod http;
 mod keep_alive;
@@ -49,14 +53,15 @@ pub(super) enum CheckEvent {
     /// The application has exited: it refuses connections, its check command fails, or it has a new listening
     /// socket.
     Ended,
-    /// The draining application is listening on these sockets.
+    /// The draining application is listening on these sockets. If they are all replaced later, it has
+    /// restarted.
     Sockets(BTreeSet<u64>),
     /// The check passes for the first time, or for the first time since the application exited. `ends` is the
-    /// drain that was requested before this start.
+    /// drain that was requested before this start, and that a restart therefore ends.
     Started { ends: Draining },
 }
 
-/// While the node drains, the serial number of the latest drain request.
+/// The serial number of the latest drain request, or `None` if the node isn't draining.
 pub(super) type Draining = Option<u64>;
 
 /// What a new check needs to know about the application.
@@ -98,8 +103,8 @@ impl Checker {
         Self { config, port, events, draining, _task: task }
     }
 
-    /// Tells the check about a drain. Each request triggers a check, which pins down the run of the
-    /// application that the request applies to.
+    /// Tells the check about a drain. Each request triggers a check right away, so that a restart that
+    /// happened before the request isn't noticed later and taken as the end of the drain.
     pub(super) fn set_draining(&self, draining: Draining) {
         self.draining.send_if_modified(|old| std::mem::replace(old, draining) != draining);
     }

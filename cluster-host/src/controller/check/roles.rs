@@ -1,8 +1,11 @@
 //! Runs the checks that give the local node its roles.
 //!
-//! A node loses a role at the first failed check, but needs two passes in a row to gain it. As long as two
-//! nodes never pass at the same time, the old holder therefore gives the role up before the new one claims
-//! it.
+//! A *role*, such as `primary`, marks the node that clients should use for something that fails over. A node
+//! holds it while the role's check passes: see "Roles" in `docs/guides/proxies.md`.
+//!
+//! During a failover, the old and the new holder shouldn't both be listed. So a node loses a role at the
+//! first failed check, but needs two passes in a row to gain it. As long as two nodes never pass at the same
+//! time, the old holder gives the role up before the new one claims it.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -20,8 +23,9 @@ use crate::config::CheckConfig;
 const PASSES_MIN: u32 = 2;
 /// How many timeouts in a row make it lose one. A single timeout only shows that the application is busy.
 const TIMEOUTS_MAX: u32 = 2;
-/// How often to look at the clock. If a look is late by this much again, the daemon was paused. The two
-/// together are no longer than a rival needs for its second check.
+/// How often to check whether the daemon was paused, and also how late that timer must fire to count as a
+/// pause. The two add up to no more than another node needs for its second pass, so a role can't move during
+/// a pause that we miss.
 const WATCHDOG_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What a [`RoleChecker`] reports.
@@ -96,7 +100,8 @@ async fn repeat(
             let threshold_default = if result.is_err() { TIMEOUTS_MAX } else { 1 };
             failures = failures.saturating_add(1);
 
-            // The threshold only lets a holder keep its role. Any failure sets a candidate back to zero.
+            // The threshold only lets a holder keep its role. A node that doesn't hold it yet starts counting
+            // its passes again after any failure.
             let stays = reported == Some(true)
                 && failures < config.failure_threshold.map_or(threshold_default, Into::into);
             if !stays {

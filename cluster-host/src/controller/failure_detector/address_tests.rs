@@ -1,9 +1,9 @@
 //! Finds the addresses at which a live member can't be reached, for example after it loses one of its
 //! networks.
 //!
-//! The detector only needs one path to a member, but clients may use another. So the members take turns, and
-//! each one with several addresses gets a TCP connection attempt on all of them. Any answer counts, even a
-//! refusal.
+//! The detector only needs one path to a member, but clients may use another. So we go through the members in
+//! turn, and try a TCP connection to every address of those that have several. Any answer shows that the
+//! address is reachable, even a refusal.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,7 +55,8 @@ impl AddressTests {
             hosts.filter_map(|(host, port)| Some((host.parse().ok()?, port))).collect();
         let paths = self.members.entry(member.name.clone()).or_default();
         if paths.addresses != addresses {
-            // An address only gets marked unreachable after one has worked, so a mark is evidence of that.
+            // Addresses only get marked unreachable once one of them has worked, so an existing mark proves
+            // that one has. Starting from `false` could make the next test clear the mark.
             paths.has_worked = member.evidence.unreachable_hosts.iter().any(|ip| addresses.contains_key(ip));
             paths.addresses = addresses;
         }
@@ -111,6 +112,8 @@ impl AddressTests {
             paths.is_tested = false;
             if let Some(mut unreachable) = result {
                 paths.has_worked |= unreachable.len() < paths.addresses.len();
+                // Report nothing until some address has worked, and skip any that the member has dropped
+                // since.
                 unreachable.retain(|ip| paths.has_worked && paths.addresses.contains_key(ip));
                 return Some((name, unreachable));
             }

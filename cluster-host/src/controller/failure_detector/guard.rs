@@ -1,5 +1,11 @@
-//! Drives the [`Guard`] behind `disconnect_after`. The parent process owns the Erlang connections, so it
-//! carries out the guard's decisions.
+//! Drives the [`Guard`], which implements `disconnect_after`.
+//!
+//! Erlang keeps its connections to a dead machine open for about a minute. The guard closes them sooner, once
+//! the remaining nodes agree, and holds back each *dial* (connection attempt) until it's safe. See
+//! `docs/guides/dead-machines.md`.
+//!
+//! The Erlang node that started the daemon, its *parent process*, owns the connections. So it tests and
+//! closes them for the guard, on requests that go through [`stdio`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +20,8 @@ use tracing::{debug, info, warn};
 
 /// The share of a dial's deadline that it may spend waiting for permission. The rest is for connecting.
 const WAIT_SHARE: f64 = 0.4;
-/// How long an obstacle must last before we warn. Every node that starts or stops is briefly one.
+/// How long a node must be an [`Obstacle`] to closing connections before we warn. Every node that starts or
+/// stops is briefly one.
 const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]

@@ -37,9 +37,10 @@ struct ResolvedHost {
     /// Host names and IP addresses, without ports.
     hosts: Vec<String>,
     location: Location,
-    /// `None` for a node that only the guard needs.
+    /// `None` if the node isn't a member: it's a seed, or is only watched for the [guard](super::guard).
     member: Option<MemberStatus>,
-    /// Whether the location is good enough for the first probe, which decides a saved member's fate.
+    /// Whether there is an address, or the first lookup has finished. Until then the node isn't probed,
+    /// because a member that was up before the daemon restarted would fail its first probe.
     is_known: bool,
     is_waiting: bool,
 }
@@ -49,7 +50,8 @@ impl ResolvedHosts {
         self.nodes.keys()
     }
 
-    /// Returns a node's location, or `None` if it has no address yet and its first lookup is still running.
+    /// Returns a node's location. It's `None` for an unknown node, and for one that has no address yet while
+    /// its first lookup is still running.
     pub(super) fn location(&self, name: &NodeName) -> Option<Location> {
         self.nodes.get(name).filter(|entry| entry.is_known).map(|entry| entry.location.clone())
     }

@@ -48,7 +48,8 @@ impl FailureDetector {
         alive.filter_map(|name| Some((name.clone(), version(name)?))).chain(local).collect()
     }
 
-    /// Carries out [`Command::Secrets`](crate::controller::Command::Secrets).
+    /// Carries out [`Command::Secrets`](crate::controller::Command::Secrets). Returns which secrets each
+    /// daemon has and whether answers are still missing, or `None` if the detector hasn't started.
     pub(crate) fn survey_secrets(&mut self, is_new: bool) -> Option<(Vec<SecretHolder>, bool)> {
         let detector = self.detector.as_mut()?;
         if is_new {

@@ -1,4 +1,14 @@
-//! Connects the state machines of `cluster-detector` to real sockets and the clock.
+//! Connects the state machines of [`cluster_detector`] to real sockets and the clock. That crate explains the
+//! protocol and its terms.
+//!
+//! - The [`Detector`] pings the other daemons to find dead members. A member that is up but doesn't answer it
+//!   is *unwatched*.
+//! - [`Discovery`] learns members from [`seeds`]. A node that it hears of is only a *candidate* until its own
+//!   daemon answers.
+//! - The [`guard`] closes Erlang connections to dead machines, if `disconnect_after` is set.
+//!
+//! The controller passes in the local node and the members, and collects the [`Results`] from
+//! [`FailureDetector::next`].
 
 mod address_tests;
 mod guard;
@@ -112,6 +122,7 @@ pub(super) struct Results {
     pub(super) forgotten: Vec<NodeName>,
     /// Dials, each with the guard's ruling.
     pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
+    /// A live member, and those of its addresses that can't be reached. See [`address_tests`].
     pub(super) unreachable_hosts: Option<(NodeName, Vec<IpAddr>)>,
 }
 
@@ -305,8 +316,9 @@ impl FailureDetector {
                 if member.is_up() && member.evidence.answered {
                     self.restored.insert(name.clone(), member.incarnation);
                 }
-                // A learned member has just brought its answer along. For any other, ask the detector to
-                // repeat what it knows.
+                // The detector may have watched this node before it became a member, and wouldn't report the
+                // same result twice, so ask it to. A member that was learned from seeds already has its
+                // answer.
                 if let (Some(detector), false) = (&mut self.detector, member.evidence.answered) {
                     detector.report_again(name, clock::now().instant);
                 }
@@ -322,7 +334,8 @@ impl FailureDetector {
         }
     }
 
-    /// Keeps watching a node that isn't a member for as long as the guard needs it.
+    /// Handles a node that isn't a watched member: keeps watching it if the guard needs that, and otherwise
+    /// forgets it.
     fn set_unlisted(&mut self, name: &NodeName) {
         if self.participation(name).is_some() {
             self.hosts.set_unlisted(name);
@@ -390,7 +403,8 @@ impl FailureDetector {
             let now = clock::now().instant;
             let seeds = self.detector.as_mut().map(|it| self.discovery.advance(it, now)).unwrap_or_default();
             if !seeds.is_empty() {
-                // The file also records the seeds, so it must not lag behind the first saved members.
+                // Save now instead of at the next refresh. The file also records the seeds, and without it,
+                // the next daemon couldn't tell that the saved members came from different ones.
                 self.write_peers(now);
             }
 
@@ -424,8 +438,9 @@ impl FailureDetector {
                 Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
             }
 
-            // On a busy machine, every pass ends a round, so take in all waiting evidence before handling
-            // timeouts.
+            // On a busy machine, a probe's round can time out on every pass through this loop. So handle the
+            // finished port tests and the waiting datagrams first, or answers that have already arrived would
+            // count as missing.
             while let Some(joined) = self.port_tests.try_join_next() {
                 self.handle_port(joined.ok());
             }

@@ -1,4 +1,7 @@
-//! Turns the entries of `unicast`, and the nodes of a topology with `seeds = true`, into addresses.
+//! Finds the addresses of the *seeds*, the daemons that this one asks for the members.
+//!
+//! Seeds come from gossip's `unicast` option, or from any strategy whose topology has `seeds = true`. Such a
+//! strategy's nodes only say whom to ask, and don't become members directly. See `docs/strategies/seeds.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

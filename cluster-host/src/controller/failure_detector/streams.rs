@@ -143,7 +143,8 @@ async fn exchange(
     }
 }
 
-/// Starts a TCP handshake and then resets it. Returns `None` if nothing answers in time.
+/// Finds out whether a port is open, by starting a TCP handshake and then resetting it. Returns `None` if
+/// nothing answers in time, or on any error other than a refusal.
 pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<PortState> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.ok()?;
     platform::keep_half_open(&socket);

@@ -1,9 +1,13 @@
 //! Encrypted, replay-proof sessions between two daemons. They don't rely on wall clocks.
 //!
-//! The construction is that of [WireGuard], with the shared secret instead of static keys. A handshake of the
-//! [Noise] pattern `NNpsk0` gives fresh keys to both sides. Each message then has a counter, which the receiver
-//! accepts once. A daemon that has restarted answers a message of an unknown session with a *reset*. Like
-//! `INVALID_SPI` in [RFC 7296], it is not authenticated, so it only starts a new handshake.
+//! Only daemons with the secret may talk to each other, and a recorded datagram must not make a dead node look alive.
+//!
+//! The construction is that of [WireGuard], with the shared secret instead of static keys. A handshake of the [Noise]
+//! pattern `NNpsk0` gives fresh keys to both sides. Each message then has a counter, which the receiver accepts once. A
+//! daemon that has restarted answers a message of an unknown session with a *reset*. Like `INVALID_SPI` in [RFC 7296],
+//! it is not authenticated, so it only starts a new handshake.
+//!
+//! The four kinds of datagram are the initiation, the response, the message and the reset:
 //!
 //! ```text
 //! "CHFD" 03 | 01 | handshake id | Noise message 1 with the port and the version
@@ -12,8 +16,9 @@
 //! "CHFD" 03 | 04 | session id
 //! ```
 //!
-//! Answers go to the source of a datagram, so that they pass NAT. If the highest bit of the kind is set, the source
-//! is a spare socket, and answers go to the port in the handshake.
+//! Answers go to the source of a datagram, so that they pass NAT. The exception is a *spare* socket, a send-only one
+//! that a daemon uses while its main socket's buffer is full. Datagrams from it have the highest bit of the kind set,
+//! and their answers go to the port in the handshake.
 //!
 //! [WireGuard]: https://www.wireguard.com/papers/wireguard.pdf
 //! [Noise]: https://noiseprotocol.org/noise.html
@@ -310,7 +315,7 @@ impl Sessions {
         self.transmits.pop_front()
     }
 
-    /// Marks a datagram that is sent from a spare socket.
+    /// Marks a datagram that is sent from a spare, send-only socket, so that the answers still go to the main port.
     pub fn mark_as_spare(datagram: &mut [u8]) {
         if let Some(kind) = datagram.get_mut(MAGIC.len()) {
             *kind |= FROM_SPARE;
@@ -483,7 +488,8 @@ impl Sessions {
             session.is_reset = true;
         }
 
-        // The other side sends in a session that was reset until it receives a message in the next one.
+        // The other side keeps sending in a session that was reset until it receives a message in the next one. Such a
+        // message must not switch our route back to the old session.
         let is_replaced = session.is_reset && self.routes.contains_key(&from);
         // The first message proves that the initiation wasn't a replay.
         if let Some(session) = self.responded.remove(&id) {

@@ -1,4 +1,7 @@
 //! Broadcasts that still have copies to send.
+//!
+//! Alerts and changes to the local description go out by UDP and aren't acknowledged, so each is repeated over several
+//! rounds in case it gets lost.
 
 use crate::message::Alert;
 

@@ -17,8 +17,9 @@ use crate::{
 
 /// How long after a verdict we test the machine frequently, even without a connection.
 const RECENT: Duration = Duration::from_mins(1);
-/// Intervals between frequent tests, and between the tests that all other machines take turns at.
+/// Probe intervals between the tests of a machine that matters, because we have a connection to it or a recent verdict.
 const FREQUENT_INTERVALS: u64 = 2;
+/// Probe intervals between the tests that all dead peers take turns at, one at a time.
 const RARE_INTERVALS: u64 = 8;
 /// Maximum number of machines tested at once. Any more take turns.
 const MACHINES_MAX: usize = 48;

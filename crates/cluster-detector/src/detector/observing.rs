@@ -1,4 +1,9 @@
 //! Sends the regular pings, and chooses who observes the local node.
+//!
+//! Each node names one *observer*, which pings it in every interval and alerts the others if it dies. We ping the peers
+//! that [`observers`](crate::observers) picks, and replace our own observer if its pings stop. Now and then we also
+//! ping the peers that don't list us, to renew our subscription to their news. The [crate documentation](crate#terms)
+//! defines these terms.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +39,8 @@ impl Detector {
         }
 
         let renewed = self.peers.renewed();
-        // Without UDP, a peer that does not list the local node has no way to send its news.
+        // Subscribing only works over UDP. Without it, a peer that doesn't list us can't send us its news, so we fetch
+        // that by pinging in every interval.
         let intervals = if self.uses_tcp() { 1 } else { RENEWAL_INTERVALS };
         let mut due = self.turns.observed.take(&self.observed, OBSERVED_MAX);
         // Every daemon covers for a peer that has lost its observer, so thin the pings out at random.
@@ -43,7 +49,8 @@ impl Detector {
                 || self.random.usize(..self.peers.ring().len()) < SUBSTITUTES
         });
 
-        // Across a broken link, each renewal needs witnesses, and subscribes to nothing.
+        // A peer across a broken link only answers through witnesses. That costs extra messages and doesn't subscribe
+        // us, so we ping it less often.
         let is_due = |id| {
             self.peers.get(id).is_some_and(|it| {
                 it.witness.is_none()
@@ -81,10 +88,12 @@ impl Detector {
         }
     }
 
-    /// Names our successor in the ring as our observer. One copy of that news is enough: a subscriber with the old name
-    /// still gets the alert, or pings us itself.
+    /// Names our successor in the ring as our observer.
+    ///
+    /// One copy of that news is enough: a subscriber that misses it either still gets the alert, or pings us itself.
     pub(super) fn choose_observer(&mut self) {
-        // The observer's first probe will end soon, and a change would cost a message to every member.
+        // If our observer is still on its first probe, it isn't in the ring yet. Wait for that instead of replacing it,
+        // which would cost a message to every member.
         if !self.local.observer.and_then(|id| self.peers.get(id)).is_some_and(Peer::is_awaited) {
             let successor = around(self.peers.ring(), self.id).next();
             self.set_observer(successor);

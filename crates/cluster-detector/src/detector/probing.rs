@@ -1,4 +1,8 @@
 //! Starts probes, runs their rounds, and reports their results.
+//!
+//! [`Probe`] decides what each round sends and what the verdict is. This file carries that out for all running probes,
+//! within the [budget](crate::budget). The [crate documentation](crate#terms) defines probes, rounds, witnesses and
+//! alerts.
 
 use std::{collections::BTreeSet, time::Instant};
 
@@ -82,7 +86,7 @@ impl Detector {
                 continue;
             }
 
-            // That wait replaces the second direct round.
+            // A distant peer has already used up the direct rounds by that wait, so skip the rest of them.
             let next =
                 if round == 0 && peer.round_trip > usual { DIRECT_ROUNDS } else { round.saturating_add(1) };
 
@@ -169,7 +173,8 @@ impl Detector {
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let plan = probe.plan(round, peer, shares_machine);
 
-        // While first acks keep arriving, this one is probably waiting in the same queue.
+        // While other new peers' first acks keep arriving, this peer's is probably queued behind them, and another ping
+        // would only add to the load.
         let progress_at = self.newcomer_at.clamp(probe.sent_at, probe.sent_at + 2 * self.options.timeout);
         let is_early = now < progress_at + self.budget.retry_time(self.options.timeout);
         if let Some(plan) = plan {

@@ -1,4 +1,7 @@
 //! Handles messages from other daemons.
+//!
+//! Only a fresh ack makes a peer alive, and only our own probe finds it dead. Any other sign of life or death is
+//! verified with a ping first. The [crate documentation](crate#terms) defines the terms.
 
 use std::time::{Duration, Instant};
 
@@ -50,7 +53,8 @@ impl Detector {
                     self.handle_alert(&name, alert, now);
                 }
             }
-            // A new daemon contacts its own members, at its own pace.
+            // The restarted daemon lists us, so it will ping us at its own pace. Probing it now would only add to its
+            // load.
             Body::Started(id)
                 if self.peers.get(id).is_some_and(|it| it.subscription != Subscription::None) => {}
             Body::Started(id) | Body::Unobserved(id) => self.probe(id, now),
@@ -63,7 +67,8 @@ impl Detector {
             Body::DeadPeersRequest => self.send_dead_peers(from),
             Body::DeadPeers(ids) => self.handle_dead_peers(ids, now),
             Body::Forget(id) => {
-                // The sender may have noticed the death a moment before us, or be on the wrong side of a partition.
+                // The sender may have noticed the death a moment before us, or be on the wrong side of a partition. So
+                // we keep the request for a while, and only carry it out if we find the peer dead too.
                 if let Some(peer) = self.peers.get_mut(id) {
                     peer.forget_until = Some(now + self.options.timeout + GRACE_PERIOD);
                     self.forget_if_dead(id, now);
@@ -83,7 +88,8 @@ impl Detector {
         self.handle_sender(from, &message, is_answer, now);
         self.finish(now);
 
-        // Later on, two datagrams are two chances to refute a suspicion.
+        // Merge the ack and the ping only in a first contact. Later on, two datagrams are two chances to refute a
+        // suspicion.
         if self.peers.get(sender).is_some_and(|peer| !peer.is_described()) {
             self.combine_last_messages();
         }
@@ -142,7 +148,7 @@ impl Detector {
             if is_subscribed {
                 self.peers.set_subscription(header.sender, Subscription::Active);
             }
-            // Living members get our news anyway. Anyone else needs a lease.
+            // Living members get our news anyway. Anyone else, such as a watcher, gets it until its lease runs out.
             if !is_alive {
                 self.subscribers.insert(from, now);
             } else if self.local.observer == Some(header.sender) {
@@ -194,7 +200,8 @@ impl Detector {
             further.push(from);
         }
 
-        // In a first contact, the peer may list us a moment after its ack, and its ping may overtake the ack.
+        // In a first contact, the peer may list us a moment after sending its ack, and its ping may overtake that ack.
+        // The ack must not cancel the subscription that the ping has made.
         let may_be_overtaken = !ack.is_subscribed && !peer.is_described();
         let was_unreachable = peer.is_unreachable();
         let ends_probe = probe.is_some();
@@ -255,7 +262,8 @@ impl Detector {
         if has_restarted {
             self.peers.forget_observer(id);
         }
-        // A new daemon has no subscribers, and its observer is the first to notice.
+        // A restarted daemon has forgotten its subscribers, and its observer is the first to notice. Tell them, so that
+        // they subscribe again.
         if was_observer && has_restarted {
             self.send_news(Body::Started(id));
         } else if is_observer && !was_observer {

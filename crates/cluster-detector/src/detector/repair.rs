@@ -1,5 +1,8 @@
-//! Finds what the regular pings and the news miss: peers that have come back, and news that got lost. Each step takes a
-//! fixed number of messages, whatever the size of the cluster.
+//! Finds what the regular pings and the news miss: peers that have come back, and news that got lost.
+//!
+//! The regular pings only go to living peers, and news isn't acknowledged. So in every interval we ping a few peers
+//! that don't answer, and compare our [digest](crate::digest) with one peer's. Each step takes a fixed number of
+//! messages, whatever the size of the cluster. The [crate documentation](crate#terms) defines the terms.
 
 use std::time::Instant;
 
@@ -15,7 +18,7 @@ use crate::{
 };
 
 /// Maximum number of probes started by another daemon's list of dead peers. In a partial partition, neighbors never
-/// agree.
+/// agree, and would otherwise keep probing all the peers that they disagree on.
 const DISPUTED_PROBES_MAX: usize = 8;
 /// How many peers one search step covers if they wouldn't contact us by themselves. Otherwise it covers one.
 const FOREIGN_PINGS_MAX: usize = 8;
@@ -46,7 +49,8 @@ impl Detector {
         silent.extend(self.turns.unanswered.take(self.peers.unanswered(), count));
         self.ping_once(&silent, now);
 
-        // An unwatched peer is in no digest, so only a witness can reveal that we missed an alert about it.
+        // A peer that is up but doesn't answer us is in no digest, so only a witness can reveal that we missed an alert
+        // about it.
         for id in self.turns.unwatched.take(self.peers.unwatched(), 1) {
             self.requests.push(Target { id, address: None });
         }

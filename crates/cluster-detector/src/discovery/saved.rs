@@ -1,4 +1,7 @@
 //! The peers of the last day, which stand in for the seeds while none of them answers.
+//!
+//! Without them, a cluster whose seeds have been retired could never form again after a full shutdown. A saved peer may
+//! have moved to another cluster since, so each request names the seeds that it had back then. See [`Recall`].
 
 use std::{
     cmp::Reverse,

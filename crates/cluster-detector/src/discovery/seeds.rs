@@ -1,4 +1,7 @@
 //! A topology's seeds, and which of them each round tries.
+//!
+//! A seed is the address of a daemon that we ask for its members, and a *round* is one attempt at that. A round only
+//! tries a few seeds, so a long list takes turns.
 
 use std::{
     collections::BTreeSet,

@@ -1,4 +1,8 @@
 //! Discovery for one topology: asks for members, vets the candidates, and notices members that have moved away.
+//!
+//! Each *round* asks the seeds for their members. A node that they name is a *candidate* until its own daemon answers.
+//! A member that still answers, but now has other seeds, is a *stray*: it may have moved to another cluster, and is
+//! removed unless something ties it to ours in time. The [parent module](super) has the protocol and its rules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -60,7 +64,7 @@ pub struct DiscoveryOptions {
 /// Whether a living peer belongs to the cluster that the local seeds lead to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// It does, so it is saved and passed on to other daemons.
+    /// The peer belongs here, so it is saved and passed on to other daemons.
     Confirmed,
     /// It lists the local node, but is a member from before a reload changed the local seeds. Passing it on could merge
     /// two clusters.
@@ -167,8 +171,9 @@ impl Topology {
 
     pub(super) fn handle_heartbeat(&mut self, detector: &mut Detector, node: &Node, now: Instant) {
         let Some((address, topology)) = node.daemon() else { return };
-        // A fresh heartbeat makes a member by itself, and only adds the port. One with a wrong clock needs the
-        // failure detector, even in a topology that doesn't use it otherwise.
+        // A fresh heartbeat makes its node a member by itself, and only gives us the daemon's port. One whose timestamp
+        // is off may be a replay, so the failure detector has to verify it, even in a topology that doesn't use the
+        // detector otherwise.
         let id = NodeId::of(node.name());
         let known_address = detector.peers.get(id).and_then(|peer| peer.route.address());
         let is_news = known_address != Some(address) || self.strays.contains_key(&id);
@@ -186,7 +191,8 @@ impl Topology {
         }
     }
 
-    /// Whether a request is meant for the local daemon. See [`Recall`].
+    /// Whether to answer a request. One that was sent to a saved peer may have reached the wrong daemon, or one that
+    /// has moved to another cluster. See [`Recall`](crate::message::Recall).
     pub(super) fn accepts(
         &self,
         detector: &Detector,
@@ -338,7 +344,8 @@ impl Topology {
     ) -> bool {
         let Some(peer) = detector.peers.get(id) else { return false };
         if !matches!(observation, Observation::Alive(node) if !node.has_left()) {
-            // The seed may come back without its state, and then waits for us.
+            // Our seed has gone. It may come back without its state, and then can't find us, so start asking again
+            // right away.
             if self.misses == 0 && self.seeds.last.is_some_and(|(_, seed)| seed == id) {
                 self.round_at = now;
             }
@@ -390,7 +397,7 @@ impl Topology {
         );
 
         let living = Vec::from_iter(self.living(detector));
-        // The others can always find a daemon that is a seed itself.
+        // Fall back on the saved peers, unless we are a seed ourselves, in which case the others can always find us.
         if is_searching && !self.seeds.includes_local() {
             self.saved.ask(detector, &living, &request, self.rounds);
         }
@@ -417,7 +424,7 @@ impl Topology {
         let member = take_turn(living, 1, self.rounds);
         for id in member.into_iter().chain(take_turn(&strays, SAVED_PER_ROUND, self.rounds)) {
             let Some(peer) = detector.peers.get(*id) else { continue };
-            // With its own hash in the request, a stray would answer wherever it belongs now.
+            // Send a stray our hash of the seeds. If we sent its own, it would answer even from another cluster.
             let seeds =
                 if self.strays.contains_key(id) { Some(self.tag.seeds) } else { peer.seeds(self.tag) };
             if let (Some(address), Some(seeds)) = (peer.route.address(), seeds) {
@@ -514,7 +521,8 @@ impl Topology {
         moved
     }
 
-    /// Removes the candidates that have become members, and those that have not answered.
+    /// Removes and returns the candidates that have become members, haven't answered, or have waited too long to be
+    /// admitted.
     pub(super) fn take_ended_candidates(&mut self, detector: &Detector, now: Instant) -> Vec<NodeId> {
         let ended = self.candidates.extract_if(.., |id, candidate| {
             let awaits_membership = detector.peers.alive().contains(id)
@@ -525,8 +533,10 @@ impl Topology {
         ended.map(|(id, _)| id).collect()
     }
 
-    /// Returns whether a seed answers, if that has changed. It waits for the candidates, because the first status tells
-    /// the membership that its list is complete.
+    /// Returns the seeds' status if it has changed: `Ok` if a seed answers, or else why none does.
+    ///
+    /// It returns `None` while candidates are pending, because the first status tells the membership that its list is
+    /// complete.
     pub(super) fn take_status(&mut self, now: Instant) -> Option<Result<(), Reason>> {
         if self.options.seeds_id.is_none() || !self.candidates.is_empty() {
             return None;

@@ -1,8 +1,12 @@
-//! Decides when a node may be connected.
+//! Decides when a node may be connected again. This is rule 3 of the [guard](super).
 //!
-//! A connection is *stale* if it is silent although the daemon at its other end answers. That end may have
-//! closed it, and then a report of the loss will follow. So two nodes are connected only if neither of them, and
-//! none of their peers, has a stale connection.
+//! After an outage, a node may still hold a connection that the other end has closed. When it finds out, it reports the
+//! loss to its peers, and their `global` disconnects the lost node too. If it has rejoined the cluster by then, that
+//! splits healthy nodes.
+//!
+//! We call a connection *stale* if it is silent although the daemon at its other end answers, since that end may have
+//! closed it. The gate holds back each connection attempt, or *dial*, until neither of the two nodes, and none of their
+//! peers, has a stale connection.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -109,7 +113,8 @@ impl Dial {
         let peer = peers.get(NodeId::of(name));
         let is_awaited = peer.is_some_and(|peer| peer.liveness().is_none());
         match peer.filter(|peer| peer.may_be_guarded()) {
-            // An attempt that is under way when the network or the node returns would bypass the gate.
+            // Refuse for now. An attempt that was still under way when the network or the node returned would bypass
+            // the gate.
             Some(peer) if peer.is_unreachable() => {
                 return Some(Err(refusal("its machine does not answer the failure detector")));
             }
@@ -134,7 +139,8 @@ impl Dial {
                 // The other daemon hasn't answered yet.
                 (Clearance::Clear, None) => {}
             }
-            // A node that has just started has no connection. Otherwise, this dial joins two sides of an outage.
+            // A node that has just started has no connections. If both nodes have some, this dial joins two sides of an
+            // outage, and must not be let through at the deadline.
             let alone = Group::of([NodeId::of(name)].into_iter());
             self.is_new &= test.connected.is_empty() || poll.answer(name).is_none_or(|it| it.group == alone);
         }
@@ -145,9 +151,11 @@ impl Dial {
     }
 }
 
-/// Returns whether the local node may be connected.
+/// Returns what a connection test means for the gate: the local node is clear, holds a stale connection, or is
+/// connected to a node without a guard.
 pub(super) fn clearance(peers: &Peers, test: &ConnectionTest) -> Clearance {
-    // The first probe of a node that is no member begins only with its connection.
+    // Only count a node as unguarded once its first probe has ended. For a node that isn't a member, that probe only
+    // begins when it connects.
     let lacks_guard =
         |name| peers.get(NodeId::of(name)).is_some_and(|peer| peer.liveness().is_some() && !peer.is_guarded);
     if test.connected.iter().any(|name| lacks_guard(name) && !test.silent.contains(name)) {

@@ -1,8 +1,11 @@
 //! Closes Erlang connections to dead machines early, without healthy nodes losing any of theirs.
 //!
-//! A node that loses a connection reports this to all its peers, and their [`global`] disconnects the lost node
-//! too. So a node that returns after an outage splits the healthy nodes, if one of them still listens to it.
-//! Three rules prevent that:
+//! Erlang keeps a connection to a dead machine open for 45 to 75 s, and calls to it hang meanwhile. The *guard*
+//! implements `disconnect_after`, which closes it within seconds (see `docs/guides/dead-machines.md`).
+//!
+//! Simply closing it isn't safe. A node that loses a connection reports this to all its peers, and their [`global`]
+//! disconnects the lost node too. So a node that returns after an outage splits the healthy nodes, if one of them still
+//! listens to it. Three rules prevent that:
 //!
 //! 1. The remaining nodes close together, or not at all: see [`vote`].
 //! 2. Traffic does not open a lost connection. The package for Erlang sets `dist_auto_connect` for that.
@@ -97,8 +100,10 @@ impl Guard {
         self.gate.request(name, is_new && self.participation(name) != Some(Participation::Lost), deadline);
     }
 
-    /// Handles a result of the detector. If another machine has taken the address of a member, its daemon is
-    /// `stopped`, and an idle connection would keep it up. A ping ends that connection.
+    /// Handles a verdict from the detector.
+    ///
+    /// If another machine has taken a member's address, its daemon shows as `stopped`, and an idle connection would
+    /// keep the member up. So that verdict triggers a connection test, whose ping ends the dead connection.
     pub fn handle_liveness(&mut self, detector: &Detector, liveness: Liveness) {
         if liveness == Liveness::Stopped {
             self.waiting.entry(detector.id).or_insert(Request {
@@ -156,7 +161,8 @@ impl Guard {
         self.outputs.extend(self.gate.end_wait(name));
     }
 
-    /// Returns what happens to the connection of a member that does not answer, as a sentence.
+    /// Returns a sentence about what happens to the connection of a member that doesn't answer, or `None` if there is
+    /// nothing to say.
     #[must_use]
     pub fn explain(&self, detector: &Detector, name: &NodeName, now: Instant) -> Option<String> {
         self.vote.explain(&detector.peers, NodeId::of(name), now)
@@ -320,8 +326,9 @@ fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
 
 /// Whether we've heard from no daemon for so long that, by the end of a test, the outage would exceed the timeout.
 ///
-/// Without witnesses, the detector needs seconds for its results. But a node that is cut off should close before
-/// the others do: a node that has just started may connect it without the gate. Two nodes cannot hurt a third one.
+/// Without witnesses, the detector needs seconds for its verdicts. But a node that is cut off should close its
+/// connections before the others do, because a node that has just started may connect to it without passing the gate. A
+/// cluster of two is exempt, since it has no third node to hurt.
 fn is_cut_off(detector: &Detector, now: Instant) -> bool {
     let silence = now.saturating_duration_since(detector.received_at) + ping_time(detector);
     let peers = detector.peers.alive().len() + detector.peers.dead().len();

@@ -1,7 +1,8 @@
 //! Nodes that the detector watches for the guard, whatever the sources list.
 //!
-//! A vote needs each visible connection, including that of a pod that is not ready. The gate needs each node that may
-//! still hold a closed connection, even after its removal from the members.
+//! The detector normally watches only members, but the [guard](super) has to follow Erlang's connections. A vote needs
+//! every visible connection (those in `erlang:nodes()`), including one to a pod that isn't ready. The gate needs every
+//! node that may still hold a connection that we have closed, even after it has stopped being a member.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -75,7 +76,8 @@ impl Participants {
     }
 }
 
-/// Returns why a connected node can't vote. An unreachable node doesn't have to, unless its connection `is_kept`.
+/// Returns why a connected node can't vote, or `None` if it's no obstacle. An unreachable node doesn't have to vote,
+/// unless its connection `is_kept` because a vote has failed.
 pub(super) fn obstacle(name: &NodeName, peer: Option<&Peer>, is_kept: bool) -> Option<Obstacle> {
     let (code, reason, help) = match peer.and_then(|peer| Some((peer.liveness()?, peer))) {
         None | Some((Liveness::Unanswered, _)) => (

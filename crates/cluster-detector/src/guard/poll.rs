@@ -1,4 +1,7 @@
 //! One daemon's poll: its own node's test, and the other daemons' answers.
+//!
+//! Before the [guard](super) closes or opens a connection, it has the nodes involved ping their connections, and
+//! collects the results in a poll. A poll that decides on closing is a *vote*.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},

@@ -1,4 +1,5 @@
-//! Reads the handshake from an ELF file, and checks that the dynamic loader can load the file safely.
+//! Reads the [handshake](crate#terms) from an ELF file, and checks that the dynamic loader can load the file
+//! safely.
 //!
 //! The dynamic loader doesn't validate files. Given a truncated one, the process dies of SIGBUS as soon as it
 //! touches a page beyond the end. So we first check that everything the loader will read lies inside the

@@ -159,7 +159,7 @@ pub enum RejectReason {
         /// Version of this machine.
         have: GlibcVersion,
     },
-    /// The handshake is not one that the SDK writes.
+    /// The [handshake](crate#terms) is not one that the SDK writes.
     #[error("has no valid handshake: {0}")]
     InvalidHandshake(String),
     /// The target triple differs, for example musl instead of glibc.

@@ -1,4 +1,4 @@
-//! Reads the handshake from a Mach-O file, the library format on macOS.
+//! Reads the [handshake](crate#terms) from a Mach-O file, the library format on macOS.
 //!
 //! The macOS dynamic loader validates the structures that it uses, so this module checks less than `elf`.
 

@@ -1,4 +1,4 @@
-//! A plugin's name, version and exports, as read from its handshake.
+//! A plugin's name, version and exports, as read from its [handshake](crate#terms).
 
 use cluster_sdk::{
     ExportKind,

@@ -1,8 +1,10 @@
 //! Checks a plugin file without running any of its code.
 //!
-//! A file is trusted in one of two ways. [`inspect`] relies on permissions: only root and the daemon's user
-//! may be able to change the file, or any directory above it. [`inspect_content`] ignores permissions and
-//! hashes a sealed copy instead, so that the caller can compare it with a pin.
+//! Loading a plugin runs its code as the daemon's user, so we first have to know that no other user can have
+//! changed it. There are two ways to do that. [`inspect`] relies on permissions: only root and the daemon's
+//! user may be able to change the file, or any directory above it. [`inspect_content`] ignores permissions
+//! and hashes a [sealed copy](crate#terms) instead, so that the caller can compare it with a
+//! [pin](crate#terms).
 
 mod content_hash;
 mod elf;

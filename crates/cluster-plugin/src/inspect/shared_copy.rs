@@ -1,4 +1,5 @@
-//! Keeps one sealed copy of each plugin, because copies take memory and hashing them slows down a start.
+//! Keeps one [sealed copy](crate#terms) of each plugin, because copies take memory and hashing them slows
+//! down a start.
 
 use std::{
     collections::HashMap,

@@ -152,6 +152,7 @@ fn exit() -> ! {
     if group == getpid() {
         kill_process_group(group, Signal::KILL).unwrap_or_default();
     }
+    // The signal ends the process, but the compiler can't know that.
     loop {
         kill_process(getpid(), Signal::KILL).unwrap_or_default();
     }

@@ -1,8 +1,11 @@
 //! Tracks the files that a plugin process may read because its configuration names them.
 //!
-//! A Landlock rule belongs to a file rather than its path, and can't be added later. So the process has to
-//! restart when such a file appears or is replaced. Allowing the whole directory would avoid that, but expose
-//! everything else in it.
+//! The process runs in a Landlock sandbox, which only lets it open the paths that had a rule when it started.
+//! A rule belongs to a file rather than its path, and can't be added later. So the process has to restart
+//! when such a file appears or is replaced, as a rotated secret is. Allowing the whole directory would avoid
+//! that, but expose everything else in it.
+//!
+//! This module also explains a plugin's "permission denied" errors, which the sandbox may have caused.
 
 use std::{
     collections::BTreeSet,
@@ -23,7 +26,9 @@ use crate::{isolation::ProcessConfig, platform};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How many paths are polled.
 const WATCHED_MAX: usize = 256;
-/// Files that the system replaces. If a secret is below `/etc`, each file there has a rule of its own.
+/// Files that the system replaces at run time. The rule for `/etc` normally covers them. But
+/// [hiding](super::hidden_paths) a secret there leaves each file with a rule of its own, which a replacement
+/// loses.
 const RESOLVER_FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hosts", "/etc/nsswitch.conf"];
 /// The text of `EACCES`. Landlock denials look like any other, and plugins only pass on text.
 const DENIED: &str = "permission denied";

@@ -1,5 +1,7 @@
-//! Carves hidden files out of the directories that a plugin process may read. Landlock only has allow rules,
-//! so this has to list everything else.
+//! Hides files, such as the cluster secret, that lie in a directory that a plugin process may read.
+//!
+//! The Landlock sandbox only has allow rules, and allowing a directory allows everything in it. So to hide a
+//! file, we allow each of the other entries instead.
 
 use std::{fs, path::PathBuf};
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! cluster-host                                            plugin process: the same program, started again
-//! Launcher ──start──▶ Session ◀═══ socket, fd 3 ═══▶ HostProxy ◀── strategy or connector
+//! Launcher ──start──▶ session ◀═══ socket, fd 3 ═══▶ HostProxy ◀── strategy or connector
 //!                        log ◀───── pipe ────────── stdout, stderr
 //! ```
 //!
@@ -11,6 +11,8 @@
 //! plugin, using the same loader as the daemon. From there on, every call between plugin and host is one
 //! message (see `message.rs`), so neither the plugin nor the controller notices a difference. Each instance
 //! gets its own process, and so does each standalone request, such as validating a config.
+//!
+//! A *session* is the daemon's task for one process: see `RunningProcess` in `session.rs`.
 //!
 //! **This isolates faults and is not a security boundary**: see `docs/plugins/isolation.md`.
 

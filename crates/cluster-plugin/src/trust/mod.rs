@@ -1,4 +1,5 @@
-//! Decides which plugin files may be loaded once the configuration pins a plugin.
+//! Decides which plugin files may be loaded once the configuration [pins](crate#terms) a plugin: only the
+//! pinned ones, and those that shipped with this program.
 //!
 //! A hash makes the owner and the mode of a file irrelevant, because the bytes that were hashed are the bytes that are
 //! loaded. Without any pin, [`inspect`](crate::inspect()) relies on the permissions instead.
@@ -42,7 +43,8 @@ pub(crate) fn select(
     let mut selected = Vec::new();
     let mut missing = Vec::new();
     for (name, hash) in &wanted {
-        // An installed version sorts after the plugin file with the same content, and it outlasts the next upgrade.
+        // If several files have this content, take the last. An installed version (`NAME.so.HASH`) sorts
+        // after the plain plugin file, and unlike that file, it isn't replaced by the next upgrade.
         match candidates.iter().flatten().rfind(|plugin| plugin.content == Some(*hash)) {
             Some(plugin) => selected.push(plugin.clone()),
             None => missing.push((*name).clone()),

@@ -42,7 +42,8 @@ impl ShippedList {
             list.lines().any(|line| line.split(' ').next().and_then(|it| it.parse().ok()) == Some(hash))
         };
 
-        // An unprotected list only gets the blame for the files that it would have allowed.
+        // A list that others could have written allows nothing. Only report that for a file that's on it,
+        // because fixing the list's permissions wouldn't help any other.
         match open_protected(&path) {
             Err(unprotected) if File::open(&path).is_ok_and(has_hash) => Err(unprotected.at(&path)),
             opened => Ok(opened.is_ok_and(has_hash)),

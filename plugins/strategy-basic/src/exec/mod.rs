@@ -1,4 +1,4 @@
-//! Strategy `exec`: reads the nodes from the output of a command.
+//! The `exec` strategy, which reads the nodes from a command's output.
 
 #[cfg(test)]
 mod tests;
@@ -16,13 +16,13 @@ use crate::{
     poll::KnownNodes,
 };
 
-/// Limits of the option `timeout`.
+/// The allowed range for `timeout`.
 const TIMEOUT_MIN: Duration = Duration::from_millis(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
-/// Upper limit of the option `output_bytes_max`.
+/// The largest allowed `output_bytes_max`.
 const OUTPUT_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
-/// Strategy `exec`.
+/// The `exec` strategy.
 #[derive(Debug)]
 pub struct Exec {
     mapping: Mapping,
@@ -115,7 +115,7 @@ impl Exec {
         let command = Command::new(&config.command, environment).timeout(config.timeout.get());
         let output = command.output(usize::try_from(config.output_bytes_max).unwrap_or(usize::MAX)).await?;
         let program = config.command.first().map_or("", String::as_str);
-        // An empty output is ambiguous: if the first command of a pipe fails, the pipe prints nothing and
+        // Empty output is ambiguous: if the first command in a pipeline fails, the pipeline prints nothing but still
         // succeeds.
         if output.iter().all(u8::is_ascii_whitespace) {
             return Err(Reason::new(format!("{program:?} printed nothing"))

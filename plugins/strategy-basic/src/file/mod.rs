@@ -1,4 +1,4 @@
-//! Strategy `file`: reads the nodes from a file, and again after each change.
+//! The `file` strategy, which reads the nodes from a file and rereads it after every change.
 
 mod snapshot;
 #[cfg(test)]
@@ -20,17 +20,17 @@ use crate::{
     poll::report,
 };
 
-/// Time without writes after which a file that is modified in place is read. An incomplete list would be
+/// How long a file that is modified in place must go without writes before we read it. A half-written list would be
 /// wrong.
 const QUIET_PERIOD: Duration = Duration::from_millis(200);
-/// Number of such times after which the file is read even if the writes continue.
+/// How many quiet periods to wait before reading the file even though the writes continue.
 const QUIET_PERIODS_MAX: u32 = 25;
-/// Time between two checks of a file that cannot be watched.
+/// How often to poll a file that can't be watched.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Upper limit of the option `file_bytes_max`.
+/// The largest allowed `file_bytes_max`.
 const FILE_BYTES_LIMIT_MAX: u64 = 1 << 30;
 
-/// Strategy `file`.
+/// The `file` strategy.
 #[derive(Debug)]
 pub struct File;
 
@@ -88,7 +88,7 @@ impl Strategy for File {
     }
 }
 
-/// File that is read after each change.
+/// A file that is reread after every change.
 struct WatchedFile {
     path: PathBuf,
     bytes_max: u64,
@@ -99,8 +99,8 @@ impl WatchedFile {
     async fn run(&self, mapping: &Mapping, ctx: &Context) -> Result<()> {
         let mut is_watched = true;
         loop {
-            // The watch is created before each read: the path may contain new links, and no later change is
-            // missed.
+            // Set up a new watch before each read: the path may contain new symlinks, and this way we can't miss a
+            // later change.
             let path = self.path.clone();
             let watcher = spawn_blocking(move || FileWatcher::new([path])).await?;
             if std::mem::replace(&mut is_watched, watcher.is_ok())
@@ -122,8 +122,8 @@ impl WatchedFile {
         let version = read.as_ref().ok().map(|snapshot| snapshot.version);
         let nodes = read.and_then(|snapshot| {
             let nodes = parser::parse(&snapshot.bytes, mapping).map_err(|error| error.reason())?;
-            // One invalid line or item makes the complete file invalid. Its author can fix it, and the
-            // previous list stays until then.
+            // A single invalid line or item invalidates the whole file. Its author can fix it, and we keep the previous
+            // list until then.
             nodes.item_errors().map_or(Ok(nodes), Err)
         });
         match nodes {
@@ -136,7 +136,7 @@ impl WatchedFile {
         Ok(version)
     }
 
-    /// Waits until the file differs from `version`, and is complete.
+    /// Waits until the file differs from `version` and has been fully written.
     async fn wait_for_change(
         &self,
         mut watcher: Option<&mut FileWatcher>,
@@ -166,7 +166,7 @@ impl WatchedFile {
         Ok(())
     }
 
-    /// Waits until the file is no longer written to.
+    /// Waits until the writes to the file stop.
     async fn wait_until_complete(&self, watcher: Option<&FileWatcher>) -> Result<()> {
         let mut last = self.version().await?;
         for _ in 0..QUIET_PERIODS_MAX {

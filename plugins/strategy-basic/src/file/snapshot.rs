@@ -1,4 +1,4 @@
-//! Content of a file together with the version that was read.
+//! A file's contents, together with the version that was read.
 
 use std::{
     fs::{File, Metadata},
@@ -9,15 +9,15 @@ use std::{
 
 use cluster_sdk::Reason;
 
-/// Content of a file at one moment.
+/// A file's contents at one point in time.
 #[derive(Debug)]
 pub(super) struct FileSnapshot {
     pub(super) bytes: Vec<u8>,
     pub(super) version: FileVersion,
 }
 
-/// Version of a file: its identity, size and times. A change of the file changes the version, without reading
-/// the content.
+/// A file's identity, size and timestamps. Any change to the file changes these, so we can detect it without reading
+/// the contents.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileVersion {
     inode: (u64, u64),
@@ -33,7 +33,7 @@ impl FileSnapshot {
             }
             _ => Reason::new(format!("cannot read the file: {err}")),
         };
-        // Checked before the file is opened: opening a pipe would wait for its writer.
+        // Check this before opening the file, because opening a pipe would block until it has a writer.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
             return Err("not a regular file".into());
         }

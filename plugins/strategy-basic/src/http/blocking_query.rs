@@ -1,4 +1,4 @@
-//! Blocking queries of Consul and Nomad: the server delays its response until the list changes.
+//! Consul and Nomad blocking queries, where the server holds its response until the list changes.
 
 use std::time::Duration;
 
@@ -10,16 +10,15 @@ use tokio::time::Instant;
 
 use crate::options::INTERVAL_MIN;
 
-/// Longest time for which a server may delay its response.
+/// The longest that a server may hold its response.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// Position in the changes of a server.
+/// Our position in a server's sequence of changes.
 #[derive(Debug)]
 pub(super) struct BlockingQuery {
     header: String,
     wait: Duration,
-    /// Index of the last response. A failure clears the index, so that the end of the failure is detected
-    /// immediately.
+    /// The last response's index. A failure clears it, so that we notice a recovery right away instead of blocking.
     index: Option<u64>,
     next_request_at: Instant,
 }
@@ -39,7 +38,7 @@ impl BlockingQuery {
         let sent_at = Instant::now();
         let response = request.send().await?;
         self.index = Some(self.index_of(&response)?);
-        // This limits the requests if the server does not wait, or if the list changes constantly.
+        // Rate-limit the requests, in case the server doesn't block or the list changes constantly.
         self.next_request_at = sent_at + if self.index == previous { self.wait } else { INTERVAL_MIN };
         Ok(response)
     }
@@ -54,7 +53,7 @@ impl BlockingQuery {
             let reason = Reason::new(format!("the header {} is missing or is not a number", self.header));
             return Err(response.unexpected(reason.with_help("correct or remove index_header")));
         };
-        // A request with the index 0 does not wait.
+        // A request with index 0 wouldn't block.
         Ok(index.max(1))
     }
 }

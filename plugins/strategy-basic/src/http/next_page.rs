@@ -1,4 +1,4 @@
-//! Option `next`: the location of the next page.
+//! The `next` option: where to find the next page.
 
 use cluster_sdk::{
     http::Pagination,

@@ -1,4 +1,4 @@
-//! Option `token`: a bearer token from a URL or a command, which is renewed.
+//! The `token` option: a bearer token that is obtained from a URL or a command, and kept fresh.
 
 #[cfg(test)]
 mod tests;
@@ -19,11 +19,11 @@ use url::form_urlencoded;
 
 use crate::{options::command_errors, poll::FetchError};
 
-/// Time for which a token without `expires_in` is used. A command may print a cached token that expires soon.
+/// How long to use a token that has no `expires_in`. A command may print a cached token that is about to expire.
 const REUSE_DEFAULT: Duration = Duration::from_secs(60);
-/// Longest time for which a token is used, whatever its `expires_in` is.
+/// The longest that a token is used, regardless of its `expires_in`.
 const REUSE_MAX: Duration = Duration::from_secs(3600);
-/// Maximum output of the command. A [`Secret`] has the same limit.
+/// The maximum size of the command's output. A [`Secret`] has the same limit.
 const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 
 /// Source of a bearer token that expires.
@@ -45,7 +45,7 @@ pub struct TokenConfig {
     pub command: Option<Vec<String>>,
 }
 
-/// Current token and its source.
+/// The current token, and where to get the next one.
 #[derive(Debug)]
 pub(super) struct TokenSource {
     config: TokenConfig,
@@ -62,7 +62,7 @@ struct Token {
 }
 
 impl TokenConfig {
-    /// Reads the option. A string in its place is probably a token, which the derived error would show.
+    /// Deserializes the option. A string in its place is probably a token, which the derived error would reveal.
     pub(super) fn deserialize_option<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Self>, D::Error> {
@@ -102,7 +102,7 @@ impl TokenConfig {
         errors.into_iter().map(|error| error.within("token")).collect()
     }
 
-    /// Removes the headers and the socket of the API, because another server may issue the token.
+    /// Drops the API's headers and socket, because the token may come from a different server.
     fn options(&self, mut options: HttpOptions) -> HttpOptions {
         options.headers = self.headers.clone();
         options.unix_socket = None;
@@ -115,7 +115,7 @@ impl TokenSource {
         Self { client: HttpClient::new(config.options(api)), config, current: None }
     }
 
-    /// Returns the current token, unless its renewal is due.
+    /// Returns the current token, unless it's due for renewal.
     pub(super) fn current(&self, now: Instant) -> Option<Secret> {
         self.current.as_ref().filter(|token| now < token.renew_at).map(|token| token.secret.clone())
     }
@@ -126,7 +126,7 @@ impl TokenSource {
         token.expires_at.is_none_or(|end| now < end).then(|| token.secret.clone())
     }
 
-    /// Returns a new token. After a failure, the old one stays.
+    /// Fetches a new token. If that fails, the old one is kept.
     pub(super) async fn renew(&mut self, now: Instant) -> Result<Secret, FetchError> {
         match self.fetch(now).await {
             Ok(token) => Ok(self.current.insert(token).secret.clone()),
@@ -154,7 +154,7 @@ impl TokenSource {
         };
         let mut reason = error.reason();
         if let Some(status) = error.status() {
-            // The body may contain a token, or repeat a secret of the form.
+            // The body may contain a token, or echo a secret from the form.
             let method = if self.config.form.is_empty() { "GET" } else { "POST" };
             reason = reason.map_message(|_| format!("{method} {url}: {status}"));
             if !error.is_temporary() {
@@ -181,7 +181,7 @@ impl TokenSource {
 }
 
 impl Token {
-    /// Parses a bare token, or the JSON of [RFC 6749, section 5.1]. No error contains a part of the output.
+    /// Parses a bare token, or the JSON from [RFC 6749, section 5.1]. Errors never include any of the output.
     ///
     /// [RFC 6749, section 5.1]: https://www.rfc-editor.org/rfc/rfc6749#section-5.1
     fn parse(output: &[u8], requested_at: Instant) -> Result<Self, Reason> {

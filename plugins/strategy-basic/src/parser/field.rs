@@ -1,4 +1,4 @@
-//! Options that name a place in JSON: fields and ports.
+//! Options that point into JSON: fields and ports.
 
 use std::{borrow::Cow, cmp::Ordering, fmt, str::FromStr};
 
@@ -10,7 +10,7 @@ use cluster_sdk::{
 
 use super::path::{JsonPath, PathError};
 
-/// Field that is the complete item, if the item is a string or a line.
+/// The field that stands for the whole item, if the item is a string or a line.
 const ITEM: &str = "value";
 
 /// JSONPath within an item, such as `Node.Address` or `$['private-ip']`. Fields are compared by their text.
@@ -113,7 +113,7 @@ pub(super) fn text(value: &Value) -> Option<Cow<'_, str>> {
 
 cluster_sdk::string_option!(Field, "minLength": 1);
 
-/// Returns the type of a JSON value for error messages.
+/// Names a JSON value's type, for error messages.
 pub(super) fn type_name(value: Option<&Value>) -> &'static str {
     match value {
         None => "nothing",

@@ -1,4 +1,4 @@
-//! Parser for one item of a JSON list.
+//! Parses one item of a JSON list.
 
 use std::borrow::Cow;
 
@@ -9,10 +9,10 @@ use super::{
     mapping::Mapping,
 };
 
-/// Allowed keys of an item if no option maps its fields.
+/// The keys that an item may have if no option maps its fields.
 const KEYS: [&str; 5] = ["name", "address", "addresses", "attributes", "ready"];
 
-/// Error of an item that is not a valid node. The other items are still used.
+/// Why an item isn't a valid node. The other items are still used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ItemError {
     /// The item is neither a string nor an object.
@@ -24,16 +24,16 @@ pub(crate) enum ItemError {
     /// There is no name, and no template for it.
     #[error("the key \"name\" is missing")]
     NoName,
-    /// A key is unknown. It may be misspelled.
+    /// A key is unknown, and possibly misspelled.
     #[error("unknown key {0:?}")]
     UnknownKey(String),
-    /// A field has a wrong type.
+    /// A field has the wrong type.
     #[error("{0}: expected {2}, found {1}")]
     Field(String, &'static str, &'static str),
-    /// A field is missing that an option requires.
+    /// A field that an option requires is missing.
     #[error("no value for `{field}`, which the option {option} requires")]
     Missing { field: String, option: &'static str },
-    /// The value of a field is not a port.
+    /// A field's value isn't a valid port.
     #[error("{0}: {1} is not a port from 1 to 65535")]
     Port(String, String),
     /// The node exceeds a limit.
@@ -57,7 +57,7 @@ impl ItemError {
     }
 }
 
-/// Returns the node of an item. An error contains the name of the node, if the item has one.
+/// Converts an item to a node. The error includes the node's name, if the item has one.
 pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<NodeName>, ItemError)> {
     let name = name(item, mapping).map_err(|error| (None, error))?;
     describe(Node::new(name.clone()), item, mapping).map_err(|error| (Some(name), error))
@@ -84,7 +84,7 @@ fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
     Ok(NodeName::try_new(name).map_err(UnnamedError::from)?)
 }
 
-/// Adds the addresses, the readiness and the attributes of an item to its node.
+/// Adds an item's addresses, readiness and attributes to its node.
 fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, ItemError> {
     check_keys(item, mapping)?;
     let mut addresses = addresses(item, mapping)?;
@@ -105,8 +105,8 @@ fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, Ite
     checked(&node.with_attributes(attributes))
 }
 
-/// Rejects unknown keys if no option maps the fields, because a misspelled key would have no effect. With
-/// such options, the format is defined by a third party.
+/// Rejects unknown keys, because a misspelled key would silently have no effect. This is skipped if an option maps the
+/// fields, since the format is then defined by a third party.
 fn check_keys(item: &Value, mapping: &Mapping) -> Result<(), ItemError> {
     let Mapping { select: _, name, addresses, port, attributes, ready } = mapping;
     let has_port_field = matches!(port, Some(Port::Field(_)));
@@ -229,7 +229,7 @@ fn wrong(name: &str, value: &Value, form: &'static str) -> ItemError {
     ItemError::Field(name.to_owned(), type_name(Some(value)), form)
 }
 
-/// Returns an error if the node exceeds a limit. Otherwise, the daemon would reject the complete report.
+/// Returns an error if the node exceeds a limit, which would make the daemon reject the whole report.
 fn checked(node: &Node) -> Result<Node, ItemError> {
     Ok(Node::from_entry_bytes(node.name().clone(), node.entry_bytes())?)
 }

@@ -1,11 +1,12 @@
-//! Parser for the format with one name per line.
+//! Parses the format with one name per line.
 
 use cluster_sdk::serde_json::Value;
 
 use super::{Mapping, ParseError, ParsedNodes, item};
 
-/// Parses one name per line. Blank lines and comments are skipped. A `#` starts a comment at the beginning of
-/// a word. One invalid line makes the complete text invalid: the text may be something other than a list.
+/// Parses one name per line, skipping blank lines and comments. A `#` at the start of a word begins a comment.
+///
+/// A single invalid line invalidates the whole text, since it may not be a list at all.
 pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let mut found = ParsedNodes::default();
     for (index, line) in text.lines().enumerate() {

@@ -1,4 +1,4 @@
-//! Options that select the fields of an item.
+//! The options that select an item's fields.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::{
     template::FieldTemplate,
 };
 
-/// Mapping of the fields of an item to a node. A missing option has the default of the config.
+/// How an item's fields map to a node. An unset option has the default that the config documents.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Mapping {
     pub(crate) select: Option<Selection>,

@@ -1,4 +1,4 @@
-//! Parser for lists of nodes: JSON, or one name per line.
+//! Parses node lists, either as JSON or with one name per line.
 //!
 //! ```text
 //!  lines                         JSON
@@ -33,7 +33,7 @@ pub use self::{
     template::FieldTemplate,
 };
 
-/// Maximum number of item errors that are reported in full.
+/// The maximum number of item errors to report in full.
 const ITEM_ERRORS_MAX: usize = 3;
 
 /// JSON pointers at which well-known APIs announce another page.
@@ -56,10 +56,10 @@ const NEXT_PAGE_KEYS: [&str; 17] = [
     "/nextCursor",
     "/has_more", // Stripe
 ];
-/// Objects in which APIs wrap their result, or the data about its pages.
+/// Objects in which APIs wrap their result or its pagination data.
 const ENVELOPES: [&str; 5] = ["", "/data", "/result", "/meta", "/pagination"];
 
-/// Parsed nodes of one document, or of several pages.
+/// The nodes parsed from one document or from several pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ParsedNodes {
     nodes: Vec<Node>,
@@ -67,43 +67,43 @@ pub(crate) struct ParsedNodes {
     pub(crate) is_partial: bool,
     /// Whether the items are the values of an object, rather than a list.
     pub(crate) is_keyed: bool,
-    /// Key with which the last page announces another page.
+    /// The key with which the last page announces another one.
     pub(crate) next_page: Option<String>,
     /// A problem that didn't keep the list from being read.
     pub(crate) warning: Option<Reason>,
-    /// Nodes of invalid items that have a name: as they were last reported, or else not ready.
+    /// The nodes for invalid items that do have a name. Each is as last reported, or else not ready.
     invalid: Vec<Node>,
-    /// Errors of the first invalid items.
+    /// The errors for the first few invalid items.
     item_errors: Vec<Reason>,
     item_error_count: usize,
-    /// Fields of the options `addresses` and `attributes`, and whether any item has them.
+    /// The fields named in `addresses` and `attributes`, and whether any item has them.
     fields: BTreeMap<String, bool>,
 }
 
-/// Error of a list that cannot be parsed at all.
+/// Why a list can't be parsed at all.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ParseError {
     /// The content is not UTF-8.
     #[error("line {0} is not UTF-8")]
     NotUtf8(usize),
-    /// A line is not the name of a node.
+    /// A line isn't a node name.
     #[error("line {line}: {error}")]
     Line {
-        /// Number of the line, starting at 1.
+        /// The 1-based line number.
         line: usize,
-        /// Error of its node.
+        /// What is wrong with its node.
         error: ItemError,
     },
-    /// The content begins like JSON, but is invalid.
+    /// The content starts like JSON, but isn't valid JSON.
     #[error("invalid JSON: {0}")]
     Json(#[from] serde_json::Error),
-    /// The list of the items is missing.
+    /// The list of items is missing.
     #[error("expected a list for {0:?}, found {1}")]
     NoList(String, &'static str),
     /// A page has an object where the earlier ones had a list.
     #[error("expected a list as on the earlier pages, found an object")]
     ChangedShape,
-    /// The key `partial` has a wrong type.
+    /// The `partial` key has the wrong type.
     #[error("partial: expected a boolean, found {0}")]
     Partial(&'static str),
 }
@@ -122,10 +122,9 @@ impl ParseError {
 }
 
 impl ParsedNodes {
-    /// Adds the nodes of another page.
+    /// Adds the nodes from another page.
     pub(crate) fn extend(&mut self, mut page: Self) {
-        // A new node moves others to the next page, so two pages can have the same node. This is not a
-        // conflict.
+        // A new node pushes others onto the next page, so the same node can appear on two pages. That isn't a conflict.
         let last: HashSet<_> = self.nodes.iter().rev().take(page.nodes.len()).collect();
         page.nodes.retain(|node| !last.contains(node));
         for (field, is_found) in page.fields {
@@ -141,11 +140,11 @@ impl ParsedNodes {
         self.item_errors.extend(page.item_errors.into_iter().take(room));
     }
 
-    /// Adds the nodes of the pages that failed: those after the last known node in the previous list.
+    /// Fills in the pages that failed, using the nodes that came after the last known one in the previous list.
     ///
-    /// A new node moves others to the next page, so a missing node can be on a page that failed. But if a
-    /// node that followed it is still listed, the missing node has left. If the order has changed, nothing is
-    /// known, and the list is partial.
+    /// A new node pushes others onto the next page, so a missing node may be on a page that failed. But if a node that
+    /// came after it is still listed, the missing node has left. If the order has changed, we can't tell, so the list
+    /// is partial.
     pub(crate) fn add_failed_pages(&mut self, previous: &Self) {
         let previous: Vec<_> = previous.nodes.iter().chain(&previous.invalid).collect();
         let positions: HashMap<_, _> =
@@ -162,7 +161,7 @@ impl ParsedNodes {
         }
     }
 
-    /// Gives the nodes of invalid items their previous description, so that their members do not change.
+    /// Restores the previous description of each invalid item's node, so that its member doesn't change.
     pub(crate) fn keep_invalid(&mut self, previous: &Self) {
         if self.invalid.is_empty() {
             return;
@@ -212,7 +211,7 @@ impl ParsedNodes {
         }
     }
 
-    /// Returns the errors of all items that are not valid nodes.
+    /// Combines the errors of all items that aren't valid nodes.
     pub(crate) fn item_errors(&self) -> Option<Reason> {
         let reason = Reason::join(self.item_errors.iter().cloned())?;
         let more = self.item_error_count.saturating_sub(self.item_errors.len());
@@ -228,22 +227,21 @@ impl ParsedNodes {
         self.nodes.is_empty() && (self.is_partial || self.item_error_count > 0)
     }
 
-    /// Converts the nodes to a discovery result. An invalid item keeps its node, and does not delay the
-    /// removal of others.
+    /// Converts the nodes to a discovery result. An invalid item keeps its node without delaying other removals.
     pub(crate) fn into_view(self) -> View {
         let nodes = self.nodes.into_iter().chain(self.invalid);
         if self.is_partial { View::partial(nodes) } else { View::complete(nodes) }
     }
 }
 
-/// Parses the only page of a list. If the page announces another page, the list is partial.
+/// Parses a single-page list. If it announces another page, the list is partial.
 pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let mut found = parse_page(bytes, mapping)?;
     found.is_partial |= found.next_page.is_some();
     Ok(found)
 }
 
-/// Parses JSON or one name per line. The first character decides, unless the option `select` requires JSON.
+/// Parses JSON or one name per line. The first character decides which, unless `select` requires JSON.
 pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let text = str::from_utf8(bytes).map_err(|err| {
         let before = bytes.get(..err.valid_up_to()).unwrap_or_default();
@@ -262,7 +260,7 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
     let is_partial = match document.get("partial") {
         Some(Value::Bool(is_partial)) => *is_partial,
         None | Some(Value::Null) => false,
-        // The key may have another meaning in the format of a third party.
+        // The key may mean something else in a third party's format.
         Some(_) if mapping.select.is_some() => false,
         other => return Err(ParseError::Partial(type_name(other))),
     };
@@ -288,7 +286,7 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
     Ok(found)
 }
 
-/// Returns the items of a document. A missing list is an error, because an empty list would remove all nodes.
+/// Returns a document's items. A missing list is an error, because treating it as empty would remove every node.
 fn items<'a>(document: &'a Value, mapping: &Mapping) -> Result<Vec<&'a Value>, ParseError> {
     let Some(Selection(path)) = &mapping.select else {
         return match if document.is_array() { Some(document) } else { document.get("nodes") } {

@@ -1,4 +1,4 @@
-//! JSONPath queries ([RFC 9535](https://www.rfc-editor.org/rfc/rfc9535)), and the option `select`.
+//! JSONPath queries ([RFC 9535](https://www.rfc-editor.org/rfc/rfc9535)), and the `select` option.
 
 use std::str::FromStr;
 
@@ -11,14 +11,14 @@ use jsonpath_rust::{
     query::js_path_process,
 };
 
-/// Maximum length of a query. A filter with a hundred tags fits.
+/// The maximum length of a query. It's enough for a filter with a hundred tags.
 const PATH_BYTES_MAX: usize = 4096;
 
 /// JSONPath that selects the items of a document, such as `$.servers[*]`.
 #[derive(Debug, Clone)]
 pub struct Selection(pub(super) JsonPath);
 
-/// Error of an option with a JSONPath.
+/// Why a JSONPath option is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PathError {
@@ -28,25 +28,24 @@ pub enum PathError {
          \"$['private-ip']\" or \"$.servers[?@.role == 'web']\""
     )]
     Syntax(String),
-    /// The query exceeds the limit.
+    /// The query is too long.
     #[error("the JSONPath has more than {PATH_BYTES_MAX} bytes; write a shorter filter")]
     TooLong,
-    /// A selection has only names and indexes.
+    /// A selection consists only of names and indexes, so it matches at most one value.
     #[error("{0:?} selects only one value; to select the items of a list, write \"{0}[*]\"")]
     Singular(String),
 }
 
-/// Parsed query. The `$.` at its beginning is optional.
+/// A parsed query. The leading `$.` is optional.
 ///
-/// A query returns nothing both for an empty list and for a missing key. Two prefixes of the query
-/// distinguish these cases.
+/// A query returns nothing for both an empty list and a missing key. Two of its prefixes tell these cases apart.
 #[derive(Debug, Clone)]
 pub(super) struct JsonPath {
     text: String,
     query: JpQuery,
-    /// Names and indexes at the beginning: `$.a` of `$.a[*].b`.
+    /// The leading names and indexes: `$.a` for `$.a[*].b`.
     list: JpQuery,
-    /// Query without the names and indexes at the end: `$.a[*]` of `$.a[*].b`.
+    /// The query without its trailing names and indexes: `$.a[*]` for `$.a[*].b`.
     items: JpQuery,
 }
 
@@ -73,7 +72,7 @@ impl JsonPath {
 
     /// Returns the selected values, or `None` if the list is missing or one of its items has no value.
     pub(super) fn required_values<'a>(&self, root: &'a Value) -> Option<Vec<&'a Value>> {
-        // Servers that are written in Go return null for an empty list.
+        // Servers written in Go return null for an empty list.
         let is_list = matches!(self.list(root)?, Value::Array(_) | Value::Object(_) | Value::Null);
         let values = self.values(root);
         let is_complete =
@@ -100,7 +99,7 @@ impl FromStr for JsonPath {
         }
         // Without a root, `.a` is invalid. With `$.`, it would search all descendants.
         let root = if text.starts_with(['$', '.']) { "" } else { "$." };
-        // The error of the parser has several lines, and names rules of its grammar.
+        // The parser's error spans several lines and names its grammar rules, so it's no use to an operator.
         let query = parse_json_path(&format!("{root}{text}"));
         let query = query.map_err(|_rules| PathError::Syntax(text.to_owned()))?;
         let list = query.segments.iter().take_while(|segment| is_singular(segment)).cloned().collect();
@@ -118,6 +117,6 @@ fn is_singular(segment: &Segment) -> bool {
 }
 
 fn evaluate<'a>(query: &JpQuery, root: &'a Value) -> Vec<&'a Value> {
-    // The evaluation of a valid query cannot fail (RFC 9535, section 2.1).
+    // Evaluating a valid query can't fail (RFC 9535, section 2.1).
     js_path_process(query, root).unwrap_or_default().into_iter().map(|found| found.val).collect()
 }

@@ -1,4 +1,4 @@
-//! Option `ready`: the values that the fields of a ready node have.
+//! The `ready` option: the field values that make a node ready.
 
 use std::borrow::Cow;
 

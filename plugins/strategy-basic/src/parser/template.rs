@@ -1,4 +1,4 @@
-//! Option `name_template`: the name of a node, from the fields of an item.
+//! The `name_template` option, which builds a node's name from an item's fields.
 
 use std::{borrow::Cow, str::FromStr};
 
@@ -13,7 +13,7 @@ pub struct FieldTemplate {
     fields: Vec<Field>,
 }
 
-/// Values of an item for the placeholders of a template.
+/// Supplies an item's values for a template's placeholders.
 struct ItemValues<'a> {
     item: &'a Value,
     fields: &'a [Field],

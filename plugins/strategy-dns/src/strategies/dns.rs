@@ -1,4 +1,4 @@
-//! Strategy `dns`: each address of a DNS name is a node.
+//! The `dns` strategy, in which each of a DNS name's addresses is a node.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::{
     query::{self, Query},
 };
 
-/// Strategy `dns`.
+/// The `dns` strategy.
 #[derive(Debug)]
 pub struct Dns(Poller);
 

@@ -1,4 +1,4 @@
-//! Strategy `kubernetes_dns`: each pod of a headless Service is a node, named after its address.
+//! The `kubernetes_dns` strategy, in which each pod of a headless Service is a node named after its address.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     query::Query,
 };
 
-/// Strategy `kubernetes_dns`.
+/// The `kubernetes_dns` strategy.
 #[derive(Debug)]
 pub struct KubernetesDns(Poller);
 

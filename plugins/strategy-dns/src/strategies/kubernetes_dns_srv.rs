@@ -1,4 +1,4 @@
-//! Strategy `kubernetes_dns_srv`: each pod of a headless Service is a node, named after its host name.
+//! The `kubernetes_dns_srv` strategy, in which each pod of a headless Service is a node named after its hostname.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     query::Query,
 };
 
-/// Strategy `kubernetes_dns_srv`.
+/// The `kubernetes_dns_srv` strategy.
 #[derive(Debug)]
 pub struct KubernetesDnsSrv(Poller);
 

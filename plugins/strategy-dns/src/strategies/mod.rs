@@ -1,4 +1,4 @@
-//! The three strategies. They differ in the names that they look up, and in the names of the nodes.
+//! The three strategies. They differ in which names they look up, and in how they name the nodes.
 
 mod dns;
 mod kubernetes_dns;

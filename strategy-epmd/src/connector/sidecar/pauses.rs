@@ -1,8 +1,9 @@
-//! Keeps a paused node from splitting the healthy nodes.
+//! Delays connections to a node that may have just been paused, so that it can't split the healthy nodes.
 //!
-//! When a node resumes after a pause, it finds its connections closed and reports each loss to every node it
-//! is connected to. If it has already reconnected, those reports make `global` disconnect the healthy nodes
-//! from each other. So we connect two nodes only once both respond and have had time to send their reports.
+//! With `prevent_overlapping_partitions`, a node reports each connection that it loses to its peers, and
+//! their `global` disconnects the lost node too. A node that resumes after a long pause finds all its
+//! connections closed. If it has already reconnected when it reports that, the healthy nodes disconnect from
+//! each other. So we connect two nodes only once both respond, and have had time to send their reports.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,7 +20,7 @@ const SUSPECTS_MAX: usize = 10_000;
 /// Signs that nodes were paused.
 #[derive(Debug, Default)]
 pub(super) struct Pauses {
-    /// Nodes whose connection was lost, or whose last probe got no answer.
+    /// Nodes that may have been paused: their connection was lost, or their last probe got no answer.
     suspects: BTreeSet<NodeName>,
     /// When we last reattached to the local node without it having restarted.
     pub(super) local_continued: Option<Instant>,

@@ -254,7 +254,8 @@ impl BeamSession {
         Ok(())
     }
 
-    /// Requests a complete list of the connections.
+    /// Asks the BEAM node for its connections, and returns them, except for hidden nodes that we didn't ask
+    /// it to connect to.
     pub(super) async fn list(&self) -> Result<Vec<NodeName>, RpcError> {
         let list_received = self.list_received.notified();
         self.request_list()?;
@@ -326,7 +327,7 @@ impl BeamSession {
             return Err(reason_with_names(&error, &self.info.dialer, node, is_known).await);
         }
 
-        // The wait is only needed where `global` reacts to lost connections.
+        // Unless `global` reacts to lost connections, a resumed node's reports do no harm, so don't wait.
         if self.disconnect_risk().is_some() {
             // A paused local node would queue our request, and connect the moment it resumes.
             let local = self.rpc.call("erlang", "node", vec![], PROBE_TIMEOUT).await;
@@ -392,7 +393,8 @@ impl BeamSession {
         }
     }
 
-    /// Declines to disconnect a node, for the given reason.
+    /// Declines to disconnect a node. Returns `Retained` with the given reason, or `Done` if it isn't
+    /// connected anyway.
     pub(super) fn keep(&self, node: &NodeName, reason: &str) -> Outcome {
         let mut nodes = self.nodes.borrow_mut();
         nodes.cancel_request(node);

@@ -1,4 +1,4 @@
-//! Checks the name of a new strategy or connector.
+//! Validates the name of a new strategy or connector.
 
 use std::{fmt, str::FromStr};
 
@@ -8,7 +8,7 @@ const NAME_CHARS_MAX: usize = 48;
 /// Prefixes that the command adds to the crate's name.
 const PREFIXES: [&str; 4] = ["strategy-", "strategy_", "connector-", "connector_"];
 
-/// The name of a strategy or connector, from which the names of the crate and the Rust type are derived.
+/// A strategy or connector name, from which the crate name and the Rust type name are derived.
 #[derive(Debug, Clone)]
 pub(super) struct PluginName(String);
 
@@ -17,7 +17,7 @@ impl PluginName {
         &self.0
     }
 
-    /// Returns the name of the Rust type: `MyCloud` for `my-cloud`.
+    /// Returns the Rust type name: `MyCloud` for `my-cloud`.
     pub(super) fn type_name(&self) -> String {
         self.0
             .split(['-', '_'])

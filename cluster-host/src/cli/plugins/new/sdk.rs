@@ -1,4 +1,4 @@
-//! Selects the version or the source directory of `cluster-sdk` for a new plugin.
+//! Chooses which `cluster-sdk` a new plugin depends on: a published version or a source directory.
 
 use std::{
     fs,
@@ -8,16 +8,16 @@ use std::{
 
 const CRATE: &str = "cluster-sdk";
 
-/// Source of the dependency `cluster-sdk`.
+/// Where the `cluster-sdk` dependency comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Sdk {
-    /// Directory of the crate.
+    /// The crate's directory.
     Path(PathBuf),
-    /// Version on crates.io.
+    /// A version on crates.io.
     Version(String),
 }
 
-/// The string is neither a directory with `cluster-sdk` nor a version.
+/// The string is neither a directory containing `cluster-sdk` nor a version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum SdkError {
     #[error(
@@ -29,12 +29,12 @@ pub(super) enum SdkError {
 }
 
 impl Sdk {
-    /// Returns the version of this program.
+    /// Returns the SDK with the same version as this program.
     pub(super) fn of_this_version() -> Self {
         Self::Version(env!("CARGO_PKG_VERSION").to_owned())
     }
 
-    /// Returns the SDK of the checkout that contains a directory. The directory must exist.
+    /// Returns the SDK from the checkout that contains `directory`, which must exist.
     pub(super) fn of_checkout_around(directory: &Path) -> Option<Self> {
         directory.canonicalize().ok()?.ancestors().find_map(Self::at)
     }
@@ -47,7 +47,7 @@ impl Sdk {
         }
     }
 
-    /// Returns the `Cargo.lock` of the checkout.
+    /// Returns the checkout's `Cargo.lock`.
     pub(super) fn lock(&self) -> Option<Vec<u8>> {
         match self {
             Self::Path(path) => fs::read(path.join("../../Cargo.lock")).ok(),

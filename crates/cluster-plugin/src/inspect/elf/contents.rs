@@ -1,4 +1,5 @@
-//! Reads a plugin's symbol, handshake and requirements from an ELF file that has passed the checks.
+//! Reads a plugin's symbol, [handshake](crate#terms) and requirements from an ELF file that has passed the
+//! checks.
 
 use std::ops::Range;
 
@@ -86,7 +87,8 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         Ok(newest)
     }
 
-    /// Returns the bytes at the symbol, provided that loading the library won't change them.
+    /// Returns the handshake at the symbol's address. It's an error if loading the library would change those
+    /// bytes, because we would then have checked different ones.
     pub(super) fn handshake(&self, address: u64) -> Result<[u8; HANDSHAKE_BYTES], RejectReason> {
         let invalid = |message: &str| RejectReason::InvalidHandshake(message.to_owned());
         let range = self
