@@ -7,9 +7,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     discovery::TopologySpec,
-    member::{Member, Origins},
+    member::{Member, MemberTopology, Origins},
     name::TopologyName,
-    node::Node,
+    node::{Node, Readiness},
 };
 
 /// Works out what to save for a member, given its list entries and its heartbeats' addresses. Returns `None` if
@@ -54,9 +54,11 @@ pub(super) fn listed_local(member: &Member) -> Node {
 /// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.
 ///
 /// The topology may have another strategy now. So its configuration decides only if the member has one origin.
-pub(super) fn reported(member: &Member, topology: &TopologySpec) -> (Node, bool) {
+pub(super) fn reported(member: &Member, saved: &MemberTopology, topology: &TopologySpec) -> (Node, bool) {
     let Some(origins) = &member.evidence.origins else {
-        return (node(member, &member.addresses, |_| true), topology.has_heartbeats);
+        // Only a list gives a topology another readiness, which a heartbeat would lose.
+        let is_heartbeat = topology.has_heartbeats && saved.readiness == Readiness::Ready;
+        return (node(member, &member.addresses, |_| true), is_heartbeat);
     };
     if let Some(addresses) = origins.heartbeat_addresses.get(&topology.name) {
         return (node(member, addresses, |key| is_own(origins, key)), true);

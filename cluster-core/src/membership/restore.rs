@@ -62,7 +62,7 @@ impl Membership {
         let mut is_listed = true;
         for report in member.topologies.iter() {
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
-            let (node, is_heartbeat) = origins::reported(member, &topology.spec);
+            let (node, is_heartbeat) = origins::reported(member, report, &topology.spec);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
             if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {

@@ -7,7 +7,7 @@ use super::{
     script::{Op, name, topology},
     world::World,
 };
-use crate::Liveness;
+use crate::{Liveness, MemberState};
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -79,6 +79,26 @@ fn a_restart_with_other_strategies_keeps_the_addresses_and_attributes() {
             let after = &world.membership.members[&name("a")];
             assert_eq!(after.addresses, before.addresses, "{}", world.output);
             assert_eq!(after.attributes, before.attributes, "{}", world.output);
+        }
+    }
+}
+
+#[test]
+fn a_restart_with_another_kind_of_strategy_keeps_the_state() {
+    for (node, state) in
+        [("a", MemberState::Up), ("a!", MemberState::Leaving), ("a?", MemberState::Discovered)]
+    {
+        for had_heartbeats in [false, true] {
+            let mut world = World::new();
+            world.run(&topology("t", None));
+            world.run(&Op::Heartbeats("t", had_heartbeats));
+            world.run(&Op::Partial("t", node.into(), None));
+            world.run(&Op::Heartbeats("t", !had_heartbeats));
+
+            for _ in 0..2 {
+                world.run(&Op::Restart(&[]));
+                assert_eq!(world.membership.members[&name("a")].state, state, "{}", world.output);
+            }
         }
     }
 }
