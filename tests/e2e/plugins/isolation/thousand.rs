@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use test_support::slope;
 
-use super::{check_steady, children, faults::broken, start};
+use super::{check_steady, children, faults::broken, start, start_with};
 
 /// Faults that end a plugin process. Without isolation, they would end or block the daemon.
 const FAULTS: [&str; 16] = [
@@ -32,9 +32,9 @@ const TOPOLOGIES: usize = 208;
 const RESTARTS: u64 = 4;
 /// Maximum growth of the daemon's memory per fault, in KiB.
 const GROWTH_KIB_MAX: f64 = 4.0;
-/// Largest single rise of the daemon's memory that isn't counted as a leak, in KiB. We have seen one of 5 MiB on a
-/// busy machine, and don't know its cause yet.
-const RISE_KIB_MAX: u64 = 8 * 1024;
+/// Largest single rise of the daemon's memory that isn't counted as a leak, in KiB. Every 30 s, the daemon parses its
+/// config file to look for restart risks. That takes 2.5 MiB for this file, which the allocator keeps for next time.
+const RISE_KIB_MAX: u64 = 4 * 1024;
 
 /// A thousand faults of sixteen kinds leave no process, no descriptor and no memory behind. Each topology is
 /// restarted as often as its limit allows, and other topologies are not affected.
@@ -52,7 +52,9 @@ fn soak_a_thousand_faults_leave_nothing_behind() {
         let fault = FAULTS[number % FAULTS.len()];
         broken(&format!("{fault}{number}"), fault, "", &opts)
     });
-    let host = start(&topologies.collect::<String>());
+    // By default, glibc gives each thread its own arena, and the rise recurs whenever another thread does the parsing.
+    let host = start_with(&topologies.collect::<String>(), &[("MALLOC_ARENA_MAX", "1")]);
+
     let mut memory = Vec::new();
     let mut faults = 0;
     while faults < TOPOLOGIES as u64 * (RESTARTS + 1) {
