@@ -24,7 +24,7 @@ enum DampingState {
     #[default]
     Off,
     /// The member has flapped, and hasn't answered since. An answer leads to `Answering`, or to `Off` after a long
-    /// outage or past the `limit`. That is the latest time for its release, which its first answer sets.
+    /// outage or past the `limit`. The first answer sets `limit`, the latest time for the release.
     Unreachable { limit: Option<Instant> },
     /// The member answers again, but stays down. A loss leads back to `Unreachable`, and reaching `until` to `Due`.
     Answering { until: Instant, limit: Instant },

@@ -53,7 +53,8 @@ pub(super) fn listed_local(member: &Member) -> Node {
 
 /// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.
 ///
-/// The topology may have another strategy now. So its configuration decides only if the member has one origin.
+/// The topology may have another strategy now. So its configuration decides only if the member has one origin,
+/// and was ready there.
 pub(super) fn reported(member: &Member, saved: &MemberTopology, topology: &TopologySpec) -> (Node, bool) {
     let Some(origins) = &member.evidence.origins else {
         // Only a list gives a topology another readiness, which a heartbeat would lose.

@@ -186,7 +186,7 @@ impl Controller {
         }
 
         self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
-        // For a connector, `Restart` means that a successor follows in this daemon, which is no longer the case.
+        // Connectors are always told `Leave`, because `Restart` would promise them a successor in this daemon.
         self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
         self.events.close().await;
         self.hooks.stop().await;
@@ -378,8 +378,8 @@ impl Controller {
     fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent) {
         let now = clock::now();
         match (id, event) {
-            // A strategy reports `Starting` if only its counters have changed. The other two events only make
-            // sense for connectors.
+            // Counters travel with the health, so `Starting` only means that a strategy has counted something before
+            // it had a health to report. The other two events only make sense for connectors.
             (
                 InstanceId::Strategy(_),
                 InstanceEvent::Health(Health::Starting, _)

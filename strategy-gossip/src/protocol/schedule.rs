@@ -95,8 +95,8 @@ impl Schedule {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
         let is_rare = is_monitored && self.is_settled();
 
-        // Monitored heartbeats use the last quarter of the interval, to save traffic. When they turn rare or
-        // frequent, one wait is fully random, which spreads the nodes out.
+        // Monitored heartbeats use the last quarter of the interval, to save traffic. When `is_rare` has just
+        // changed, one wait is fully random, which spreads the nodes out.
         let least_ms =
             if is_monitored && is_rare == self.was_rare { interval_ms - interval_ms / 4 } else { 1 };
         let mut next = || now + Duration::from_millis(random.u64(least_ms..=interval_ms));

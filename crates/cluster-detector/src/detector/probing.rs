@@ -63,6 +63,7 @@ impl Detector {
 
     /// Ends the current round of all probes, and starts the next one.
     pub(super) fn run_round(&mut self, now: Instant) {
+        // The usual length of a round, and the number of rounds after which a suspect's grace period is over.
         let usual = self.options.timeout / ROUNDS;
         let grace_rounds = GRACE_PERIOD.as_micros() / usual.as_micros().max(1);
         let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
@@ -174,7 +175,7 @@ impl Detector {
         let plan = probe.plan(round, peer, shares_machine);
 
         // While other new peers' first acks keep arriving, this peer's is probably queued behind them, and another ping
-        // would only add to the load.
+        // would only add to the load. The clamp keeps a steady stream of newcomers from delaying that ping forever.
         let progress_at = self.newcomer_at.clamp(probe.sent_at, probe.sent_at + 2 * self.options.timeout);
         let is_early = now < progress_at + self.budget.retry_time(self.options.timeout);
         if let Some(plan) = plan {
@@ -224,7 +225,8 @@ impl Detector {
             let address = (peer.was_answering() && !probe.verifies_alert()).then_some(address);
             self.requests.push(Target { id, address });
         } else if round.has_witnesses && !matches!(probe.purpose, Purpose::Contact(_)) {
-            // In a cluster of two, further direct pings replace the witnesses.
+            // In a cluster of two, further direct pings replace the witnesses. There is nobody to send a nack, so we
+            // count one ourselves.
             destinations.extend([address; WITNESSES]);
             probe.handle_nack(now, 0);
         }

@@ -116,7 +116,7 @@ impl Vote {
         self.unreachable.iter().filter(move |(_, node)| node.is_overdue(now)).map(|(id, _)| *id)
     }
 
-    /// Returns the ballot of the local node.
+    /// Casts and returns the local node's ballot. It also notes which overdue connections turn out not to exist.
     pub(super) fn ballot(&mut self, detector: &Detector, test: &ConnectionTest, now: Instant) -> Ballot {
         for node in self.unreachable.values_mut() {
             if node.is_overdue(now) && !test.connected.contains(&node.name) {
@@ -124,8 +124,8 @@ impl Vote {
             }
         }
 
-        // While a node without a guard is connected, our gate lets every dial through, so rule 3 wouldn't hold after
-        // the closing. We therefore veto it, even if the leader believes that this node has a guard.
+        // While a node without a guard is connected, `gate.rs` lets every dial through, so nothing would delay a
+        // reconnect after the closing. We therefore veto it, even if the leader believes that this node has a guard.
         let has_veto = self.outsider(&detector.peers, test, now).is_some();
         let is_closing = |name: &NodeName| {
             !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()

@@ -101,6 +101,7 @@ impl RawHostCalls for HostProxy {
             {
                 return Code::TOO_LARGE;
             }
+            // The ABI's `local` returns no code, and is documented to ignore an oversized report.
             Call::Local { node } if node.len() > LOCAL_BYTES_MAX => return Code::OK,
             Call::ReportCommit => return self.commit(),
             Call::Exited { .. } => self.has_exited.store(true, Ordering::Release),
