@@ -61,8 +61,10 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     };
     let member = update(&client, &change).await?.member;
 
-    // The drain has succeeded, so a stop hook must not fail because of the two requests that follow.
+    // The drain has succeeded, so a stop hook must not fail because of the requests that follow. The status reflects
+    // the last survey of secrets, so ask for a new one first.
     if args.hold
+        && client.secrets().await.is_ok()
         && let Ok(status) = client.status().await
     {
         for risk in status.checks.into_iter().filter(|check| check.name == "restart") {

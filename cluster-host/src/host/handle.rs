@@ -395,6 +395,9 @@ impl HostHandle {
         // A survey can take a second, so the last one has to do.
         if findings.is_rotating {
             risks.extend(self.rotation_risk.borrow().clone());
+        } else {
+            // The next rotation must not inherit this one's result.
+            self.rotation_risk.send_replace(None);
         }
 
         for risk in risks.iter().filter(|risk| !known.contains(risk)) {
