@@ -139,7 +139,7 @@ test-servers: debug setup-real
 	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
-# This compiles the SDK for two processors, which takes longer than all of `test-servers`.
+# This compiles the SDK for x86-64 and ARM, which takes minutes, so `.ci/run` leaves it out.
 .PHONY: test-plugin-release
 test-plugin-release: debug setup-tests ## Release a new plugin, and upgrade a running cluster with it. Needs micromamba or rustup
 	$(CARGO) fetch --locked
