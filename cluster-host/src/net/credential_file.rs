@@ -26,15 +26,15 @@ pub(crate) struct FileId(u64, u32, u64, u64, i64, i64);
 
 /// Reads a file that only its owner and its group may read, and only its owner may write.
 pub(crate) fn read_private(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
-    read(path, 0o027)
+    read(path, 0o027, "read or write")
 }
 
-/// Reads a file that all users may read.
+/// Reads a file that all users may read, but not write. Whoever can add a CA to it can issue certificates that we trust.
 pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
-    read(path, 0)
+    read(path, 0o002, "write")
 }
 
-fn read(path: &Path, forbidden_mode: u32) -> Result<Vec<u8>, CredentialFileError> {
+fn read(path: &Path, forbidden_mode: u32, forbidden_access: &str) -> Result<Vec<u8>, CredentialFileError> {
     let wrong = |why| CredentialFileError::new(path, why);
     let unreadable = |error: std::io::Error| wrong(format!("cannot read the file: {error}"));
     // Opening a named pipe would block until it has a writer.
@@ -46,7 +46,7 @@ fn read(path: &Path, forbidden_mode: u32) -> Result<Vec<u8>, CredentialFileError
     let mode = metadata.mode() & 0o7777;
     if mode & forbidden_mode != 0 {
         return Err(wrong(format!(
-            "other users can read or write it (mode {mode:04o}); set the mode 0400 or 0440"
+            "other users can {forbidden_access} it (mode {mode:04o}); set the mode 0400 or 0440"
         )));
     }
     if metadata.len() > FILE_BYTES_MAX {

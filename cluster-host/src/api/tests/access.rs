@@ -168,6 +168,7 @@ fn incomplete_access_rules_are_rejected_with_a_reason() {
     lines += &refusal(&with(&|tls| tls.key = files.put("key.pem", 0o400, "none")));
     lines += &refusal(&with(&|tls| tls.certificate = files.put("cert.pem", 0o444, "none")));
     lines += &refusal(&with(&|tls| tls.client_ca = Some(files.path("no.pem"))));
+    lines += &refusal(&with(&|tls| tls.client_ca = Some(files.put("ca.pem", 0o666, authority.pem()))));
     lines += &refusal(&with(&|_tls| ()));
     expect![[r#"
         cannot listen on 0.0.0.0:0: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
@@ -188,6 +189,7 @@ fn incomplete_access_rules_are_rejected_with_a_reason() {
         cannot listen on 0.0.0.0:0: DIR/key.pem: contains no private key without a password: no items found
         cannot listen on 0.0.0.0:0: DIR/cert.pem: contains no certificate
         cannot listen on 0.0.0.0:0: DIR/no.pem: cannot read the file: No such file or directory (os error 2)
+        cannot listen on 0.0.0.0:0: DIR/ca.pem: other users can write it (mode 0666); set the mode 0400 or 0440
         it listens
     "#]].assert_eq(&lines);
 }
