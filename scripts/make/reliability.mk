@@ -40,7 +40,7 @@ soak: export PROPTEST_CASES ?= 5000
 soak: debug setup-test-all ## Run random tests with a new seed and many cases, long loads, and all Elixir tests on the OTP of the PATH
 	@echo "PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED"
 	$(RUST_TESTS)
-	$(RUST_TESTS) --ignored random:: --skip sim_
+	$(CARGO) test --profile sim --package cluster-core --lib -- --ignored random::
 	$(MAKE) soak-loads test-elixir
 	PROPTEST_CASES=500 $(CARGO) test --profile sim --package simulation --tests -- --ignored random::
 
