@@ -74,7 +74,7 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async { Daemon::default() })
     }
 
-    /// Returns the restart risks and the warnings about the config file, without asking other daemons.
+    /// Returns the restart risks and the warnings about the config file.
     fn check_files(&self) -> BoxFuture<'_, Vec<Check>> {
         Box::pin(async { Vec::new() })
     }

@@ -1,4 +1,4 @@
-//! `/v1/status`: everything that needs an operator's attention, as far as the daemon knows it without asking others.
+//! `/v1/status`: everything that needs an operator's attention, as far as the daemon can tell quickly.
 //!
 //! `status`, `doctor` and the web page all show these checks, so they can't disagree.
 

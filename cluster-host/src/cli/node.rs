@@ -61,15 +61,9 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     };
     let member = update(&client, &change).await?.member;
 
-    // The drain has succeeded, so a stop hook must not fail because of the requests that follow. The status reflects
-    // the last survey of secrets, so ask for a new one first.
-    if args.hold
-        && client.secrets().await.is_ok()
-        && let Ok(status) = client.status().await
-    {
-        for risk in status.checks.into_iter().filter(|check| check.name == "restart") {
-            print_error(&format!("warning: {}; {}", risk.message, risk.help.unwrap_or_default()));
-        }
+    // The drain has succeeded, so a stop hook must not fail because of the requests that follow.
+    if args.hold {
+        warn_of_restart_risks(&client).await;
     }
     if let (false, Some(service)) = (args.cancel, member.attributes.get(SERVICE_ATTRIBUTE))
         && let Ok(all) = client.members().await
@@ -84,6 +78,18 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))?;
     out.flush()?;
     Ok(Exit::Success)
+}
+
+/// A hold is meant to outlast restarts, so the operator has to hear of anything that would go wrong in one.
+async fn warn_of_restart_risks(client: &Client) {
+    match client.status().await {
+        Ok(status) => {
+            for risk in status.checks.into_iter().filter(|check| check.name == "restart") {
+                print_error(&format!("warning: {}; {}", risk.message, risk.help.unwrap_or_default()));
+            }
+        }
+        Err(error) => print_error(&format!("warning: cannot tell whether a restart is safe: {error}")),
+    }
 }
 
 pub(super) async fn attributes(args: AttributesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {

@@ -20,7 +20,7 @@ const WARNINGS_MAX: usize = 20;
 /// Show this node, the services and every current warning
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command only reports what the daemon can tell without asking others, so it is quick. To test
+The command answers at once, except that it can take a second while a secret is being rotated. To test
 the network step by step, run 'cluster-host doctor'.
 
 Examples:

@@ -1,6 +1,6 @@
 //! Gives the HTTP API access to the running host.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
@@ -72,7 +72,7 @@ impl Backend for HostHandle {
     }
 
     fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {
-        Box::pin(self.secrets())
+        Box::pin(self.secrets(Duration::ZERO))
     }
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {

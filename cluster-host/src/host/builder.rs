@@ -201,8 +201,7 @@ impl HostBuilder {
             registry,
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
-            rotation_risk: watch::Sender::default(),
-            survey_turn: Arc::default(),
+            last_survey: Arc::default(),
         };
 
         let mut controller = Controller::new(membership, events, ctx, detector, random);

@@ -43,6 +43,9 @@ const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// How many times to ask a daemon for its secrets.
 const SURVEY_ROUNDS: u32 = 10;
 const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the status may reuse a survey of secrets. The web page asks for the status up to once a second, and each
+/// survey costs two datagrams per daemon.
+const SURVEY_AGE_MAX: Duration = Duration::from_secs(5);
 /// How often to look for restart risks.
 const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -92,10 +95,15 @@ pub struct HostHandle {
     pub(super) api_counters: Arc<ApiCounters>,
     /// The restart risks that the last inspection found.
     pub(super) restart_risks: Arc<Mutex<Vec<Check>>>,
-    /// The risk that the last survey of secrets found. It can be read while the next survey is running.
-    pub(super) rotation_risk: watch::Sender<Option<Check>>,
-    /// Held during a survey of secrets.
-    pub(super) survey_turn: Arc<Mutex<()>>,
+    /// The last survey of secrets. It stays locked during the next one.
+    pub(super) last_survey: Arc<Mutex<Option<FinishedSurvey>>>,
+}
+
+/// Which secrets each daemon held at one moment.
+#[derive(Debug)]
+pub(super) struct FinishedSurvey {
+    at: Instant,
+    holders: Vec<SecretHolder>,
 }
 
 impl HostHandle {
@@ -348,16 +356,23 @@ impl HostHandle {
         reloader.dry_run(&self.commands, &self.log, self.node()).await
     }
 
-    /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers.
-    pub(super) async fn secrets(&self) -> Vec<SecretHolder> {
-        // A second survey would discard the answers to the first.
-        let _turn = self.survey_turn.lock().await;
+    /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers. If the last
+    /// survey is younger than `age_max`, returns its answers instead.
+    pub(super) async fn secrets(&self, age_max: Duration) -> Vec<SecretHolder> {
+        // Surveys take turns, because a second one would discard the answers to the first.
+        let mut last = self.last_survey.lock().await;
+        if let Some(survey) = last.as_ref()
+            && clock::now().instant < survey.at + age_max
+        {
+            return survey.holders.clone();
+        }
+
         let mut round = 0;
         loop {
             let survey = self.request(|answer| Command::Secrets { is_new: round == 0, answer }).await;
             let (holders, is_waiting) = survey.unwrap_or_default();
             if !is_waiting || round == SURVEY_ROUNDS {
-                self.rotation_risk.send_replace(restart_risks::of_rotation(&holders));
+                *last = Some(FinishedSurvey { at: clock::now().instant, holders: holders.clone() });
                 return holders;
             }
             tokio::time::sleep(SURVEY_INTERVAL).await;
@@ -369,12 +384,7 @@ impl HostHandle {
     pub(crate) async fn watch_restart_risks(self) {
         loop {
             tokio::time::sleep(RESTART_RISKS_INTERVAL).await;
-
-            // The survey costs two datagrams per daemon, so it only runs during a rotation.
-            if self.inspect().await.is_rotating {
-                self.secrets().await;
-                self.inspect().await;
-            }
+            self.inspect().await;
         }
     }
 
@@ -392,12 +402,9 @@ impl HostHandle {
             &self.members(),
         ));
 
-        // A survey can take a second, so the last one has to do.
+        // A survey involves every daemon, so it only runs during a rotation.
         if findings.is_rotating {
-            risks.extend(self.rotation_risk.borrow().clone());
-        } else {
-            // The next rotation must not inherit this one's result.
-            self.rotation_risk.send_replace(None);
+            risks.extend(restart_risks::of_rotation(&self.secrets(SURVEY_AGE_MAX).await));
         }
 
         for risk in risks.iter().filter(|risk| !known.contains(risk)) {
@@ -445,8 +452,7 @@ impl HostHandle {
             registry: Arc::new(PluginRegistry::new()),
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
-            rotation_risk: watch::Sender::default(),
-            survey_turn: Arc::default(),
+            last_survey: Arc::default(),
         }
     }
 }

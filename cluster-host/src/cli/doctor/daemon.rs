@@ -208,16 +208,13 @@ impl DaemonState {
             }
         }
 
-        // The daemon's status reflects its last survey of secrets, so ask for a new one first.
-        let secrets = client.secrets().await?;
-
         Ok(Self {
             address: client.address().to_string(),
             members,
+            secrets: client.secrets().await?,
             checks: client.status().await?.checks,
             explanations,
             reload: client.reload_dry_run().await,
-            secrets,
         })
     }
 
