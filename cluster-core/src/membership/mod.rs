@@ -12,7 +12,8 @@
 //! - **State:** [`Membership::snapshot`], which is cheap for any number of members, and
 //!   [`Membership::explain`].
 //!
-//! After each call, execute the effects, and publish the events with [`Membership::snapshot`].
+//! After each call, execute the effects, ping the members from [`Membership::take_confirmations`], and publish
+//! the events with [`Membership::snapshot`].
 //!
 //! Each input changes the evidence about some nodes. One pure function, `decide`, turns the evidence about a
 //! node into its state, its reason, the permission to dial it, and the time of its removal. Events are derived
@@ -152,7 +153,7 @@ pub struct Membership {
     connectors: BTreeMap<ConnectorId, Connector>,
     /// A record for each member that sends heartbeats or is watched by the failure detector.
     records: BTreeMap<NodeName, Record>,
-    /// When each record's timer is due.
+    /// When each record's flap damping ends, or its saved incarnation stops overriding heartbeats.
     releases: Queue,
     overview: Overview,
     /// Attempts made by connectors that have since been removed, so that the counters never go down.
@@ -264,6 +265,7 @@ impl Membership {
 
     /// Removes a connector. Its connections stay open, but are no longer tracked.
     pub fn remove_connector(&mut self, id: ConnectorId, now: Now) {
+        self.detect_freeze(now);
         let Some(connector) = self.connectors.remove(&id) else { return };
         self.dials = self.dials + connector.dials;
         let reason = Some(ReasonCode::Reconfigured.because("its connector was removed"));
@@ -292,6 +294,7 @@ impl Membership {
 
     /// Changes the settings of a topology. Its nodes stay. A topology that does not exist is added.
     pub fn change_topology(&mut self, spec: TopologySpec, now: Now) {
+        self.detect_freeze(now);
         let Some(topology) = self.topologies.get_mut(&spec.name) else {
             return self.add_topology(spec, now);
         };
@@ -313,6 +316,7 @@ impl Membership {
     /// Sets whether a node is `leaving` as soon as it disappears from the lists of a topology. An empty list never has
     /// this effect. Without a call, a missing node keeps its state until it is removed.
     pub fn set_missing_is_leaving(&mut self, name: &TopologyName, is_leaving: bool, now: Now) {
+        self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name)
             && topology.departures.is_enabled != is_leaving
         {
@@ -324,6 +328,7 @@ impl Membership {
 
     /// Handles a change to the strategy's configuration. The members stay until the new source has answered.
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
+        self.detect_freeze(now);
         let Some(topology) = self.topologies.get_mut(name) else { return };
         topology.replace_source(now);
         self.save_listing();
@@ -333,6 +338,7 @@ impl Membership {
 
     /// Removes a topology. Nodes that no other topology reports leave.
     pub fn remove_topology(&mut self, name: &TopologyName, now: Now) {
+        self.detect_freeze(now);
         if let Some(topology) = self.topologies.remove(name) {
             self.drop_nodes(&topology, "the topology was removed", now);
         }
@@ -341,6 +347,7 @@ impl Membership {
     /// Removes all nodes from a topology whose seeds may now belong to another cluster. Call it before its strategy
     /// starts.
     pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
+        self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name) {
             let cleared = std::mem::replace(topology, Topology::new(topology.spec.clone()));
             self.drop_nodes(&cleared, "the topology's seeds have changed", now);
@@ -357,6 +364,7 @@ impl Membership {
 
     /// Handles a topology's strategy starting. Its first report must be a list.
     pub fn strategy_started(&mut self, name: &TopologyName, now: Now) {
+        self.detect_freeze(now);
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.start(now);
             self.refresh_unconfirmed(name, now);
@@ -384,6 +392,7 @@ impl Membership {
 
     /// Handles news about a topology with seeds.
     pub fn handle_seed_event(&mut self, name: &TopologyName, event: SeedEvent, now: Now) {
+        self.detect_freeze(now);
         let Some(topology) = self.topologies.get_mut(name) else { return };
         match event {
             SeedEvent::Status(result) => topology.set_seeds(result, self.local.is_some()),
@@ -429,6 +438,7 @@ impl Membership {
     ///
     /// A list or a registry that still reports the node keeps it, because its next answer would bring it back.
     pub fn forget(&mut self, node: &NodeName, now: Now) -> Vec<TopologyName> {
+        self.detect_freeze(now);
         let is_dead = self.members.get(node).is_some_and(|member| member.evidence.liveness.is_some())
             && !self.records.get(node).is_some_and(|record| record.probe().answers());
         // Heartbeats are rare while the failure detector watches, so a dead node's last one stays valid for minutes.
@@ -474,7 +484,7 @@ impl Membership {
         }
     }
 
-    /// Runs after every input. It updates the members whose connections have changed, removes the nodes that are due,
+    /// Completes an input. It updates the members whose connections have changed, removes the nodes that are due,
     /// starts operations and updates the statuses. Removals come before operations, so that we never dial a removed
     /// node.
     fn finish(&mut self, now: Now) {
@@ -563,6 +573,9 @@ impl Membership {
     }
 
     /// Postpones the deadlines of nodes if the daemon was frozen. See [`FROZEN_MIN`].
+    ///
+    /// Any input can be the first one after a freeze, so each input that ends in `finish` has to begin with this.
+    /// `finish` can't do it, because by then the input itself may have moved a deadline into the past.
     fn detect_freeze(&mut self, now: Now) {
         let due = self.topologies.values().filter_map(Topology::poll_timeout).min();
         let delay = due.map_or(Duration::ZERO, |due| now.instant.saturating_duration_since(due));
@@ -652,6 +665,7 @@ impl Membership {
 }
 
 /// Returns a function that tells whether any of a connector's topologies has heard from a node since a given time.
+/// A topology without heartbeats has none to wait for, so it says yes for all of its nodes once it has started.
 fn heartbeat_filter(
     topologies: &BTreeMap<TopologyName, Topology>,
     connector: ConnectorId,

@@ -196,6 +196,11 @@ impl Scenario {
         self.follow();
     }
 
+    pub(super) fn forget(&mut self, forgotten: &str) {
+        self.membership.forget(node(forgotten).name(), self.now());
+        self.follow();
+    }
+
     pub(super) fn limit(&mut self, members_max: usize) {
         self.membership.change_topology(self.spec(members_max), self.now());
     }

@@ -757,6 +757,26 @@ fn the_daemon_is_frozen_for_60_s() {
 }
 
 #[test]
+fn any_input_can_be_the_first_after_a_freeze() {
+    let inputs: [(&str, fn(&mut Scenario)); 5] = [
+        ("seeds", |it| it.set_seeds(Ok(()))),
+        ("changed topology", |it| it.limit(100)),
+        ("changed pruning", |it| it.set_missing_is_leaving(true)),
+        ("new topology", |it| it.add_service("other", "")),
+        ("forget", |it| it.forget("z")),
+    ];
+
+    for (name, input) in inputs {
+        let mut cluster = Scenario::with_heartbeats(NONE, "a b");
+        cluster.freeze(3_600);
+        input(&mut cluster);
+        cluster.wait(60);
+        assert_eq!(cluster.count(EventKind::NodeDown, "a"), 0, "{name}");
+        cluster.check("a b");
+    }
+}
+
+#[test]
 fn the_daemon_of_a_beam_node_stops() {
     let mut cluster = Scenario::with_heartbeats(Beam, "a b");
     cluster.beat("b");
