@@ -26,15 +26,24 @@ pub(crate) struct FileId(u64, u32, u64, u64, i64, i64);
 
 /// Reads a file that only its owner and its group may read, and only its owner may write.
 pub(crate) fn read_private(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
-    read(path, 0o027, "read or write")
+    read(path, 0o027)
 }
 
-/// Reads a file that all users may read, but not write. Whoever can add a CA to it can issue certificates that we trust.
+/// Reads a file that all users may read.
 pub(crate) fn read_public(path: &Path) -> Result<Vec<u8>, CredentialFileError> {
-    read(path, 0o002, "write")
+    read(path, 0)
 }
 
-fn read(path: &Path, forbidden_mode: u32, forbidden_access: &str) -> Result<Vec<u8>, CredentialFileError> {
+/// Checks a file that decides who may use the API. Whoever can add a CA to it can let themselves in.
+pub(crate) fn check_not_world_writable(path: &Path) -> Result<(), CredentialFileError> {
+    // Reading the file gives the better error if it is missing.
+    if fs::metadata(path).is_ok_and(|metadata| metadata.mode() & 0o002 != 0) {
+        return Err(CredentialFileError::new(path, "every user can write it; fix that with chmod o-w"));
+    }
+    Ok(())
+}
+
+fn read(path: &Path, forbidden_mode: u32) -> Result<Vec<u8>, CredentialFileError> {
     let wrong = |why| CredentialFileError::new(path, why);
     let unreadable = |error: std::io::Error| wrong(format!("cannot read the file: {error}"));
     // Opening a named pipe would block until it has a writer.
@@ -46,7 +55,7 @@ fn read(path: &Path, forbidden_mode: u32, forbidden_access: &str) -> Result<Vec<
     let mode = metadata.mode() & 0o7777;
     if mode & forbidden_mode != 0 {
         return Err(wrong(format!(
-            "other users can {forbidden_access} it (mode {mode:04o}); set the mode 0400 or 0440"
+            "other users can read or write it (mode {mode:04o}); set the mode 0400 or 0440"
         )));
     }
     if metadata.len() > FILE_BYTES_MAX {

@@ -17,7 +17,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{
     BoxedStream, TlsConfig,
-    credential_file::{CredentialFileError, FileId, read_private, read_public},
+    credential_file::{CredentialFileError, FileId, check_not_world_writable, read_private, read_public},
 };
 
 /// The ALPN protocol name.
@@ -88,6 +88,7 @@ fn server(config: &TlsConfig) -> Result<ServerConfig, CredentialFileError> {
     let builder = match &config.client_ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
+            check_not_world_writable(path)?;
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider);
             builder.with_client_cert_verifier(
                 verifier.build().map_err(|error| CredentialFileError::new(path, error))?,

@@ -189,7 +189,7 @@ fn incomplete_access_rules_are_rejected_with_a_reason() {
         cannot listen on 0.0.0.0:0: DIR/key.pem: contains no private key without a password: no items found
         cannot listen on 0.0.0.0:0: DIR/cert.pem: contains no certificate
         cannot listen on 0.0.0.0:0: DIR/no.pem: cannot read the file: No such file or directory (os error 2)
-        cannot listen on 0.0.0.0:0: DIR/ca.pem: other users can write it (mode 0666); set the mode 0400 or 0440
+        cannot listen on 0.0.0.0:0: DIR/ca.pem: every user can write it; fix that with chmod o-w
         it listens
     "#]].assert_eq(&lines);
 }
