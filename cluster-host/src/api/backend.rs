@@ -74,7 +74,8 @@ pub trait Backend: Send + Sync + 'static {
         Box::pin(async { Daemon::default() })
     }
 
-    /// Returns the restart risks and the warnings about the config file.
+    /// Returns the restart risks and the warnings about the config file. During a secret rotation, this asks the other
+    /// daemons, which takes a second if one of them is silent.
     fn check_files(&self) -> BoxFuture<'_, Vec<Check>> {
         Box::pin(async { Vec::new() })
     }

@@ -25,6 +25,8 @@ use crate::{
 struct Checks(Vec<StatusCheck>);
 
 pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinError> {
+    // This can take a second, so it comes before the snapshot, which would otherwise be out of date.
+    let file_checks = backend.check_files().await;
     let (_, snapshot) = backend.log().snapshot();
     let mut checks = Checks::default();
 
@@ -34,6 +36,9 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinErr
         if let Some(obstacles) = explanation.and_then(|it| it.disconnect_obstacles) {
             checks.add_disconnect(&obstacles);
         }
+    }
+    for check in file_checks {
+        checks.add(check);
     }
     checks.add_daemon(backend).await;
     for topology in backend.topologies() {
@@ -107,12 +112,8 @@ impl Checks {
         }
     }
 
-    /// Checks the daemon's files, plugins, hooks and DNS server.
+    /// Checks the daemon's plugins, hooks and DNS server.
     async fn add_daemon(&mut self, backend: &Arc<dyn Backend>) {
-        for check in backend.check_files().await {
-            self.add(check);
-        }
-
         let (registry, _) = backend.plugins().await;
         for plugin in plugin_list(&registry, None).plugins {
             if let Some(rejected) = plugin.rejected {

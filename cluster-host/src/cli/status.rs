@@ -20,8 +20,8 @@ const WARNINGS_MAX: usize = 20;
 /// Show this node, the services and every current warning
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The command answers at once, except that it can take a second while a secret is being rotated. To test
-the network step by step, run 'cluster-host doctor'.
+The command answers at once, except that it can take a second or two while a secret is being
+rotated. To test the network step by step, run 'cluster-host doctor'.
 
 Examples:
   cluster-host status

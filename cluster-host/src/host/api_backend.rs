@@ -1,6 +1,6 @@
 //! Gives the HTTP API access to the running host.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc};
 
 use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{EventLog, Explanation, NodeName};
@@ -10,6 +10,7 @@ use cluster_sdk::{Check, ExportKind};
 use super::HostHandle;
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
+    clock,
     controller::{Command, ReloadError, Reloaded, UpdateError},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
@@ -72,7 +73,7 @@ impl Backend for HostHandle {
     }
 
     fn secrets(&self) -> BoxFuture<'_, Vec<SecretHolder>> {
-        Box::pin(self.secrets(Duration::ZERO))
+        Box::pin(self.secrets(clock::now().instant))
     }
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {

@@ -43,9 +43,6 @@ const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// How many times to ask a daemon for its secrets.
 const SURVEY_ROUNDS: u32 = 10;
 const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the status may reuse a survey of secrets. The web page asks for the status up to once a second, and each
-/// survey costs two datagrams per daemon.
-const SURVEY_AGE_MAX: Duration = Duration::from_secs(5);
 /// How often to look for restart risks.
 const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -102,7 +99,7 @@ pub struct HostHandle {
 /// Which secrets each daemon held at one moment.
 #[derive(Debug)]
 pub(super) struct FinishedSurvey {
-    at: Instant,
+    began: Instant,
     holders: Vec<SecretHolder>,
 }
 
@@ -356,23 +353,25 @@ impl HostHandle {
         reloader.dry_run(&self.commands, &self.log, self.node()).await
     }
 
-    /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers. If the last
-    /// survey is younger than `age_max`, returns its answers instead.
-    pub(super) async fn secrets(&self, age_max: Duration) -> Vec<SecretHolder> {
-        // Surveys take turns, because a second one would discard the answers to the first.
+    /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers. The answers
+    /// are never older than `asked`.
+    pub(super) async fn secrets(&self, asked: Instant) -> Vec<SecretHolder> {
+        // Surveys take turns, because a second one would discard the answers to the first. Callers that have been
+        // waiting share the next survey, so that nobody waits for more than two.
         let mut last = self.last_survey.lock().await;
         if let Some(survey) = last.as_ref()
-            && clock::now().instant < survey.at + age_max
+            && survey.began >= asked
         {
             return survey.holders.clone();
         }
 
+        let began = clock::now().instant;
         let mut round = 0;
         loop {
             let survey = self.request(|answer| Command::Secrets { is_new: round == 0, answer }).await;
             let (holders, is_waiting) = survey.unwrap_or_default();
             if !is_waiting || round == SURVEY_ROUNDS {
-                *last = Some(FinishedSurvey { at: clock::now().instant, holders: holders.clone() });
+                *last = Some(FinishedSurvey { began, holders: holders.clone() });
                 return holders;
             }
             tokio::time::sleep(SURVEY_INTERVAL).await;
@@ -390,6 +389,7 @@ impl HostHandle {
 
     /// Finds reasons why a restart wouldn't bring back the same cluster. Also logs new risks and updates the metric.
     pub(super) async fn inspect(&self) -> Findings {
+        let asked = clock::now().instant;
         let mut known = self.restart_risks.lock().await;
         let mut findings = match &self.reloader {
             Some(reloader) => restart_risks::of_files(reloader).await,
@@ -404,7 +404,7 @@ impl HostHandle {
 
         // A survey involves every daemon, so it only runs during a rotation.
         if findings.is_rotating {
-            risks.extend(restart_risks::of_rotation(&self.secrets(SURVEY_AGE_MAX).await));
+            risks.extend(restart_risks::of_rotation(&self.secrets(asked).await));
         }
 
         for risk in risks.iter().filter(|risk| !known.contains(risk)) {

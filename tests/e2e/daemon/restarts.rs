@@ -329,14 +329,6 @@ fn a_watcher_that_has_missed_a_rotation_is_found() {
 
         rotate(0);
         rotate(1);
-
-        // Nobody has asked for the secrets yet, so the daemon has to find the watcher by itself.
-        let behind = "watcher at 10.77.0.3:7950 doesn't accept";
-        hosts[0].wait_for("a warning", || {
-            outcome(&hosts[0].cli("drain --hold")).2.contains(behind).then_some(())
-        });
-        assert!(hosts[0].cli("drain --cancel").status.success());
-
         wait_secrets(
             0,
             json!([
@@ -355,13 +347,18 @@ fn a_watcher_that_has_missed_a_rotation_is_found() {
             ]),
         );
         assert_eq!(hosts[0].cli("secrets").status.code(), Some(1));
+
+        let behind = "watcher at 10.77.0.3:7950 doesn't accept";
         let (code, report, _) = outcome(&lab.within(1, || hosts[0].cli("doctor")));
         assert!(code == Some(1) && report.contains(behind), "{report}");
+        let (_, _, warnings) = outcome(&hosts[0].cli("drain --hold"));
+        assert!(warnings.contains(behind), "{warnings}");
 
+        // The status must not repeat an old result, even if nobody has asked that daemon for the secrets since.
         rotate(2);
-        hosts[0].wait_for("agreement", || hosts[0].cli("secrets").status.success().then_some(()));
-        assert_restart_is_safe(&hosts[0]);
         hosts[1].wait_for("agreement", || hosts[1].cli("secrets").status.success().then_some(()));
+        assert_restart_is_safe(&hosts[0]);
+        hosts[0].wait_for("agreement", || hosts[0].cli("secrets").status.success().then_some(()));
     });
 }
 
