@@ -1,5 +1,5 @@
 # Sets of tests. `make test` runs the Rust tests without #[ignore], and the smoke tests. The name of a test with #[ignore]
-# decides its set: see "Choose the set of a new test" in CONTRIBUTING.md.
+# decides its set: see "Choose a set for a new test" in CONTRIBUTING.md.
 
 # Parts of the names of the smoke tests, by the tools that they need. They are the main promises, with real processes.
 SMOKE_ERLANG := sidecar::three_form_by_ erlang::kubernetes::connects_the_pods_of_a_service forms_one_cluster_with_libcluster

@@ -47,6 +47,7 @@ impl Topology {
                 {
                     false
                 }
+                // With seeds, any known node that answers is learned, so it stays even if the source drops it.
                 Some(known) => is_candidate || known.is_learned || self.spec.has_seeds,
             };
             if is_due {

@@ -160,6 +160,7 @@ impl Membership {
         let incarnation = record.incarnation();
         let was_impaired = is_impaired(&record);
         match observation {
+            // Only heartbeats keep this record, so the failure detector's results no longer count.
             _ if !is_watched => record.unwatch(),
             Some(observation) => record.handle_observation(observation, now),
             None => {}
@@ -246,6 +247,9 @@ impl Membership {
         let decision = evidence.as_ref().map(decide);
         let known = evidence.as_ref().zip(decision.as_ref());
         let depends_on_heartbeats = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
+
+        // A member that is up only because of the saved state is unconfirmed, and so is the local node until its roles
+        // have been checked.
         let is_only_saved = self.records.get(node).is_some_and(Record::is_only_saved);
         let is_unconfirmed = known
             .is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up))

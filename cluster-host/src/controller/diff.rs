@@ -35,7 +35,7 @@ use crate::{
 pub struct ConfigDiff {
     /// New topologies.
     pub added: Vec<TopologyName>,
-    /// Topologies whose strategy, or its config, has changed.
+    /// Topologies whose strategy, strategy config or seeds have changed.
     pub changed: Vec<TopologyName>,
     /// Topologies whose strategy restarts with the same config, because its plugin file or its isolation
     /// changed.

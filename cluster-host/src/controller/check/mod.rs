@@ -1,7 +1,7 @@
 //! Runs the local application's health check, and detects when the application restarts.
 //!
 //! Restarts matter because of *draining*: an operator or a stop hook marks the node as leaving, and the node
-//! should get traffic again once the application has restarted. See "A new start" in
+//! should get traffic again once the application has restarted. See "How a restart is detected" in
 //! `docs/guides/services.md`.
 
 mod http;

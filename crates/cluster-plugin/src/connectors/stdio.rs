@@ -129,6 +129,8 @@ pub fn handle_connection(node: &NodeName, state: Result<(), &str>) {
 /// Asks the parent process to ping its connections within `limit`. Returns the connected nodes, and those
 /// that didn't answer. If the parent process is paused, this waits for it.
 ///
+/// The failure detector uses this for `disconnect_after`.
+///
 /// # Errors
 /// The parent process has ended, or the test has failed. A connected node has a name that is not valid here.
 pub async fn test_connections(limit: Duration) -> Result<(Vec<NodeName>, Vec<NodeName>)> {
