@@ -160,7 +160,8 @@ def cell(row, ours, theirs, has_goal=True, is_valid=True):
         return text
     elif theirs and theirs.value and not ours.is_lower_bound:
         ratio = ours.value / theirs.value
-        text += f" ({'under ' if theirs.is_lower_bound else ''}{ratio:.2f})"
+        # An upper bound has to be rounded up to stay true.
+        text += f" (under {math.ceil(ratio * 100) / 100:.2f})" if theirs.is_lower_bound else f" ({ratio:.2f})"
         is_reached &= ratio <= row.ratio_max
     return marked(text, is_reached or not has_goal)
 
