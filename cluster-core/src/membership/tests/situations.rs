@@ -758,7 +758,8 @@ fn the_daemon_is_frozen_for_60_s() {
 
 #[test]
 fn any_input_can_be_the_first_after_a_freeze() {
-    let inputs: [(&str, fn(&mut Scenario)); 5] = [
+    type Input = fn(&mut Scenario);
+    let inputs: [(&str, Input); 5] = [
         ("seeds", |it| it.set_seeds(Ok(()))),
         ("changed topology", |it| it.limit(100)),
         ("changed pruning", |it| it.set_missing_is_leaving(true)),
