@@ -574,8 +574,9 @@ impl Membership {
 
     /// Postpones the deadlines of nodes if the daemon was frozen. See [`FROZEN_MIN`].
     ///
-    /// Any input can be the first one after a freeze, so each input that ends in `finish` has to begin with this.
-    /// `finish` can't do it, because by then the input itself may have moved a deadline into the past.
+    /// Any input can be the first one after a freeze, so each input that ends in `finish` has to begin with this,
+    /// except for `restore`, which only runs at startup. `finish` can't make the call itself, because by then the input
+    /// may have moved a deadline into the past.
     fn detect_freeze(&mut self, now: Now) {
         let due = self.topologies.values().filter_map(Topology::poll_timeout).min();
         let delay = due.map_or(Duration::ZERO, |due| now.instant.saturating_duration_since(due));
@@ -665,7 +666,7 @@ impl Membership {
 }
 
 /// Returns a function that tells whether any of a connector's topologies has heard from a node since a given time.
-/// A topology without heartbeats has none to wait for, so it says yes for all of its nodes once it has started.
+/// A topology without heartbeats has none to wait for, so once it has started, all of its nodes count as heard from.
 fn heartbeat_filter(
     topologies: &BTreeMap<TopologyName, Topology>,
     connector: ConnectorId,
