@@ -14,8 +14,10 @@
 //! | was reported by a source that was replaced | `Replaced` |
 //!
 //! The membership decides what that means for the member, and when the topology removes it.
+//!
+//! The local node goes through the same states, so that its daemon sees what the others see. But it doesn't count toward
+//! `members_max`, and is never shown as missing.
 
-mod departure;
 mod learning;
 mod prune;
 mod report;

@@ -62,8 +62,6 @@ struct Difference {
     listed: Vec<Node>,
     /// Known nodes that are not in the list.
     missing: Vec<NodeName>,
-    /// The local node, if it is in the list.
-    local: Option<Node>,
 }
 
 /// When a report arrived, and which part of the source sent it.
@@ -79,13 +77,12 @@ impl Topology {
     pub(crate) fn handle_report(
         &mut self,
         report: Report,
-        local: Option<&NodeName>,
         living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
         let accepted = match report {
-            Report::Reset(view) => self.handle_list(view, local, now),
-            Report::Apply(changes) => self.handle_changes(&changes, local, living, now),
+            Report::Reset(view) => self.handle_list(view, now),
+            Report::Apply(changes) => self.handle_changes(&changes, living, now),
         };
 
         self.refusal = match &accepted {
@@ -120,28 +117,14 @@ impl Topology {
         })
     }
 
-    fn handle_list(
-        &mut self,
-        view: View,
-        local: Option<&NodeName>,
-        now: Now,
-    ) -> Result<Accepted, ReportRefused> {
+    fn handle_list(&mut self, view: View, now: Now) -> Result<Accepted, ReportRefused> {
         let View { part, completeness, ttl, nodes } = view;
         let is_complete = completeness == Completeness::Complete;
         let index = self.part_index(part.as_ref())?;
-        let Difference { listed, missing, local } = self.difference(index, &nodes, local)?;
+        let Difference { listed, missing } = self.difference(index, &nodes)?;
 
         // Nothing below can fail.
         self.add_part(index, part, now);
-        if let Some(local) = local {
-            self.confirm_local(local, index);
-        } else if is_complete {
-            self.departures.handle_local_missing(index, nodes.is_empty());
-            // An empty list doesn't remove the other members, so it doesn't remove the local one either.
-            if !nodes.is_empty() {
-                self.local_parts &= !(1 << index);
-            }
-        }
 
         let mut accepted = Accepted::default();
         let confirmation = Confirmation { now, part: 1 << index };
@@ -178,13 +161,6 @@ impl Topology {
         Ok(accepted)
     }
 
-    /// Records that a part lists the local node.
-    fn confirm_local(&mut self, local: Node, part: usize) {
-        self.local = Some(local);
-        self.local_parts |= 1 << part;
-        self.departures.handle_local_listed(part);
-    }
-
     /// Renews the nodes in a partial list. A complete list renews its whole part at once, through [`Answer::at`].
     fn renew(&mut self, nodes: &NodeList, now: Now) {
         for name in nodes.iter().filter_map(|record| str::from_utf8(record.name).ok()) {
@@ -212,7 +188,6 @@ impl Topology {
     fn handle_changes(
         &mut self,
         changes: &Changes,
-        local: Option<&NodeName>,
         living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
@@ -233,17 +208,6 @@ impl Topology {
 
         // A removal without a part applies to the whole source.
         let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
-        if removals.iter().any(|node| Some(node.name()) == local) {
-            self.local_parts &= !left_parts;
-            if self.local_parts == 0 {
-                // The other daemons remove our node immediately, so stop showing it as up here too.
-                self.local = self.local.take().map(|local| local.with_not_ready().with_not_serving());
-            }
-        }
-
-        if let Ok(position) = upserts.binary_search_by(|node| Some(node.name()).cmp(&local)) {
-            self.confirm_local(upserts.remove(position), index);
-        }
         let is_upserted =
             |name: &NodeName| upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
         let mut accepted = Accepted::default();
@@ -280,12 +244,7 @@ impl Topology {
     }
 
     /// Compares a list with the known nodes. An unchanged record is compared as bytes, and is not decoded.
-    fn difference(
-        &self,
-        part: usize,
-        nodes: &NodeList,
-        local: Option<&NodeName>,
-    ) -> Result<Difference, NodeError> {
+    fn difference(&self, part: usize, nodes: &NodeList) -> Result<Difference, NodeError> {
         let mut difference = Difference::default();
         // Both sides are sorted by name, so one pass is enough.
         let mut known = self.nodes.iter().peekable();
@@ -294,7 +253,7 @@ impl Topology {
                 difference.missing.push(name.clone());
             }
             let same = known.next_if(|(name, _)| name.as_str().as_bytes() == record.name);
-            difference.compare(record, same.map(|(_, known)| known), part, local)?;
+            difference.compare(record, same.map(|(_, known)| known), part)?;
         }
         difference.missing.extend(known.map(|(name, _)| name.clone()));
         Ok(difference)
@@ -350,15 +309,17 @@ impl Topology {
         new
     }
 
-    /// Adds as many new nodes as there is room for.
+    /// Adds as many new nodes as there is room for. The local node needs none.
     fn add(&mut self, mut nodes: Vec<Node>, confirmation: Confirmation, accepted: &mut Accepted) {
         if nodes.is_empty() {
             return;
         }
         let Confirmation { now, part } = confirmation;
+        let local = nodes.extract_if(.., |node| self.is_local(node.name())).next();
         let room = self.room();
         accepted.refused = nodes.len().saturating_sub(room);
         nodes.truncate(room);
+        nodes.extend(local);
         accepted.changes.extend(nodes.iter().map(|node| NodeChange::new(node.name())));
 
         let many = nodes.len() >= self.nodes.len();
@@ -380,8 +341,8 @@ impl Topology {
     /// missing ones, the limit is twice that. Silent nodes that are down get evicted when room is needed.
     fn room(&self) -> usize {
         let max = self.spec.members_max;
-        let all = self.nodes.len();
-        let confirmed = all.saturating_sub(self.unconfirmed.len());
+        let all = self.remote_count();
+        let confirmed = all.saturating_sub(self.unconfirmed().count());
         let silent = self.unconfirmed().filter(|(_, node)| node.is_evictable()).count();
         max.saturating_sub(confirmed).min(max.saturating_mul(2).saturating_sub(all.saturating_sub(silent)))
     }
@@ -393,7 +354,6 @@ impl Difference {
         record: NodeRef<'_>,
         known: Option<&ReportedNode>,
         part: usize,
-        local: Option<&NodeName>,
     ) -> Result<(), NodeError> {
         match known.filter(|known| record.is(&known.node)) {
             Some(known) => {
@@ -402,14 +362,7 @@ impl Difference {
                     self.listed.push(known.node.clone());
                 }
             }
-            None => {
-                let node = record.to_node()?;
-                if Some(node.name()) == local {
-                    self.local = Some(node);
-                } else {
-                    self.listed.push(node);
-                }
-            }
+            None => self.listed.push(record.to_node()?),
         }
         Ok(())
     }

@@ -122,6 +122,16 @@ impl ReportedNode {
         self.status.absence()
     }
 
+    /// Whether the node has dropped out of a list that still has other nodes. An empty list never has this effect: the
+    /// source may have lost its data, and the nodes then return one by one.
+    pub(super) fn has_dropped_out(&self) -> bool {
+        let Status::Unconfirmed { absence: Absence::Missing { others_since }, since } = self.status else {
+            return false;
+        };
+        // The two times are equal only if the very first list that lacked the node had other nodes in it.
+        !self.is_heartbeat && others_since == Some(since)
+    }
+
     /// Whether the node may be removed early, to make room for others.
     pub(super) fn is_evictable(&self) -> bool {
         self.absence() == Some(Absence::Silent) && self.removed_at.is_some()

@@ -13,7 +13,6 @@ use std::{
 use tracing::debug;
 
 use super::{
-    departure::Departures,
     prune::PrunePolicy,
     reported_node::{Absence, Parts, ReportedNode, Status},
 };
@@ -75,11 +74,12 @@ pub(crate) struct Topology {
     pub(super) awaits_list: bool,
     /// Whether we know the source's nodes, because every part has answered or they were restored.
     pub(super) has_answered: bool,
-    /// Parts that list the local node.
-    pub(super) local_parts: Parts,
-    /// The local node as the source last reported it.
-    pub(super) local: Option<Node>,
-    pub(crate) departures: Departures,
+    /// Name of the local node.
+    pub(super) local: Option<NodeName>,
+    /// The local node's entry when it was last removed. The node stays a member, so the source's last word still matters.
+    pub(crate) removed_local: Option<ReportedNode>,
+    /// See [`Membership::set_missing_is_leaving`](crate::Membership::set_missing_is_leaving).
+    pub(crate) missing_is_leaving: bool,
     /// Health that the strategy or its supervisor reported.
     pub(super) health: (Health, Option<Reason>),
     /// Whether a seed answers, or why none does. `None` until that is known.
@@ -158,7 +158,7 @@ impl TopologySpec {
 }
 
 impl Topology {
-    pub(crate) fn new(spec: TopologySpec) -> Self {
+    pub(crate) fn new(spec: TopologySpec, local: Option<NodeName>) -> Self {
         Self {
             spec,
             nodes: BTreeMap::new(),
@@ -166,9 +166,9 @@ impl Topology {
             answers: Vec::new(),
             awaits_list: true,
             has_answered: false,
-            local_parts: 0,
-            local: None,
-            departures: Departures::default(),
+            local,
+            removed_local: None,
+            missing_is_leaving: false,
             health: (Health::Starting, None),
             seeds: None,
             refusal: None,
@@ -215,27 +215,19 @@ impl Topology {
         self.awaits_list
     }
 
-    /// Returns the local node as the other daemons see it in this topology, or `None` if the source has no say about it.
-    pub(crate) fn listing(&self, name: &NodeName) -> Option<Node> {
-        let bare = Node::new(name.clone());
-        let has_connector = self.spec.connector.is_some();
-        match &self.local {
-            // Heartbeats and registries only pass on what the local node has announced.
-            _ if self.spec.has_heartbeats => Some(bare),
-            local if self.departures.is_local_leaving() => Some(local.clone().unwrap_or(bare).with_leaving()),
-            // With a connector, the connections decide whether a node that isn't ready counts as up.
-            Some(local) if has_connector && !local.is_leaving() => {
-                Some(bare.with_attributes(local.attributes()))
-            }
-            Some(local) => Some(local.clone()),
-            // Most lists are free to leave out the local node, so its absence means nothing. It only counts with a
-            // source whose missing nodes are leaving.
-            None if !self.departures.is_enabled => None,
-            // Without this, a starting node would be up until the first list says that it isn't ready.
-            None if !self.has_answered && !has_connector => Some(bare.with_not_ready()),
-            // The source lists the service's other instances but not this one, so the other daemons don't see it as up.
-            None => self.has_namesake(name).then(|| bare.with_not_ready()),
-        }
+    /// Whether a node counts as leaving because the lists have dropped it (rule 2). Some sources, such as Nomad, remove
+    /// a node before it stops, and it must not get requests while it shuts down.
+    pub(crate) fn is_leaving(&self, node: &ReportedNode) -> bool {
+        self.missing_is_leaving && node.has_dropped_out()
+    }
+
+    /// Whether the source would have to list a node before it can be up.
+    ///
+    /// Most lists are free to leave out the local node. With `prune.leaving`, one that has the service's other instances
+    /// isn't. Until it has answered we assume so, or a starting node would be up until the first list says otherwise.
+    pub(crate) fn must_list(&self, name: &NodeName) -> bool {
+        let is_awaited = !self.has_answered && self.spec.connector.is_none();
+        self.missing_is_leaving && (is_awaited || self.has_namesake(name))
     }
 
     /// Whether the source lists a node with the same basename (the part before the `@`). If it doesn't, it lists other
@@ -250,9 +242,26 @@ impl Topology {
             .any(|(other, node)| other.basename() == name.basename() && node.status == Status::Confirmed)
     }
 
-    /// Whether the strategy announces the local node, or lists it.
+    /// Whether the strategy announces the local node, or lists it. An empty list doesn't drop it.
     pub(crate) fn includes_local(&self) -> bool {
-        self.spec.has_heartbeats || self.local_parts != 0
+        let is_listed = |local: &ReportedNode| {
+            !matches!(local.absence(), Some(Absence::Missing { others_since: Some(_) }))
+        };
+        self.spec.has_heartbeats || self.local().is_some_and(is_listed)
+    }
+
+    /// Returns the local node, if the topology holds it.
+    pub(crate) fn local(&self) -> Option<&ReportedNode> {
+        self.nodes.get(self.local.as_ref()?)
+    }
+
+    pub(crate) fn is_local(&self, name: &NodeName) -> bool {
+        self.local.as_ref() == Some(name)
+    }
+
+    /// Returns the number of nodes other than the local one.
+    pub(super) fn remote_count(&self) -> usize {
+        self.nodes.len() - usize::from(self.local().is_some())
     }
 
     pub(crate) fn ttl(&self) -> Option<Duration> {
@@ -267,9 +276,10 @@ impl Topology {
         self.nodes.keys()
     }
 
-    /// Returns the nodes that the source does not confirm.
+    /// Returns the remote nodes that the source does not confirm.
     pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = (&NodeName, &ReportedNode)> {
-        self.unconfirmed.iter().filter_map(|name| self.nodes.get_key_value(name))
+        let remote = self.unconfirmed.iter().filter(|name| !self.is_local(name));
+        remote.filter_map(|name| self.nodes.get_key_value(name))
     }
 
     /// Whether we're holding on to nodes although every answer since their last one has been empty.
@@ -323,11 +333,14 @@ impl Topology {
         node.status == Status::Confirmed && at >= since && now <= later(at, ANNOUNCEMENT_AGE_MAX)
     }
 
-    /// Removes a node, and returns whether it was known.
-    pub(crate) fn remove(&mut self, node: &NodeName) -> bool {
+    /// Removes a node, if it is known.
+    pub(crate) fn remove(&mut self, node: &NodeName) {
         self.set_removal(node, None);
         self.unconfirmed.remove(node);
-        self.nodes.remove(node).is_some()
+        let removed = self.nodes.remove(node);
+        if self.is_local(node) {
+            self.removed_local = removed;
+        }
     }
 
     /// Adds a node that was saved before the daemon restarted.
@@ -345,9 +358,12 @@ impl Topology {
 
     /// Handles a change to the source's configuration. The nodes stay until the new source has answered.
     pub(crate) fn replace_source(&mut self, now: Now) {
+        // The new source may be about other services, so the local node must not go missing from it.
+        self.forget_local();
+
         for (name, node) in &mut self.nodes {
             // The status below erases the sign that the node is leaving, so put it in the node itself.
-            if self.departures.is_leaving(node) {
+            if self.missing_is_leaving && node.has_dropped_out() {
                 node.node = node.node.clone().with_leaving();
             }
             if node.absence() != Some(Absence::Silent) {
@@ -359,23 +375,22 @@ impl Topology {
         }
 
         self.answers.clear();
-        self.local_parts = 0;
-        self.local = None;
-        // If the new source does not list the local node either, it is still leaving.
-        self.departures.reset(self.departures.is_local_leaving().into());
         self.awaits_list = true;
         self.ttl = None;
     }
 
-    /// Handles the local node getting its name, which the source may already have reported as a remote node.
+    /// Handles the local node getting a new name, which the source may already have reported as a remote node.
     pub(crate) fn set_local(&mut self, name: &NodeName) {
-        let reported = self.nodes.get(name);
-        self.local_parts = reported.map_or(0, |it| it.parts);
-        self.local = reported.map(|it| it.node.clone());
+        self.forget_local();
+        self.local = Some(name.clone());
+    }
 
-        let is_confirmed = reported.is_some_and(|it| it.status == Status::Confirmed);
-        self.departures.reset(if is_confirmed { self.local_parts } else { 0 });
-        self.remove(name);
+    /// Forgets everything that the source has said about the local node.
+    fn forget_local(&mut self) {
+        if let Some(local) = self.local.clone() {
+            self.remove(&local);
+        }
+        self.removed_local = None;
     }
 
     /// Schedules or cancels a node's removal.
@@ -393,7 +408,11 @@ impl Topology {
         let Some(node) = self.nodes.get_mut(name) else { return false };
         let is_absent = matches!(node.absence(), Some(Absence::Missing { .. } | Absence::Silent));
         if is_absent || node.parts & other_parts == 0 {
-            return self.remove(name);
+            // This is the source's last word, which matters if the node is the local one.
+            let readiness = if self.missing_is_leaving { Readiness::Leaving } else { Readiness::NotReady };
+            node.node = node.node.clone().with_readiness(readiness).with_not_serving();
+            self.remove(name);
+            return true;
         }
         node.parts &= other_parts;
         false
@@ -420,12 +439,9 @@ impl Topology {
             return None;
         }
 
-        // The source had already reported the node as not ready or terminating, so its absence is no glitch and needs
+        // If the source had already reported the node as not ready or terminating, its absence is no glitch and needs
         // no grace period.
-        if !node.is_heartbeat && node.node.readiness() != Readiness::Ready {
-            self.remove(name);
-            return Some(NodeChange::left(name));
-        }
+        let has_left = !node.is_heartbeat && node.node.readiness() != Readiness::Ready;
 
         // The first of each kind of answer starts its timer, and later ones must not restart it.
         let (known, since) = match node.status {
@@ -441,6 +457,10 @@ impl Topology {
             return None;
         }
         self.set_absent(name, absence, since);
+        if has_left {
+            self.remove(name);
+            return Some(NodeChange::left(name));
+        }
         Some(NodeChange::new(name))
     }
 
@@ -545,7 +565,7 @@ impl Topology {
     fn next_removal(&self, now: Instant) -> Option<&ReportedNode> {
         match self.removals.oldest(now) {
             Some(name) => self.nodes.get(name),
-            None if self.nodes.len() <= self.spec.members_max => None,
+            None if self.remote_count() <= self.spec.members_max => None,
             None => {
                 self.removals.iter().filter_map(|name| self.nodes.get(name)).find(|node| node.is_evictable())
             }

@@ -61,23 +61,23 @@ impl Membership {
         topologies: &[TopologyName],
         now: Now,
     ) {
-        self.detect_freeze(now);
-        for (name, topology) in &mut self.topologies {
-            topology.handle_observation(node, &observation, topologies.contains(name), now);
-        }
+        self.handle_input(now, |this| {
+            for (name, topology) in &mut this.topologies {
+                topology.handle_observation(node, &observation, topologies.contains(name), now);
+            }
 
-        // The answer carries the member's current roles, which settles any contest over them.
-        if observation.liveness() == Liveness::Alive {
-            set(&mut self.overview.reach.contested, node, false);
-        }
+            // The answer carries the member's current roles, which settles any contest over them.
+            if observation.liveness() == Liveness::Alive {
+                set(&mut this.overview.reach.contested, node, false);
+            }
 
-        let is_loss = observation.liveness() == Liveness::Unreachable;
-        let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
-        self.update_with(node, &cause, Some(observation), now);
-        if is_loss {
-            self.end_damping_of_common_loss(now);
-        }
-        self.finish(now);
+            let is_loss = observation.liveness() == Liveness::Unreachable;
+            let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
+            this.update_with(node, &cause, Some(observation), now);
+            if is_loss {
+                this.end_damping_of_common_loss(now);
+            }
+        });
     }
 
     /// Sets the [`unreachable_hosts`](crate::SavedEvidence::unreachable_hosts) of a member. They change no state.
@@ -87,7 +87,7 @@ impl Membership {
             return false;
         };
         record.unreachable_hosts = hosts.into();
-        self.refresh(node, &Cause::default(), now);
+        self.handle_input(now, |this| this.refresh(node, &Cause::default(), now));
         true
     }
 
@@ -116,6 +116,10 @@ impl Membership {
 
     fn update_with(&mut self, node: &NodeName, cause: &Cause, observation: Option<Observation>, now: Now) {
         let recovery = self.update_record(node, observation, now).max(cause.recovery);
+        if self.is_local(node) {
+            // It has no connections, and `finish` decides about it.
+            return;
+        }
 
         // Connections go first, because the member shows their state. Without connectors, skip the extra decision.
         if !self.connectors.is_empty() {
@@ -152,8 +156,8 @@ impl Membership {
         let heartbeats =
             self.topologies.values().filter_map(|topology| topology.get(name)).filter(|it| it.is_heartbeat);
         let has_heartbeats = heartbeats.clone().next().is_some();
-        if !is_watched && !has_heartbeats {
-            // A node that is merely listed needs no record, so it isn't put back.
+        if self.is_local(name) || (!is_watched && !has_heartbeats) {
+            // Neither the local node nor one that is merely listed needs a record, so it isn't put back.
             return Recovery::None;
         }
 
@@ -243,7 +247,8 @@ impl Membership {
 
     /// Decides about a node, updates the overview and its removal time, and emits events for whatever has changed.
     pub(super) fn refresh(&mut self, node: &NodeName, cause: &Cause, now: Now) {
-        let evidence = self.evidence(node);
+        let local = self.local.as_ref().filter(|local| local.name() == node);
+        let evidence = local.map(|local| self.local_evidence(local)).or_else(|| self.evidence(node));
         let decision = evidence.as_ref().map(decide);
         let known = evidence.as_ref().zip(decision.as_ref());
         let depends_on_heartbeats = known.is_some_and(|(it, decision)| needs_heartbeats(it, decision));
@@ -253,7 +258,7 @@ impl Membership {
         let is_only_saved = self.records.get(node).is_some_and(Record::is_only_saved);
         let is_unconfirmed = known
             .is_some_and(|(_, it)| it.is_unconfirmed || (is_only_saved && it.state == MemberState::Up))
-            || (self.local_state.is_unconfirmed && self.local_name() == Some(node));
+            || (self.local_state.is_unconfirmed && local.is_some());
         let is_unwatched =
             known.is_some_and(|(it, decision)| it.probe.is_unanswered() && decision.state == MemberState::Up);
 
@@ -261,14 +266,11 @@ impl Membership {
         set(&mut self.overview.unconfirmed, node, is_unconfirmed);
         set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
 
-        let mut is_last_resort = decision.as_ref().is_some_and(|it| it.is_last_resort);
-        if self.local_name() == Some(node) {
-            // No topology holds the local node, so there is no decision about it.
-            self.overview.reach.is_local_serving = self.is_local_serving();
-            is_last_resort = self.is_local_serving()
-                && self.listing.as_ref().is_some_and(|it| it.is_leaving() && it.is_serving());
-        }
-        set(&mut self.overview.reach.last_resort, node, is_last_resort);
+        set(
+            &mut self.overview.reach.last_resort,
+            node,
+            decision.as_ref().is_some_and(|it| it.is_last_resort),
+        );
         set(&mut self.overview.reach.idle, node, decision.as_ref().is_some_and(|it| it.is_idle));
 
         // The decision has one entry for each reporting topology, in the same order.
@@ -280,12 +282,10 @@ impl Membership {
                 topology.is_running() && decided.removed_at.is_some_and(|at| at.instant <= now.instant);
         }
 
-        let contact = decision.as_ref().and_then(|decision| decision.contact);
+        // Reaching its own node tells the daemon nothing about the network.
+        let contact = if local.is_some() { None } else { decision.as_ref().and_then(|it| it.contact) };
         let outage = decision.as_ref().and_then(|decision| decision.outage);
-        let member = match &self.local {
-            Some(local) if local.name() == node => Some(self.local_member(local, now.wall)),
-            _ => decision.map(|decision| self.member(node, decision, now.wall)),
-        };
+        let member = decision.map(|decision| self.member(node, decision, now.wall));
         let standing = Standing {
             contact,
             outage,

@@ -148,7 +148,7 @@ fn outage(
 }
 
 /// Returns the reason for a drain, with the operator's own words if there are any.
-pub(super) fn draining(maintenance: Option<&str>) -> Reason {
+fn draining(maintenance: Option<&str>) -> Reason {
     match maintenance {
         Some(reason) => ReasonCode::Draining.because(format!("it is held for maintenance: {reason}")),
         None => ReasonCode::Draining.because("it is draining"),
@@ -208,7 +208,7 @@ fn state(
     }
 }
 
-pub(super) fn terminating() -> Reason {
+fn terminating() -> Reason {
     ReasonCode::Terminating.because("its source reports that it is terminating")
 }
 
@@ -276,7 +276,8 @@ fn is_ready_and_alive(evidence: &Evidence<'_>, source: &Source<'_>) -> bool {
         }
 }
 
-fn is_terminating(evidence: &Evidence<'_>) -> bool {
+/// Whether a source reports that the member will end.
+pub(super) fn is_terminating(evidence: &Evidence<'_>) -> bool {
     evidence.sources.iter().any(|source| source.service.readiness >= Readiness::Leaving)
 }
 

@@ -16,7 +16,8 @@ use crate::{
 /// Everything that is known about a member.
 #[derive(Debug, Clone)]
 pub(super) struct Evidence<'a> {
-    /// Topologies that report the member, in the order of their names. There is at least one.
+    /// Topologies that report the member, in the order of their names. There is at least one. For the local node,
+    /// [stand-ins](Source::stand_in) may follow.
     pub(super) sources: Vec<Source<'a>>,
     pub(super) probe: ProbeStatus,
     /// The node's latest description of itself. Without one, it counts as ready.
@@ -91,6 +92,20 @@ pub(super) enum ProbeStatus {
 impl Evidence<'_> {
     pub(super) fn has_connector(&self) -> bool {
         self.sources.iter().any(|source| source.connection.is_some())
+    }
+}
+
+impl Source<'_> {
+    /// Returns a source that takes the place of a topology's report about the local node.
+    pub(super) fn stand_in(readiness: Readiness) -> Self {
+        Self {
+            claim: Claim::Listed,
+            status: Status::Confirmed,
+            service: Service { readiness, ..Service::default() },
+            is_serving: true,
+            prune: PrunePolicy::default(),
+            connection: None,
+        }
     }
 }
 

@@ -1,22 +1,27 @@
-//! Derives the local node's own member.
+//! Gathers the evidence about the local node, and completes its member.
 //!
-//! The daemon has no doubt that its own node lives, so no probe or connection is involved. But the other daemons also
-//! judge the node by what its sources say, such as that its pod isn't ready. This daemon does the same, so that all of
-//! them agree. What the sources say about the local node is called its *listing*.
+//! The topologies track the local node like any other, and [`decide`](super::decision::decide) judges it by the same
+//! rules, so that all daemons agree (rule 6). What differs is the evidence:
+//!
+//! - The daemon has no doubt that its own node lives, so the node counts as answering and as connected.
+//! - A daemon doesn't hear its own heartbeats, so a topology that announces the node counts as reporting it.
+//! - The node stays a member when no topology reports it. The sources' last word then stands.
 
-use std::{sync::Arc, time::SystemTime};
+use std::sync::Arc;
 
 use super::{
     Membership,
     cause::Cause,
-    decision::{draining, terminating},
-    members::{saved_evidence, service, since},
+    decision::is_terminating,
+    evidence::{Evidence, ProbeStatus, Service, Source},
+    members::service,
     origins,
 };
 use crate::{
     attributes::{MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE},
-    discovery::Topology,
-    member::{Member, MemberState, SavedEvidence},
+    discovery::{ReportedNode, Topology},
+    member::{Member, MemberState},
+    name::NodeName,
     node::{Node, Readiness},
     reason::{Reason, ReasonCode},
     time::Now,
@@ -26,63 +31,83 @@ impl Membership {
     /// Whether a source reports that the local node will end, such as a pod that terminates.
     #[must_use]
     pub fn is_terminating(&self) -> bool {
-        self.listing.as_ref().is_some_and(Node::is_leaving)
+        self.local.as_ref().is_some_and(|local| is_terminating(&self.local_evidence(local)))
     }
 
-    /// Whether the local node serves by its own account: it runs, passes its check, and isn't draining.
-    pub(super) fn is_local_serving(&self) -> bool {
-        self.absence.is_none() && self.local.as_ref().is_some_and(|local| !local.is_leaving())
+    pub(super) fn is_local(&self, name: &NodeName) -> bool {
+        self.local_name() == Some(name)
     }
 
-    /// Updates the local member if its sources describe it differently now.
-    pub(super) fn refresh_listing(&mut self, now: Now) {
-        // Every source has answered, so what we saved has been superseded.
-        if !self.topologies.is_empty() && !self.topologies.values().any(Topology::awaits_list) {
+    /// Decides about the local node. Almost any input can affect it, even a report about other nodes.
+    pub(super) fn refresh_local(&mut self, now: Now) {
+        // The saved listing is superseded once every source has answered. But with `prune.leaving`, a node that was
+        // leaving still is until one of them reports it.
+        let is_awaited = self.topologies.is_empty() || self.topologies.values().any(Topology::awaits_list);
+        let is_dropped = self.saved_listing.as_ref().is_some_and(Node::is_leaving)
+            && self.topologies.values().any(|topology| topology.missing_is_leaving)
+            && !self.is_reported();
+        if !is_awaited && !is_dropped {
             self.saved_listing = None;
         }
 
-        let has_changed = self.update_listing();
-        if has_changed && let Some(name) = self.local_name().cloned() {
-            self.refresh(&name, &Cause::default(), now);
+        let Some(local) = &self.local else { return };
+        self.overview.reach.is_local_serving = self.absence.is_none() && !local.is_leaving();
+        self.refresh(&local.name().clone(), &Cause::default(), now);
+    }
+
+    /// Returns the evidence about the local node. As for any node, the topologies that hold it come first, in order.
+    pub(super) fn local_evidence<'a>(&'a self, local: &'a Node) -> Evidence<'a> {
+        let mut sources = Vec::from_iter(self.listings().map(|(it, reported)| self.source(it, reported)));
+
+        // The other daemons don't see the node as up if their source leaves it out, whatever it has said before.
+        if !self.is_reported() && self.topologies.values().any(|topology| topology.must_list(local.name())) {
+            sources.retain(|source| source.service.readiness >= Readiness::Leaving);
+            sources.push(Source::stand_in(Readiness::NotReady));
+        }
+        sources.extend(self.saved_listing(local).map(|saved| Source::stand_in(saved.readiness())));
+
+        // Heartbeats only pass on what the node says about itself, which is also all there is to go by without a source.
+        if self.is_announced() || sources.is_empty() {
+            sources.push(Source::stand_in(Readiness::Ready));
+        }
+
+        let old = self.members.get(local.name());
+        Evidence {
+            sources,
+            probe: ProbeStatus::Alive { is_damped: false },
+            description: Service { failure: self.absence.as_ref().map(Reason::message), ..service(local) },
+            // The previous state only counts while evidence is awaited, which it never is for a node that answers.
+            previous: (MemberState::Discovered, None),
+            has_been_up: old.is_some_and(|old| old.has_been_up()),
         }
     }
 
-    /// Merges what the sources say about the local node. Returns whether that has changed.
-    pub(super) fn update_listing(&mut self) -> bool {
-        let merged = self.local.as_ref().and_then(|local| self.merged_listing(local));
-        let has_changed = merged != self.listing;
-        self.listing = merged;
-        has_changed
+    /// Returns the topologies' entries for the local node. If no topology reports it any more, so that the other daemons
+    /// have removed it, these are the last entries that they had.
+    fn listings(&self) -> impl DoubleEndedIterator<Item = (&Topology, &ReportedNode)> {
+        let is_reported = self.is_reported();
+        self.topologies.values().filter_map(move |topology| {
+            let entry = if is_reported { topology.local() } else { topology.removed_local.as_ref() };
+            Some((topology, entry?))
+        })
     }
 
-    fn merged_listing(&self, local: &Node) -> Option<Node> {
-        // A saved listing only applies to the same node. If it says that the node is leaving, it must be the same
-        // incarnation too, or a restarted node would start out as `leaving`.
-        let is_current = |saved: &Node| {
+    /// Whether a topology keeps the local node a member at the other daemons.
+    fn is_reported(&self) -> bool {
+        self.is_announced() || self.topologies.values().any(|topology| topology.local().is_some())
+    }
+
+    fn is_announced(&self) -> bool {
+        self.topologies.values().any(|topology| topology.spec.has_heartbeats)
+    }
+
+    /// Returns the saved listing, if it's about this node. One that says that the node is leaving must be about the same
+    /// incarnation too, or a restarted node would start out as `leaving`.
+    fn saved_listing(&self, local: &Node) -> Option<&Node> {
+        self.saved_listing.as_ref().filter(|saved| {
             saved.name() == local.name()
                 && (!saved.is_leaving() || saved.incarnation() == local.incarnation())
-        };
-
-        // Dropping out of one Service means nothing while another one selects the pod.
-        let is_selected = self.is_selected(local.name());
-        let sources =
-            self.topologies.values().filter(|it| !(is_selected && it.departures.is_local_leaving()));
-        let current = sources.filter_map(|topology| topology.listing(local.name()));
-        let listings = Vec::from_iter(current.chain(self.saved_listing.clone().filter(is_current)));
-
-        // As for any other member, one source is enough to make the node leave, and one is enough to make it ready.
-        let statements = listings.iter().map(Node::readiness);
-        let readiness = match statements.clone().max()? {
-            Readiness::NotReady => statements.min()?,
-            readiness => readiness,
-        };
-
-        // After a restart, the daemon reads its maintenance hold and its roles back from the saved member. If a list
-        // could add these attributes, they would be mistaken for the node's own.
-        let listed = listings.iter().rev().flat_map(Node::attributes);
-        let attributes = listed.filter(|(key, _)| ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE].contains(key));
-        let merged = Node::new(local.name().clone()).with_attributes(attributes).with_readiness(readiness);
-        Some(if listings.iter().all(Node::is_serving) { merged } else { merged.with_not_serving() })
+        })
     }
 
     /// Keeps the local member as it is while the sources can't report on it, after a restart or a reload.
@@ -99,44 +124,41 @@ impl Membership {
         });
     }
 
-    /// Builds the local node's member.
-    pub(super) fn local_member(&self, local: &Node, wall: SystemTime) -> Member {
-        let old = self.members.get(local.name()).map(Arc::as_ref);
-        let not_up =
-            if old.is_some_and(Member::has_been_up) { MemberState::Down } else { MemberState::Discovered };
-        let has_left = self.absence.as_ref().and_then(Reason::code) == Some(ReasonCode::Left);
-        let unlisted = self.listing.as_ref().is_some_and(|listing| !listing.is_ready());
-        let (state, reason) = match &self.absence {
-            // As at the other nodes, the member stays `leaving` when its application ends.
-            _ if self.is_terminating() && !has_left => (MemberState::Leaving, Some(terminating())),
-            Some(absence) => (not_up, Some(absence.clone())),
-            None if local.is_leaving() => (MemberState::Leaving, Some(draining(service(local).maintenance))),
-            None if unlisted => (not_up, Some(not_listed_as_ready())),
-            None => (MemberState::Up, None),
-        };
+    /// Whether the local node has announced that it leaves, which is the last thing that its daemon does.
+    pub(super) fn has_local_left(&self) -> bool {
+        self.absence.as_ref().and_then(Reason::code) == Some(ReasonCode::Left)
+    }
 
-        // What the node says about itself takes precedence over any list.
-        let listed = Vec::from_iter(self.listing.iter().flat_map(Node::attributes));
-        Member {
-            name: local.name().clone(),
-            is_self: true,
-            state,
-            incarnation: local.incarnation(),
-            addresses: local.addresses().map(str::to_owned).collect(),
-            attributes: listed.iter().copied().chain(local.attributes()).collect(),
-            topologies: Arc::default(),
-            since: since(old, state, wall),
-            reason,
-            evidence: SavedEvidence {
-                runtime_attributes: self.local_state.runtime_attributes.clone(),
-                drain: self.local_state.drain.clone(),
-                failure: None,
-                unlisted,
-                origins: (!listed.is_empty()).then(|| Arc::new(origins::own(Some(local)))),
-                ..saved_evidence(Some(local), old, state)
-            },
+    /// Adds what only the local node's own daemon knows to its member.
+    pub(super) fn complete_local_member(&self, member: &mut Member, local: &Node) {
+        member.evidence.runtime_attributes = self.local_state.runtime_attributes.clone();
+        member.evidence.drain = self.local_state.drain.clone();
+        member.evidence.failure = None;
+        member.evidence.unlisted = self.local_evidence(local).sources.iter().all(is_unready);
+
+        // The daemon can tell better than any other why its node isn't up.
+        if matches!(member.state, MemberState::Down | MemberState::Discovered) {
+            let unlisted = member.evidence.unlisted.then(not_listed_as_ready);
+            member.reason = self.absence.clone().or(unlisted).or_else(|| member.reason.take());
+        }
+
+        // The last value of a key wins, so go from the lowest precedence to the highest.
+        let lists = self.listings().rev().filter(|(_, reported)| !reported.is_heartbeat);
+        let nodes = self.saved_listing(local).into_iter().chain(lists.map(|(_, reported)| &reported.node));
+        let mut listed = Vec::from_iter(nodes.flat_map(Node::attributes));
+        // After a restart, the daemon reads its maintenance hold and its roles back from the saved member. If a list
+        // could add these attributes, they would be mistaken for the node's own.
+        listed.retain(|(key, _)| ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE].contains(key));
+        if !listed.is_empty() {
+            member.attributes = listed.into_iter().chain(local.attributes()).collect();
+            member.evidence.origins = Some(Arc::new(origins::own(Some(local))));
         }
     }
+}
+
+/// Whether a source can't make the node up. With a connector, a node that isn't ready is up all the same.
+fn is_unready(source: &Source<'_>) -> bool {
+    source.service.readiness == Readiness::NotReady && source.connection.is_none()
 }
 
 fn not_listed_as_ready() -> Reason {

@@ -23,11 +23,15 @@ use crate::{
 
 impl Membership {
     /// Returns the topologies that report a node, in the order of [`Evidence::sources`].
+    ///
+    /// There are none for the local node, so that nothing dials or probes it. See [`local`](super::local) for its
+    /// evidence.
     pub(super) fn reports<'a>(
         &'a self,
         name: &'a NodeName,
     ) -> impl Iterator<Item = (&'a Topology, &'a ReportedNode)> + Clone {
-        self.topologies.values().filter_map(|topology| Some((topology, topology.get(name)?)))
+        let remote = self.topologies.values().filter(|topology| !topology.is_local(name));
+        remote.filter_map(|topology| Some((topology, topology.get(name)?)))
     }
 
     /// Whether the failure detector watches a node for one of its topologies.
@@ -35,7 +39,7 @@ impl Membership {
         self.reports(name).any(|(topology, _)| topology.watches(name))
     }
 
-    /// Returns the evidence about a node. Returns `None` if no topology reports it.
+    /// Returns the evidence about a remote node. Returns `None` if no topology reports it.
     pub(super) fn evidence<'a>(&'a self, name: &'a NodeName) -> Option<Evidence<'a>> {
         let sources: Vec<_> = self.reports(name).map(|(it, reported)| self.source(it, reported)).collect();
         let record = self.records.get(name);
@@ -58,7 +62,8 @@ impl Membership {
         })
     }
 
-    fn source<'a>(&'a self, topology: &Topology, reported: &'a ReportedNode) -> Source<'a> {
+    /// Returns what one topology contributes to the evidence about a node.
+    pub(super) fn source<'a>(&'a self, topology: &Topology, reported: &'a ReportedNode) -> Source<'a> {
         let spec = &topology.spec;
         let stated =
             Service { readiness: self.stated_readiness(topology, reported), ..service(&reported.node) };
@@ -69,9 +74,12 @@ impl Membership {
             (false, false) => (Claim::Listed, stated),
         };
 
-        let connection = self.connection(topology, reported.node.name());
+        let name = reported.node.name();
+        let connection = self.connection(topology, name);
+        // A node can always reach itself.
+        let unconnected = if self.is_local(name) { Reachability::Up } else { Reachability::Unknown };
         let connection = spec.connector.map(|_| ConnectionEvidence {
-            reachability: connection.map_or(Reachability::Unknown, Connection::reachability),
+            reachability: connection.map_or(unconnected, Connection::reachability),
             is_restored: connection.is_some_and(Connection::is_restored),
             reason: connection.and_then(Connection::reason),
         });
@@ -82,7 +90,7 @@ impl Membership {
 
     /// Returns a node's readiness according to one source.
     fn stated_readiness(&self, topology: &Topology, reported: &ReportedNode) -> Readiness {
-        if !topology.departures.is_leaving(reported) {
+        if !topology.is_leaving(reported) {
             reported.node.readiness()
         } else if self.is_selected(reported.node.name()) {
             // The pod has dropped out of this Service, but another one still selects it. So it isn't leaving, but only
@@ -95,11 +103,11 @@ impl Membership {
 
     /// Whether a source that reports departures still lists a node, which may be the local one. A pod that drops out of
     /// one Service isn't terminating as long as another one selects it.
-    pub(super) fn is_selected(&self, name: &NodeName) -> bool {
-        let mut sources = self.topologies.values().filter(|topology| topology.departures.is_enabled);
+    fn is_selected(&self, name: &NodeName) -> bool {
+        let mut sources = self.topologies.values().filter(|topology| topology.missing_is_leaving);
         sources.any(|topology| match topology.get(name) {
-            Some(reported) => !topology.departures.is_leaving(reported),
-            None => self.local_name() == Some(name) && topology.includes_local(),
+            Some(reported) => !topology.is_leaving(reported),
+            None => self.is_local(name) && topology.includes_local(),
         })
     }
 
@@ -124,10 +132,16 @@ impl Membership {
     }
 
     /// Builds the member that reflects a decision.
-    pub(super) fn member(&self, name: &NodeName, decision: Decision, wall: SystemTime) -> Member {
+    pub(super) fn member(&self, name: &NodeName, mut decision: Decision, wall: SystemTime) -> Member {
         let record = self.records.get(name);
         let old = self.members.get(name).map(Arc::as_ref);
-        let description = record.and_then(Record::description);
+        let local = self.local.as_ref().filter(|local| local.name() == name);
+        let description = local.or_else(|| record?.description());
+        let has_been_up = old.is_some_and(Member::has_been_up);
+        if local.is_some() && self.has_local_left() {
+            // The other daemons go on showing a terminating node as `leaving`, but for its own subscribers this is the end.
+            decision.state = if has_been_up { MemberState::Down } else { MemberState::Discovered };
+        }
 
         // What the node says about itself takes precedence over any list.
         let (heartbeats, lists): (Vec<_>, Vec<_>) =
@@ -152,19 +166,23 @@ impl Membership {
             topologies.map(|((it, reported), decided)| self.member_topology(it, reported, decided));
         let mut member = Member {
             name: name.clone(),
-            is_self: false,
+            is_self: local.is_some(),
             state: decision.state,
             incarnation: nodes.iter().find_map(|node| node.incarnation()),
             addresses: addresses.into_iter().map(str::to_owned).collect(),
             // The last value of a key wins, so go from the lowest precedence to the highest.
             attributes: nodes.iter().rev().flat_map(|node| node.attributes()).collect(),
             topologies: topologies.collect(),
-            since: since(old, decision.state, wall),
+            since: old.filter(|old| old.state == decision.state).map_or(wall, |old| old.since),
             reason: decision.reason,
-            evidence: saved_evidence(description, old, decision.state),
+            evidence: SavedEvidence::default(),
         };
 
         // Save what a restarted daemon needs in order to reach the same decision.
+        let Service { readiness, failure, .. } = description.map(service).unwrap_or_default();
+        member.evidence.readiness = readiness;
+        member.evidence.failure = failure.map(Into::into);
+        member.evidence.never_up = member.state == MemberState::Leaving && !has_been_up;
         member.evidence.answered = record.is_some_and(Record::has_answered);
         member.evidence.liveness = decision.death;
         member.evidence.unreachable_hosts =
@@ -180,6 +198,9 @@ impl Membership {
         if member.has_connector() && member.evidence.readiness == Readiness::NotReady {
             // With a connector, `NotReady` doesn't affect the state. Storing it would only cause a needless event.
             member.evidence.readiness = Readiness::Ready;
+        }
+        if let Some(local) = local {
+            self.complete_local_member(&mut member, local);
         }
         if let Some(old) = old {
             member.share(old);
@@ -221,23 +242,4 @@ pub(super) fn service(node: &Node) -> Service<'_> {
     let readiness = node.readiness();
     let maintenance = if readiness == Readiness::Leaving { node.entry(MAINTENANCE_ATTRIBUTE) } else { None };
     Service { readiness, failure: node.failure(), maintenance }
-}
-
-/// Returns when a member entered a state.
-pub(super) fn since(old: Option<&Member>, state: MemberState, wall: SystemTime) -> SystemTime {
-    old.filter(|old| old.state == state).map_or(wall, |old| old.since)
-}
-
-pub(super) fn saved_evidence(
-    description: Option<&Node>,
-    old: Option<&Member>,
-    state: MemberState,
-) -> SavedEvidence {
-    let Service { readiness, failure, .. } = description.map(service).unwrap_or_default();
-    SavedEvidence {
-        readiness,
-        failure: failure.map(Into::into),
-        never_up: state == MemberState::Leaving && !old.is_some_and(Member::has_been_up),
-        ..SavedEvidence::default()
-    }
 }

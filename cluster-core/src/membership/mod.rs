@@ -15,9 +15,10 @@
 //! After each call, execute the effects, ping the members from [`Membership::take_confirmations`], and publish
 //! the events with [`Membership::snapshot`].
 //!
-//! Each input changes the evidence about some nodes. One pure function, `decide`, turns the evidence about a
-//! node into its state, its reason, the permission to dial it, and the time of its removal. Events are derived
-//! from changes of members, so both always agree.
+//! Each input passes through one entry point, `handle_input`, and changes the evidence about some nodes, which may
+//! include the local one. One pure function, `decide`, turns the evidence about a node into its state, its reason, the
+//! permission to dial it, and the time of its removal. Events are derived from changes of members, so both
+//! always agree.
 
 mod cause;
 mod changes;
@@ -138,9 +139,7 @@ pub struct Membership {
     local: Option<Node>,
     /// Why the local node is not up, such as a failed check.
     absence: Option<Reason>,
-    /// The local node as its sources describe it, if any of them does.
-    listing: Option<Node>,
-    /// The listing from before a restart or a reload. It counts until the sources have answered.
+    /// What the sources said about the local node before a restart or a reload. It counts until they have answered.
     saved_listing: Option<Node>,
     local_state: LocalState,
     /// See [`Membership::set_local_hosts`].
@@ -172,7 +171,6 @@ impl Membership {
         let mut membership = Self {
             local: None,
             absence: None,
-            listing: None,
             saved_listing: None,
             local_state: LocalState::default(),
             local_hosts: BTreeSet::new(),
@@ -200,29 +198,33 @@ impl Membership {
     /// Sets or changes the local node. Reports about its name describe the local member from now on, and no
     /// connection to it is made.
     pub fn set_local(&mut self, node: Node, now: Now) {
-        self.detect_freeze(now);
+        self.handle_input(now, |this| this.replace_local(node, now));
+    }
+
+    fn replace_local(&mut self, node: Node, now: Now) {
         let name = node.name().clone();
         let previous = self.local.replace(node);
-
-        // Until now, the sources and connectors may have taken this name for a remote node.
-        if previous.as_ref().is_none_or(|previous| *previous.name() != name) {
-            self.topologies.values_mut().for_each(|topology| topology.set_local(&name));
+        if previous.as_ref().is_some_and(|previous| *previous.name() == name) {
+            return;
         }
-        self.update_listing();
+
+        // Until now, this name may have stood for a remote node, with connections and a record.
+        for topology in self.topologies.values_mut() {
+            topology.set_local(&name);
+        }
         for connector in self.connectors.values_mut() {
             connector.remove(&name);
         }
+        self.update(&name, &Cause::default(), now);
 
         // The member under the old name leaves.
-        if let Some(previous) = previous.filter(|previous| *previous.name() != name) {
+        if let Some(previous) = previous {
             let reason = Some(ReasonCode::Left.because("the local node was renamed"));
             self.refresh(previous.name(), &Cause { reason, ..Cause::default() }, now);
         }
-        self.update(&name, &Cause::default(), now);
-        self.finish(now);
     }
 
-    /// Sets the state of the local node. It takes effect with the next change of the node, or of its presence.
+    /// Sets the state of the local node. It takes effect with the next input.
     pub fn set_local_state(&mut self, state: LocalState) {
         self.local_state = state;
     }
@@ -230,24 +232,25 @@ impl Membership {
     /// Sets the host name and the IP addresses of this machine, without loopback addresses. Members at these hosts don't
     /// show that the network works. Call it before [`Membership::restore`], and whenever they may have changed.
     pub fn set_local_hosts(&mut self, hosts: BTreeSet<String>, now: Now) {
-        if self.local_hosts != hosts {
-            self.local_hosts = hosts;
-            for name in Vec::from_iter(self.topologies.values().flat_map(Topology::names).cloned()) {
-                self.refresh(&name, &Cause::default(), now);
-            }
+        if self.local_hosts == hosts {
+            return;
         }
+        self.handle_input(now, |this| {
+            this.local_hosts = hosts;
+            for name in Vec::from_iter(this.topologies.values().flat_map(Topology::names).cloned()) {
+                this.refresh(&name, &Cause::default(), now);
+            }
+        });
     }
 
     /// Sets whether the local node is up, or why it isn't. It is up by default. A reason without a code gets
     /// [`ReasonCode::NotReady`].
     pub fn set_presence(&mut self, presence: Result<(), Reason>, now: Now) {
-        self.absence = presence.err().map(|reason| {
+        let absence = presence.err().map(|reason| {
             let code = reason.code().unwrap_or(ReasonCode::NotReady);
             reason.with_code(code)
         });
-        if let Some(name) = self.local_name().cloned() {
-            self.refresh(&name, &Cause::default(), now);
-        }
+        self.handle_input(now, |this| this.absence = absence);
     }
 
     /// Adds a connector, whose id must be new. Add its topologies afterwards, and report its start with
@@ -265,93 +268,84 @@ impl Membership {
 
     /// Removes a connector. Its connections stay open, but are no longer tracked.
     pub fn remove_connector(&mut self, id: ConnectorId, now: Now) {
-        self.detect_freeze(now);
-        let Some(connector) = self.connectors.remove(&id) else { return };
-        self.dials = self.dials + connector.dials;
-        let reason = Some(ReasonCode::Reconfigured.because("its connector was removed"));
-        let cause = Cause { reason, ..Cause::default() };
-        for node in connector.connections().keys() {
-            self.refresh(node, &cause, now);
-        }
-        self.finish(now);
+        self.handle_input(now, |this| {
+            let Some(connector) = this.connectors.remove(&id) else { return };
+            this.dials = this.dials + connector.dials;
+            let reason = Some(ReasonCode::Reconfigured.because("its connector was removed"));
+            let cause = Cause { reason, ..Cause::default() };
+            for node in connector.connections().keys() {
+                this.refresh(node, &cause, now);
+            }
+        });
     }
 
     /// Handles an event from a connector. Events about earlier operations or generations are ignored, and so is
     /// everything while the connector isn't running.
     pub fn handle_connector(&mut self, id: ConnectorId, input: ConnectorInput, now: Now) {
-        self.detect_freeze(now);
-        let Some(connector) = self.connectors.get_mut(&id) else { return };
-        connector.handle_input(input, self.local.as_ref().map(Node::name), now);
-        self.finish(now);
+        self.handle_input(now, |this| {
+            let Some(connector) = this.connectors.get_mut(&id) else { return };
+            connector.handle_input(input, this.local.as_ref().map(Node::name), now);
+        });
     }
 
     /// Adds a topology whose strategy hasn't started yet, replacing any with the same name.
     pub fn add_topology(&mut self, spec: TopologySpec, now: Now) {
         self.remove_topology(&spec.name, now);
-        self.topologies.insert(spec.name.clone(), Topology::new(spec));
-        self.finish(now);
+        self.change_topology(spec, now);
     }
 
     /// Changes the settings of a topology. Its nodes stay. A topology that does not exist is added.
     pub fn change_topology(&mut self, spec: TopologySpec, now: Now) {
-        self.detect_freeze(now);
-        let Some(topology) = self.topologies.get_mut(&spec.name) else {
-            return self.add_topology(spec, now);
-        };
-        let old = topology.spec.clone();
-        if old != spec {
-            let cause = if old.connector == spec.connector {
-                Cause::default()
-            } else {
-                Cause::reconfigured(&old.name, "its topology's connector has changed")
-            };
-            topology.spec = spec;
-            for node in Vec::from_iter(topology.names().cloned()) {
-                self.update(&node, &cause, now);
+        self.handle_input(now, |this| {
+            let local = this.local_name().cloned();
+            let entry = this.topologies.entry(spec.name.clone());
+            let topology = entry.or_insert_with(|| Topology::new(spec.clone(), local));
+            let old = topology.spec.clone();
+            if old != spec {
+                let cause = if old.connector == spec.connector {
+                    Cause::default()
+                } else {
+                    Cause::reconfigured(&old.name, "its topology's connector has changed")
+                };
+                topology.spec = spec;
+                for node in Vec::from_iter(topology.names().cloned()) {
+                    this.update(&node, &cause, now);
+                }
             }
-        }
-        self.finish(now);
+        });
     }
 
     /// Sets whether a node is `leaving` as soon as it disappears from the lists of a topology. An empty list never has
     /// this effect. Without a call, a missing node keeps its state until it is removed.
     pub fn set_missing_is_leaving(&mut self, name: &TopologyName, is_leaving: bool, now: Now) {
-        self.detect_freeze(now);
-        if let Some(topology) = self.topologies.get_mut(name)
-            && topology.departures.is_enabled != is_leaving
-        {
-            topology.departures.is_enabled = is_leaving;
-            self.refresh_unconfirmed(name, now);
-            self.finish(now);
-        }
+        self.handle_topology_input(name, now, |topology| topology.missing_is_leaving = is_leaving);
     }
 
     /// Handles a change to the strategy's configuration. The members stay until the new source has answered.
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
-        self.detect_freeze(now);
-        let Some(topology) = self.topologies.get_mut(name) else { return };
-        topology.replace_source(now);
         self.save_listing();
-        self.refresh_unconfirmed(name, now);
-        self.finish(now);
+        self.handle_topology_input(name, now, |topology| topology.replace_source(now));
     }
 
     /// Removes a topology. Nodes that no other topology reports leave.
     pub fn remove_topology(&mut self, name: &TopologyName, now: Now) {
-        self.detect_freeze(now);
-        if let Some(topology) = self.topologies.remove(name) {
-            self.drop_nodes(&topology, "the topology was removed", now);
-        }
+        self.handle_input(now, |this| {
+            if let Some(topology) = this.topologies.remove(name) {
+                this.drop_nodes(&topology, "the topology was removed", now);
+            }
+        });
     }
 
     /// Removes all nodes from a topology whose seeds may now belong to another cluster. Call it before its strategy
     /// starts.
     pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
-        self.detect_freeze(now);
-        if let Some(topology) = self.topologies.get_mut(name) {
-            let cleared = std::mem::replace(topology, Topology::new(topology.spec.clone()));
-            self.drop_nodes(&cleared, "the topology's seeds have changed", now);
-        }
+        self.handle_input(now, |this| {
+            let local = this.local_name().cloned();
+            if let Some(topology) = this.topologies.get_mut(name) {
+                let cleared = std::mem::replace(topology, Topology::new(topology.spec.clone(), local));
+                this.drop_nodes(&cleared, "the topology's seeds have changed", now);
+            }
+        });
     }
 
     fn drop_nodes(&mut self, topology: &Topology, reason: &str, now: Now) {
@@ -359,50 +353,42 @@ impl Membership {
         for node in topology.names() {
             self.update(node, &cause, now);
         }
-        self.finish(now);
     }
 
     /// Handles a topology's strategy starting. Its first report must be a list.
     pub fn strategy_started(&mut self, name: &TopologyName, now: Now) {
-        self.detect_freeze(now);
-        if let Some(topology) = self.topologies.get_mut(name) {
-            topology.start(now);
-            self.refresh_unconfirmed(name, now);
-            self.finish(now);
-        }
+        self.handle_topology_input(name, now, |topology| topology.start(now));
     }
 
     /// Handles a topology's strategy stopping. Its nodes stay as they are until it runs again.
     pub fn strategy_stopped(&mut self, name: &TopologyName, now: Now) {
-        if let Some(topology) = self.topologies.get_mut(name) {
-            topology.stop(now.instant);
-        }
+        self.handle_topology_input(name, now, |topology| topology.stop(now.instant));
     }
 
     /// Sets the health of a topology, as its strategy or its supervisor reports it.
     pub fn set_health(&mut self, name: &TopologyName, health: Health, reason: Option<Reason>, now: Now) {
-        self.detect_freeze(now);
-        if let Some(topology) = self.topologies.get_mut(name) {
-            topology.set_health(health, reason, now.instant);
-            // Attempts that were waiting for the strategy's first list go ahead if it fails.
-            self.resume_attempts(now);
-            self.finish(now);
-        }
+        self.handle_input(now, |this| {
+            if let Some(topology) = this.topologies.get_mut(name) {
+                topology.set_health(health, reason, now.instant);
+                // Attempts that were waiting for the strategy's first list go ahead if it fails.
+                this.resume_attempts(now);
+            }
+        });
     }
 
     /// Handles news about a topology with seeds.
     pub fn handle_seed_event(&mut self, name: &TopologyName, event: SeedEvent, now: Now) {
-        self.detect_freeze(now);
-        let Some(topology) = self.topologies.get_mut(name) else { return };
-        match event {
-            SeedEvent::Status(result) => topology.set_seeds(result, self.local.is_some()),
-            SeedEvent::Moved(node, reason) => {
-                topology.remove(&node);
-                let cause = Cause::new(name, Some(reason.with_code(ReasonCode::Left)));
-                self.update(&node, &cause, now);
+        self.handle_input(now, |this| {
+            let Some(topology) = this.topologies.get_mut(name) else { return };
+            match event {
+                SeedEvent::Status(result) => topology.set_seeds(result, this.local.is_some()),
+                SeedEvent::Moved(node, reason) => {
+                    topology.remove(&node);
+                    let cause = Cause::new(name, Some(reason.with_code(ReasonCode::Left)));
+                    this.update(&node, &cause, now);
+                }
             }
-        }
-        self.finish(now);
+        });
     }
 
     /// Handles a report of a topology's strategy. Returns the number of new nodes that were ignored because
@@ -416,52 +402,70 @@ impl Membership {
         report: Report,
         now: Now,
     ) -> Result<usize, ReportRefused> {
-        self.detect_freeze(now);
+        self.handle_input(now, |this| {
+            let Some(topology) = this.topologies.get_mut(name) else {
+                return Err(ReportRefused::UnknownTopology(name.clone()));
+            };
 
-        let local = self.local.as_ref().map(Node::name);
-        let Some(topology) = self.topologies.get_mut(name) else {
-            return Err(ReportRefused::UnknownTopology(name.clone()));
-        };
-
-        let living =
-            |node: &NodeName| self.records.get(node).map(|it| it.living(now.instant)).unwrap_or_default();
-        let result = topology.handle_report(report, local, living, now).map(|accepted| {
-            self.apply(name, accepted.changes, now);
-            self.resume_attempts(now);
-            accepted.refused
-        });
-        self.finish(now);
-        result
+            let living =
+                |node: &NodeName| this.records.get(node).map(|it| it.living(now.instant)).unwrap_or_default();
+            let accepted = topology.handle_report(report, living, now)?;
+            this.apply(name, accepted.changes, now);
+            this.resume_attempts(now);
+            Ok(accepted.refused)
+        })
     }
 
     /// Removes a node that is gone, at an operator's request. Returns the topologies that it was removed from.
     ///
     /// A list or a registry that still reports the node keeps it, because its next answer would bring it back.
+    /// The local node is never removed.
     pub fn forget(&mut self, node: &NodeName, now: Now) -> Vec<TopologyName> {
-        self.detect_freeze(now);
-        let is_dead = self.members.get(node).is_some_and(|member| member.evidence.liveness.is_some())
-            && !self.records.get(node).is_some_and(|record| record.probe().answers());
-        // Heartbeats are rare while the failure detector watches, so a dead node's last one stays valid for minutes.
-        // Don't make the operator wait for it to expire.
-        let is_gone = |reported: &ReportedNode| {
-            reported.absence().is_some()
-                || (is_dead && reported.is_heartbeat && reported.node.lease().is_none())
-        };
+        self.handle_input(now, |this| {
+            let is_dead = this.members.get(node).is_some_and(|member| member.evidence.liveness.is_some())
+                && !this.records.get(node).is_some_and(|record| record.probe().answers());
+            // Heartbeats are rare while the failure detector watches, so a dead node's last one stays valid for minutes.
+            // Don't make the operator wait for it to expire.
+            let is_gone = |reported: &ReportedNode| {
+                reported.absence().is_some()
+                    || (is_dead && reported.is_heartbeat && reported.node.lease().is_none())
+            };
 
-        // Remove the node everywhere first, so that the events don't show it half gone.
-        let mut names = Vec::new();
-        for (name, topology) in &mut self.topologies {
-            if topology.get(node).is_some_and(is_gone) {
-                topology.remove(node);
-                names.push(name.clone());
+            // Remove the node everywhere first, so that the events don't show it half gone.
+            let mut names = Vec::new();
+            for (name, topology) in &mut this.topologies {
+                if topology.get(node).is_some_and(is_gone) && !topology.is_local(node) {
+                    topology.remove(node);
+                    names.push(name.clone());
+                }
             }
-        }
-        for name in &names {
-            let reason = ReasonCode::Forgotten.because("an operator removed the node");
-            self.update(node, &Cause::new(name, Some(reason)), now);
-        }
+            for name in &names {
+                let reason = ReasonCode::Forgotten.because("an operator removed the node");
+                this.update(node, &Cause::new(name, Some(reason)), now);
+            }
+            names
+        })
+    }
+
+    /// Runs an input. Everything that changes the membership at a point in time goes through here.
+    ///
+    /// Any input can be the first one after a freeze. The check has to come before it, because the input may move a
+    /// deadline into the past.
+    fn handle_input<T>(&mut self, now: Now, input: impl FnOnce(&mut Self) -> T) -> T {
+        self.detect_freeze(now);
+        let output = input(self);
         self.finish(now);
-        names
+        output
+    }
+
+    /// Runs an input that changes how a topology treats its unconfirmed nodes.
+    fn handle_topology_input(&mut self, name: &TopologyName, now: Now, input: impl FnOnce(&mut Topology)) {
+        self.handle_input(now, |this| {
+            if let Some(topology) = this.topologies.get_mut(name) {
+                input(topology);
+                this.refresh_unconfirmed(name, now);
+            }
+        });
     }
 
     /// Updates the members of the nodes that have changed in a topology.
@@ -488,15 +492,9 @@ impl Membership {
     /// starts operations and updates the statuses. Removals come before operations, so that we never dial a removed
     /// node.
     fn finish(&mut self, now: Now) {
-        self.refresh_listing(now);
-        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving);
-        let is_terminating = self.is_terminating();
         let connectors: Vec<_> = self.connectors.keys().copied().collect();
         for id in connectors {
             let Some(connector) = self.connectors.get_mut(&id) else { continue };
-            // A pod that is about to end must not join an Erlang cluster. But it still needs to know which nodes are up,
-            // and the daemon's own connections tell it that.
-            connector.is_draining = is_draining || (is_terminating && connector.spec.connections_persist);
             let changes = connector.take_changes();
             self.connections_changed(id, changes, now);
         }
@@ -505,13 +503,20 @@ impl Membership {
         let topologies: Vec<_> = self.topologies.keys().cloned().collect();
         let mut has_removed = true;
         while has_removed {
+            // The local node goes first, because its decision sets the time at which a topology drops it.
+            self.refresh_local(now);
             has_removed = false;
             for name in &topologies {
                 has_removed |= self.expire(name, now);
             }
         }
 
+        let is_draining = self.local.as_ref().is_some_and(Node::is_leaving);
+        let is_terminating = self.is_terminating();
         for (id, connector) in &mut self.connectors {
+            // A pod that is about to end must not join an Erlang cluster. But it still needs to know which nodes are up,
+            // and the daemon's own connections tell it that.
+            connector.is_draining = is_draining || (is_terminating && connector.spec.connections_persist);
             connector.start_due(now, heartbeat_filter(&self.topologies, *id, now));
             self.effects.extend(connector.take_effects());
         }
@@ -562,21 +567,17 @@ impl Membership {
 
     /// Handles all deadlines that have passed. Call it at the time that [`Membership::poll_timeout`] returns.
     pub fn handle_timeout(&mut self, now: Now) {
-        self.detect_freeze(now);
-        for connector in self.connectors.values_mut() {
-            connector.handle_timeout(now);
-        }
-        while let Some(node) = self.releases.oldest(now.instant).cloned() {
-            self.update(&node, &Cause::default(), now);
-        }
-        self.finish(now);
+        self.handle_input(now, |this| {
+            for connector in this.connectors.values_mut() {
+                connector.handle_timeout(now);
+            }
+            while let Some(node) = this.releases.oldest(now.instant).cloned() {
+                this.update(&node, &Cause::default(), now);
+            }
+        });
     }
 
     /// Postpones the deadlines of nodes if the daemon was frozen. See [`FROZEN_MIN`].
-    ///
-    /// Any input can be the first one after a freeze, so each input that ends in `finish` has to begin with this,
-    /// except for `restore`, which only runs at startup. `finish` can't make the call itself, because by then the input
-    /// may have moved a deadline into the past.
     fn detect_freeze(&mut self, now: Now) {
         let due = self.topologies.values().filter_map(Topology::poll_timeout).min();
         let delay = due.map_or(Duration::ZERO, |due| now.instant.saturating_duration_since(due));

@@ -22,40 +22,35 @@ impl Membership {
         awaits_local: bool,
         now: Now,
     ) {
-        // No source is left to confirm or replace the saved listing.
-        if self.topologies.is_empty() {
-            self.saved_listing = None;
-        }
-        if self.is_terminating() {
-            // If the first list does not contain the local node, it is still leaving.
-            self.topologies.values_mut().for_each(|topology| topology.departures.reset(1));
-        }
-
-        let members: Vec<Arc<Member>> = self.members.values().cloned().collect();
-        for member in &members {
-            if member.is_self && awaits_local && self.local.is_none() {
-                // Stand in for the local node until its connector reports it.
-                self.local = Some(origins::described(member, false));
+        self.handle_input(now, |this| {
+            // No source is left to confirm or replace the saved listing.
+            if this.topologies.is_empty() {
+                this.saved_listing = None;
             }
-            if member.is_self || self.local_name() == Some(&member.name) {
-                continue;
-            }
-            self.restore_evidence(member, now);
-        }
-        self.update_listing();
 
-        // Only decide once all the evidence is back. Members whose topologies are gone leave here.
-        for member in &members {
-            let cause = self.removal_cause(member);
-            self.update(&member.name, &cause, now);
-        }
-
-        for name in topologies {
-            if !self.topologies.contains_key(name) {
-                self.publish_topology(name, Some("the topology is not configured any more".into()), now);
+            let members: Vec<Arc<Member>> = this.members.values().cloned().collect();
+            for member in &members {
+                if member.is_self && awaits_local && this.local.is_none() {
+                    // Stand in for the local node until its connector reports it.
+                    this.replace_local(origins::described(member, false), now);
+                }
+                if !member.is_self && !this.is_local(&member.name) {
+                    this.restore_evidence(member, now);
+                }
             }
-        }
-        self.finish(now);
+
+            // Only decide once all the evidence is back. Members whose topologies are gone leave here.
+            for member in &members {
+                let cause = this.removal_cause(member);
+                this.update(&member.name, &cause, now);
+            }
+
+            for name in topologies {
+                if !this.topologies.contains_key(name) {
+                    this.publish_topology(name, Some("the topology is not configured any more".into()), now);
+                }
+            }
+        });
     }
 
     fn restore_evidence(&mut self, member: &Member, now: Now) {

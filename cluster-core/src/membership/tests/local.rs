@@ -1,9 +1,13 @@
 //! The local node: it is a member that is never connected.
 
-use super::scenario::{Connect, Scenario};
 use expect_test::expect;
 
-use super::check;
+use super::{
+    check,
+    scenario::{Connect, Scenario},
+    script::name,
+};
+use crate::{event::EventKind, health::Health, reason::ReasonCode};
 
 #[test]
 fn the_local_node_is_neither_connected_nor_removed() {
@@ -116,4 +120,51 @@ fn the_own_entry_in_a_registry_does_not_make_the_local_node_leaving() {
     let mut cluster = Scenario::with_heartbeats(Connect::None, "a");
     cluster.list("a me!");
     assert_eq!(cluster.local_state(), "up");
+}
+
+#[test]
+fn the_local_node_does_not_count_toward_members_max() {
+    let mut cluster = Scenario::with(Connect::None, "a b");
+    cluster.limit(2);
+    cluster.list("a b me?");
+    assert_eq!(cluster.local_state(), "down");
+
+    cluster.limit(3);
+    cluster.list("a b me z");
+    cluster.check("a b z");
+}
+
+#[test]
+fn the_local_node_is_never_shown_as_missing() {
+    let mut cluster = Scenario::with(Connect::None, "");
+    cluster.list("me");
+    for (list, includes_self) in [("", true), ("a", false)] {
+        cluster.list(list);
+        cluster.check_health(Health::Running);
+        let status = &cluster.membership.snapshot().topologies["t"];
+        assert_eq!((status.missing.len(), status.includes_self), (0, includes_self));
+        assert_eq!(cluster.membership.forget(&name("me"), cluster.now()), []);
+    }
+}
+
+#[test]
+fn a_new_source_need_not_list_the_local_node() {
+    let mut cluster = Scenario::with(Connect::None, "a");
+    cluster.set_missing_is_leaving(true);
+    cluster.list("a me");
+    cluster.replace_strategy(false);
+    cluster.list("db");
+    cluster.wait(60);
+    assert_eq!(cluster.count(EventKind::NodeDown, "me"), 0);
+}
+
+#[test]
+fn a_terminating_local_node_is_leaving_until_it_has_left() {
+    let mut cluster = Scenario::with(Connect::None, "a");
+    cluster.list("a me!");
+    for (code, state) in [(ReasonCode::CheckFailed, "leaving"), (ReasonCode::Left, "down")] {
+        cluster.membership.set_presence(Err(code.because("it has ended")), cluster.now());
+        assert_eq!(cluster.local_state(), state);
+        assert!(cluster.membership.is_terminating());
+    }
 }

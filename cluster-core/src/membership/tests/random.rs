@@ -12,6 +12,7 @@ use proptest::{
 use super::{
     super::{ConnectorId, PrunePolicy},
     rules,
+    scenario::{Connect, Scenario},
     script::{ERL, Op, RETAINED, TCP, accept_all, reject_all, topology, wait},
     world::World,
 };
@@ -59,6 +60,10 @@ fn nodes() -> impl Strategy<Value = String> {
 
 fn names() -> impl Strategy<Value = String> {
     vec(select(&NAMES[..]), 0..4).prop_map(|names| names.join(" "))
+}
+
+fn twin_lists() -> impl Strategy<Value = &'static str> {
+    select(&["", "a", "me twin", "a me twin", "a me? twin?", "a me! twin!"][..])
 }
 
 fn reports() -> impl Strategy<Value = Op> {
@@ -151,7 +156,8 @@ fn check_connections(world: &World) {
         let is_silent = |node| {
             topology.get(node).is_some_and(|it| it.is_heartbeat || it.absence() == Some(Absence::Silent))
         };
-        for node in topology.names().filter(|node| !is_kept(world, node) && !is_silent(node)) {
+        let remote = topology.names().filter(|node| Some(*node) != membership.local_name());
+        for node in remote.filter(|node| !is_kept(world, node) && !is_silent(node)) {
             let reachability = membership.connectors[&id].connections()[node].reachability();
             assert_eq!(reachability, Reachability::Up, "{node} is reported and not connected");
             assert_eq!(membership.members[node].state, MemberState::Up, "{node}");
@@ -224,6 +230,27 @@ proptest! {
         world.run(&wait(4_000));
         rules::check_removals(&world.membership);
         world.check_replay(pick);
+    }
+
+    /// Rule 6: the lists always treat `twin` as they treat the local node, and gossip keeps both. So whatever the daemon
+    /// says about `twin` is what the other daemons say about its own node.
+    #[test]
+    #[ignore = "make test-long"]
+    fn a_daemon_agrees_with_the_others_about_its_own_node(
+        missing_is_leaving in any::<bool>(),
+        steps in vec((twin_lists(), 0_u64..15), 1..20)
+    ) {
+        let mut cluster = Scenario::with(Connect::None, "a");
+        cluster.set_missing_is_leaving(missing_is_leaving);
+        cluster.add_gossip("a twin");
+        for (list, seconds) in steps {
+            cluster.list(list);
+            for wait in [0, seconds] {
+                cluster.wait(wait);
+                let twin = cluster.membership.snapshot().members["twin@h"].state;
+                assert_eq!(cluster.local_state(), twin.as_str());
+            }
+        }
     }
 
     /// The connections of `TCP` end with the daemon, so its members are not compared.

@@ -28,7 +28,7 @@ use crate::{
     view::{Changes, Completeness, Report, View},
 };
 
-const CONNECTOR: ConnectorId = ConnectorId(1);
+pub(super) const CONNECTOR: ConnectorId = ConnectorId(1);
 /// Heartbeats that a node sends within this time keep it alive.
 pub(super) const TTL: Duration = Duration::from_secs(30);
 
@@ -65,7 +65,7 @@ pub(super) struct Scenario {
     scheduled: usize,
 }
 
-fn topology() -> TopologyName {
+pub(super) fn topology() -> TopologyName {
     TopologyName::try_new("t").unwrap()
 }
 
@@ -278,7 +278,7 @@ impl Scenario {
         self.run();
     }
 
-    fn now(&self) -> Now {
+    pub(super) fn now(&self) -> Now {
         Now { instant: self.begin + self.passed, wall: UNIX_EPOCH + self.clock + self.passed }
     }
 
@@ -394,6 +394,18 @@ impl Scenario {
         self.membership.strategy_started(&name, now);
         let list = Report::Reset(View { nodes: nodes(list), ..View::complete([]) });
         self.membership.handle_report(&name, list, now).unwrap();
+        self.follow();
+    }
+
+    /// A reload adds a second topology, in which these nodes have sent a heartbeat that doesn't expire.
+    pub(super) fn add_gossip(&mut self, beating: &str) {
+        let name = TopologyName::try_new("gossip").unwrap();
+        let now = self.now();
+        let spec = TopologySpec { name: name.clone(), has_heartbeats: true, ..self.spec(2_000) };
+        self.membership.add_topology(spec, now);
+        self.membership.strategy_started(&name, now);
+        let heartbeats = Report::Reset(View { nodes: nodes(beating), ..View::partial([]) });
+        self.membership.handle_report(&name, heartbeats, now).unwrap();
         self.follow();
     }
 

@@ -3,12 +3,14 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use super::scenario::{
+    CONNECTOR,
     Connect::{self, Beam, Tcp},
-    Scenario, TTL,
+    Scenario, TTL, topology,
 };
-use super::script::{node, nodes};
+use super::script::{name, node, nodes};
 use crate::{
     allow::Allow,
+    connections::ConnectorInput,
     event::EventKind,
     health::Health,
     observation::{
@@ -325,6 +327,66 @@ fn a_source_removes_a_node_before_it_stops() {
     for (list, state) in [("a", "up"), ("a me", "up"), ("a", "leaving"), ("a me", "up")] {
         cluster.list(list);
         assert_eq!(cluster.local_state(), state, "{list}");
+    }
+}
+
+#[test]
+fn a_list_drops_a_node_that_gossip_keeps() {
+    for connect in [NONE, Tcp, Beam] {
+        let mut cluster = Scenario::with(connect, "a b");
+        cluster.set_missing_is_leaving(true);
+        cluster.add_gossip("a b");
+        cluster.list("a b me");
+
+        // The daemon must treat its own node as it treats b.
+        cluster.list("a");
+        cluster.wait_ms(9_900);
+        cluster.check("a b:leaving");
+        assert_eq!(cluster.local_state(), "leaving");
+        assert!(cluster.membership.is_terminating());
+
+        cluster.wait_ms(100);
+        cluster.check("a b");
+        assert_eq!(cluster.local_state(), "up");
+        assert!(!cluster.membership.is_terminating());
+
+        // Neither later lists nor a reload bring the old verdict back.
+        cluster.events.clear();
+        cluster.list("a");
+        cluster.replace_strategy(false);
+        cluster.list("a");
+        cluster.wait(60);
+        assert_eq!(cluster.local_state(), "up");
+        assert_eq!(cluster.count(EventKind::NodeDown, "me"), 0);
+    }
+}
+
+#[test]
+fn a_list_drops_the_local_node_for_good() {
+    type Removal = fn(&mut Scenario);
+    let removals: [Removal; 2] = [|it| it.list("a"), |it| it.leave("me")];
+
+    for connect in [NONE, Tcp] {
+        for (listed, remove) in
+            ["a me", "a me?", "a me!"].into_iter().flat_map(|it| removals.map(|r| (it, r)))
+        {
+            let mut cluster = Scenario::with(connect, "a");
+            cluster.set_missing_is_leaving(true);
+            cluster.list(listed);
+            remove(&mut cluster);
+            cluster.wait(3_600);
+            assert_eq!(cluster.local_state(), "leaving", "{listed}");
+            assert!(cluster.membership.snapshot().is_local_serving());
+
+            for interrupt in INTERRUPTIONS {
+                interrupt(&mut cluster);
+                cluster.list("a");
+                cluster.wait(60);
+                assert_eq!(cluster.local_state(), "leaving", "{listed}");
+            }
+            cluster.list("a me");
+            assert_eq!(cluster.local_state(), "up", "{listed}");
+        }
     }
 }
 
@@ -759,18 +821,37 @@ fn the_daemon_is_frozen_for_60_s() {
 #[test]
 fn any_input_can_be_the_first_after_a_freeze() {
     type Input = fn(&mut Scenario);
-    let inputs: [(&str, Input); 5] = [
+    let inputs: [(&str, Input); 20] = [
         ("seeds", |it| it.set_seeds(Ok(()))),
         ("changed topology", |it| it.limit(100)),
         ("changed pruning", |it| it.set_missing_is_leaving(true)),
         ("new topology", |it| it.add_service("other", "")),
         ("forget", |it| it.forget("z")),
+        ("local node", |it| it.set_local("me~eu")),
+        ("presence", |it| it.membership.set_presence(Ok(()), it.now())),
+        ("local hosts", |it| it.membership.set_local_hosts(["h".to_owned()].into(), it.now())),
+        ("unreachable hosts", |it| {
+            assert!(it.membership.set_unreachable_hosts(&name("a"), &[[10, 0, 0, 1].into()], it.now()));
+        }),
+        ("connector", |it| it.membership.handle_connector(CONNECTOR, ConnectorInput::Started, it.now())),
+        ("removed connector", |it| it.membership.remove_connector(CONNECTOR, it.now())),
+        ("removed topology", |it| it.membership.remove_topology(&"other".parse().unwrap(), it.now())),
+        ("new source", |it| it.membership.replace_source(&topology(), it.now())),
+        ("started strategy", |it| it.membership.strategy_started(&topology(), it.now())),
+        ("restarted strategy", Scenario::restart_strategy),
+        ("health", |it| it.fail("no route")),
+        ("report", |it| it.leave("z")),
+        ("observation", |it| it.declare("z", Unreachable)),
+        ("candidate", |it| it.observe_candidate(&name("z"), Observation::Unanswered)),
+        ("timeout", |it| it.membership.handle_timeout(it.now())),
     ];
 
     for (name, input) in inputs {
         let mut cluster = Scenario::with_heartbeats(NONE, "a b");
         cluster.freeze(3_600);
         input(&mut cluster);
+        // A strategy that has restarted must report a list before its next heartbeats.
+        cluster.listen();
         cluster.wait(60);
         assert_eq!(cluster.count(EventKind::NodeDown, "a"), 0, "{name}");
         cluster.check("a b");
