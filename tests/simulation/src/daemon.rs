@@ -130,6 +130,7 @@ impl Daemon {
             };
             daemon.membership.add_topology(spec, now);
         }
+        daemon.membership.set_missing_is_leaving(&topology(LIST), options.missing_is_leaving, now);
         daemon.membership.restore([], false, now);
         for (name, member) in &daemon.membership.snapshot().members {
             daemon.discovery.set_member(name, Some(member));

@@ -18,6 +18,8 @@ pub struct Options {
     pub omits_gossip: bool,
     /// Whether a topology polls a [`Source`](crate::Source).
     pub polls: bool,
+    /// Whether that topology has `prune.leaving`.
+    pub missing_is_leaving: bool,
     /// Whether a topology uses a registry.
     pub registers: bool,
     /// Whether the check of each application passes only while the node has a connection.

@@ -5,7 +5,8 @@ use cluster_core::{Member, MemberState};
 use crate::host::Host;
 
 /// Returns the errors of all daemons. Without one, exactly the living and healthy nodes are up, with their
-/// current incarnations and addresses, and each living node is a member.
+/// current incarnations and addresses, each living node is a member, and its own daemon agrees with
+/// the others about it.
 pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = String> {
     let living = || hosts.iter().filter(|host| host.daemon.is_some() && !host.is_replaced);
     // A draining node makes no connections, so its daemon cannot know which nodes are up.
@@ -20,8 +21,21 @@ pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = Str
             Some(member) if is_true(member, host) => None,
             Some(member) => Some(format!("{:?} is shown as {member:?}", host.application)),
         });
-        Vec::from_iter(dead_but_up.chain(of_living).map(|error| format!("at {}: {error}", observer.name)))
+        let disagreements = living().filter_map(|host| disagreement(snapshot.members.get(&host.name)?, host));
+        let errors = disagreements.chain(dead_but_up).chain(of_living);
+        Vec::from_iter(errors.map(|error| format!("at {}: {error}", observer.name)))
     })
+}
+
+/// Compares a member with what its own daemon says about it.
+fn disagreement(member: &Member, host: &Host) -> Option<String> {
+    let snapshot = host.daemon.as_ref()?.membership.snapshot();
+    let own = snapshot.members.get(&host.name)?;
+
+    // Whether a node is `down` or `discovered` only depends on how long a daemon has known it.
+    let is_out = |member: &Member| matches!(member.state, MemberState::Down | MemberState::Discovered);
+    let agrees = member.state == own.state || (is_out(member) && is_out(own));
+    (!agrees).then(|| format!("{} is {}, but its own daemon says {}", host.name, member.state, own.state))
 }
 
 fn is_true(member: &Member, host: &Host) -> bool {

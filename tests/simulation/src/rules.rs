@@ -193,8 +193,15 @@ impl Rules {
                 state => state != ConnectionState::Up || self.step.has_connector_input,
             };
             let missing = self.missing.remove(name);
-            let is_due = missing
-                .is_some_and(|missing| has_left || may_be_down || now >= missing.removed_at(self.started_at));
+            // After a restart, a member that was saved as leaving goes with the first answer that lacks it.
+            let was_leaving = before.topologies.iter().any(|report| report.readiness == Readiness::Leaving);
+            let is_due = missing.is_some_and(|missing| {
+                let is_first_answer = missing.since == now;
+                has_left
+                    || may_be_down
+                    || (was_leaving && is_first_answer)
+                    || now >= missing.removed_at(self.started_at)
+            });
             assert!(is_due, "rule 2: {name} was removed too early");
         }
     }

@@ -24,6 +24,8 @@ pub enum Source {
     Empty,
     /// Answers omit half of the nodes, and contain a node that does not exist.
     Wrong,
+    /// Answers list the running nodes, except for `n1@h`.
+    WithoutOne,
 }
 
 impl Source {
@@ -39,6 +41,7 @@ impl Source {
         match self {
             Self::Fixed => Some(listed.map(Host::node).chain(Node::try_new("invented@h")).collect()),
             Self::Correct | Self::Slow => Some(running.collect()),
+            Self::WithoutOne => Some(running.filter(|node| node.name().as_str() != "n1@h").collect()),
             Self::Failing => None,
             Self::Empty => Some(Vec::new()),
             Self::Wrong => {

@@ -2,7 +2,8 @@
 //! checks and draining run together. Each cluster has three phases:
 //!
 //! 1. Random faults. Each daemon checks the rules of the membership after each input.
-//! 2. The faults end. Then the members of each daemon must agree with the simulated truth.
+//! 2. The faults end. Then the members of each daemon must agree with the simulated truth, and each daemon
+//!    with the others about its own node.
 //! 3. Something happens that harms no node, in some clusters for two hours. No member may go down or leave.
 //!
 //! If a check fails, proptest shrinks the faults and prints them. `PROPTEST_RNG_SEED` sets the seed,
@@ -43,6 +44,8 @@ struct Setup {
     /// Whether gossip's topology has seeds instead of multicast.
     has_seeds: bool,
     polls: bool,
+    /// Whether the list has `prune.leaving`.
+    missing_is_leaving: bool,
     registers: bool,
     detects: bool,
     needs_peers: bool,
@@ -158,8 +161,12 @@ fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
 }
 
 fn setups() -> impl Strategy<Value = Setup> {
-    (any::<[bool; 7]>(), proptest::bool::weighted(0.7)).prop_map(
-        |([is_authenticated, connects, gossips, has_seeds, polls, registers, needs_peers], detects)| {
+    (any::<[bool; 7]>(), proptest::bool::weighted(0.7), any::<bool>()).prop_map(
+        |(
+            [is_authenticated, connects, gossips, has_seeds, polls, registers, needs_peers],
+            detects,
+            missing_is_leaving,
+        )| {
             // Something has to report the nodes, and to carry their checks.
             let gossips = gossips || !(registers || (polls && detects));
             Setup {
@@ -168,6 +175,7 @@ fn setups() -> impl Strategy<Value = Setup> {
                 gossips,
                 has_seeds: has_seeds && gossips && detects,
                 polls,
+                missing_is_leaving: missing_is_leaving && polls,
                 registers,
                 detects,
                 needs_peers: needs_peers && connects,
@@ -203,8 +211,9 @@ fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
 
 fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
     let Script { seed, setup, faults, harmless, last_phase } = script;
-    let Setup { is_authenticated, connects, gossips, has_seeds, polls, registers, detects, needs_peers } =
-        setup;
+    let Setup {
+        is_authenticated, connects, gossips, has_seeds, polls, registers, detects, needs_peers, ..
+    } = setup;
     let secrets = if is_authenticated { vec!["secret".to_owned()] } else { Vec::new() };
     // The first node is the seed. The list has all addresses to which it may move.
     let moves = if has_seeds { 0..20 } else { 0..0 };
@@ -215,6 +224,7 @@ fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
         is_authenticated,
         connects,
         polls,
+        missing_is_leaving: setup.missing_is_leaving,
         registers,
         detects,
         needs_peers,
@@ -248,6 +258,10 @@ fn end_faults(cluster: &mut Cluster, setup: Setup, nodes: usize) {
     cluster.heal();
     // Without a failure detector and a connector, only the source can show that a node is dead.
     cluster.source = if setup.detects || setup.connects { Source::Fixed } else { Source::Correct };
+    if setup.missing_is_leaving && (setup.gossips || setup.registers) {
+        // The list drops a node for good, and its heartbeats keep it in the cluster.
+        cluster.source = Source::WithoutOne;
+    }
     inject(cluster, Fault::Network { loss_percent: 0, duplicate_percent: 0, delay_ms_max: 2 });
     for host in 0..nodes {
         cluster.set_clock(host, 0);
