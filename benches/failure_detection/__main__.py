@@ -20,7 +20,7 @@ steps:
   cases                       faults of real networks, each in a small cluster of its own
   beam                        power loss among five Elixir nodes, with and without `disconnect_after`
 
-In `join` and in the cases that need seeds, the set-up gossip uses a seed. With --test, the cases are tests: Serf does
+In `join` and in the cases that need seeds, a seed replaces gossip. With --test, the cases are tests: Serf does
 not run, no result is saved, and the exit code is 1 if a case fails.
 """
 

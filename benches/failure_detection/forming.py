@@ -319,12 +319,10 @@ class Site:
         (directory / "hosts").write_text(
             "127.0.0.1 localhost\n" + "".join(f"{address(it)} m{it}\n" for it in self.network.nodes)
         )
-        (directory / "cluster.toml").write_text(f"""{self.program.node_table}
-[failure_detector]
+        (directory / "cluster.toml").write_text(f"""cluster = "forming"
 secret = "the secret of the tests"
-[topologies.lan]
-strategy = "authenticated_gossip"
-config = {{ secret = "the secret of the tests", unicast = {json.dumps([address(it) for it in FOUNDERS])} }}
+seeds = {json.dumps([address(it) for it in FOUNDERS])}
+{self.program.node_table}
 """)
 
     def boot(self, *machines, start=True, join_only=False):

@@ -213,13 +213,13 @@ def daemon_config(machine):
 name = "web-{machine}"
 addresses = ["{address(machine)}:8080"]
 check.http = "http://127.0.0.1:8080/"'''
-    return f'''state.directory = "state-{machine}"
+    return f'''cluster = "proxies"
+state.directory = "state-{machine}"
 dns = {{ listen = "127.0.0.1:8600", domain = "consul" }}
 failure_detector.secret = "secret"
 {node if machine else ""}
 [topologies.web]
-strategy = "authenticated_gossip"
-config = {{ secret = "secret", unicast = ["{address(1)}"] }}
+seeds = ["{address(1)}"]
 connect = "none"
 '''
 

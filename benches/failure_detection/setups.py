@@ -114,7 +114,7 @@ class Daemon(Setup):
 
     def config(self, node):
         settings = self.nodes[node]
-        lines = ["[node]", f'name = "{self.name(node)}"']
+        lines = ['cluster = "bench"', "[node]", f'name = "{self.name(node)}"']
         if settings.attribute:
             lines.append(f'attributes.text = "{settings.attribute}"')
         if self.checks_application:
@@ -126,9 +126,12 @@ class Daemon(Setup):
         # With this `dead_after`, only the failure detector can report a node during a case.
         held = f'{{ tcp = {{ port = {APPLICATION_PORT}, hold = true, dead_after = "60s" }} }}'
         connect = held if self.holds_connections else self.connect
-        lines += ["[topologies.bench]", f'strategy = "{self.strategy}"', f"connect = {connect}"]
-        lines += ["[topologies.bench.config]", *self.strategy_options(node)]
+        lines += ["[topologies.bench]", f"connect = {connect}", *self.discovery(node)]
         return "\n".join(lines) + "\n"
+
+    def discovery(self, node):
+        """Returns the lines that tell the topology how to find the other nodes."""
+        return [f'strategy = "{self.strategy}"', "[topologies.bench.config]", *self.strategy_options(node)]
 
     def api(self, node):
         return f"unix:{self.directory}/{node}.sock"
@@ -184,13 +187,13 @@ class FixedList(Daemon):
         return [f"hosts = {json.dumps(names)}"]
 
 
-class Seed(Gossip):
-    """Gossip from one seed, in a network without multicast. Seeds need the failure detector, and only its port."""
+class Seed(Daemon):
+    """One seed, in a network without multicast. Seeds need the failure detector, and only its port."""
 
     has_multicast = False
 
-    def strategy_options(self, node):
-        return [*super().strategy_options(node), f"unicast = {json.dumps([address(0), *self.absent_hosts])}"]
+    def discovery(self, _node):
+        return [f"seeds = {json.dumps([address(0), *self.absent_hosts])}"]
 
 
 class Tcp(Gossip):

@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 use crate::{
     address::host_and_port,
     attributes::{ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
-    health::Health,
     member::{Member, MemberState},
     name::TopologyName,
     reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach},
@@ -126,12 +125,9 @@ impl<'a> Selected<'a> {
         };
         let has_own_source = snapshot.topologies.keys().any(is_own_source);
         let is_source = |name: &TopologyName| !has_own_source || is_own_source(name);
-        let sources =
-            snapshot.topologies.iter().filter(|(name, _)| is_source(name)).map(|(_, status)| status);
-        let has_no_seed = !reach.reaches_remote
-            && !reach.reaches_nearby
-            && sources.clone().any(|it| it.seeds_answer == Some(false) && it.health == Health::Degraded);
-        let is_complete = !has_no_seed && sources.clone().all(|status| status.answered);
+        let mut sources = snapshot.topologies.iter().filter(|(name, _)| is_source(name));
+        let has_no_seed = reach.unjoined.iter().any(is_source);
+        let is_complete = !has_no_seed && sources.all(|(_, status)| status.answered);
 
         // After a start, the local node is up before any other. Answering with it alone would send it all the requests,
         // so wait until the others have had a chance to answer.

@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 
 use imbl::{OrdMap, OrdSet};
 
-use crate::{member::Member, name::NodeName};
+use crate::{
+    member::Member,
+    name::{NodeName, TopologyName},
+};
 
 /// How long the other members get to follow the first one that answers, after a start or an isolation. It covers the
 /// failure detector's first probes, and its witnesses' verdicts.
@@ -21,6 +24,7 @@ pub(crate) const LOSS_SPREAD_MAX: Duration = Duration::from_secs(10);
 ///
 /// All of its times are monotonic, so setting the clock changes no endpoint. Events don't contain it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct Reach {
     /// Members that would serve if the daemon had contact with them. A member that drains, has left, or fails its check
     /// is not among them.
@@ -33,6 +37,10 @@ pub struct Reach {
     pub(crate) idle: OrdSet<NodeName>,
     /// See [`Snapshot::is_local_serving`](crate::Snapshot::is_local_serving).
     pub(crate) is_local_serving: bool,
+    /// Topologies whose seeds haven't led the daemon to its cluster.
+    pub(crate) unjoined: Vec<TopologyName>,
+    /// See [`Snapshot::awaits_seeds`](crate::Snapshot::awaits_seeds).
+    pub(crate) awaits_seeds: bool,
     /// Whether a member on another machine is reached.
     pub(crate) reaches_remote: bool,
     /// Whether a member on this machine is reached.

@@ -58,6 +58,15 @@ impl Snapshot {
         self.reach.is_local_serving
     }
 
+    /// Whether the seeds show that a cluster exists, or may exist, which the local node hasn't joined: a source lists
+    /// another ready node, a seed lists a serving instance of its service, or a fixed list has only other daemons.
+    ///
+    /// Such nodes only become members once they answer, so they aren't among the [`serving_peers`](Self::serving_peers).
+    #[must_use]
+    pub fn awaits_seeds(&self) -> bool {
+        self.reach.awaits_seeds
+    }
+
     /// Returns the local node's peers that a source lists as serving. If the daemon has
     /// [reached](Member::has_been_reached) none of them, the node has failed to join a cluster that exists.
     ///

@@ -28,7 +28,7 @@ pub struct TopologyStatus {
     /// Whether the strategy announces the local node, or lists it. A change of this value causes no event.
     #[serde(default)]
     pub includes_self: bool,
-    /// Whether one of the topology's seeds answers. It is absent if the topology has no seeds.
+    /// Whether one of the topology's seeds answers, and leads to the cluster. It is absent if the topology has no seeds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub seeds_answer: Option<bool>,
     /// Milliseconds without a heartbeat after which a node is silent, if the strategy uses heartbeats. In a

@@ -57,7 +57,8 @@ impl Scope<'_> {
         if let Some((name, _)) = sources.find(|(_, status)| !status.answered) {
             return Some(Unknown::Unanswered(name.clone()));
         }
-        if snapshot.is_isolated && self.members.is_empty() {
+        let is_cut_off = snapshot.is_isolated || reach.unjoined.iter().any(self.is_source);
+        if is_cut_off && self.members.is_empty() {
             return Some(Unknown::Isolated);
         }
 

@@ -186,8 +186,8 @@ groups:
           summary: "{{ $labels.instance }} drops datagrams ({{ $labels.result }})"
           description: >-
             unreadable: another daemon has another secret or cluster name, or another program sends to this port.
-            namesake: two nodes have the same name. not_allowed: the node's address is outside of allow. To find these
-            nodes, run cluster-host doctor on this machine.
+            namesake: two nodes have the same name. not_allowed: multicast_if excludes the sender's machine. To find
+            these nodes, run cluster-host doctor on this machine.
 
       - alert: ClusterHookLagging
         expr: min_over_time(cluster_hook_lag_events{job="cluster-host"}[10m]) > 0

@@ -22,16 +22,27 @@ defmodule ClusterHost do
   | option | meaning |
   |---|---|
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
-  | `failure_detector` | With `true`, a dead machine is `:down` after about a second. The secret is the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
+  | `seeds` | Addresses of a few machines to [join through](#module-seeds). |
+  | `cluster` | The cluster's name, such as `"production"`. Required with seeds. |
+  | `secret` | A secret from `cluster-host keygen` for the failure detector and `authenticated_gossip`, in place of the cookie. It turns the failure detector on. |
+  | `failure_detector` | With `true`, a dead machine is `:down` after about a second. Its secret defaults to the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
   | `readiness` | With `true`, this node keeps the list of `ready_nodes/0`, and is ready only while `ClusterHost.Ready` runs. |
   | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Directory of plugin files. On Linux, build the release with `CLUSTER_HOST_LINKING=dynamic`. Default: none; without a program in this package, that of the installed program. |
 
-  With `seeds: true` in a topology, its nodes are only entry points, and the other members are learned from them. That needs
-  `failure_detector`, and the start waits for the learned members too.
-
   Any other option is a key of the configuration file of `cluster-host`, such as `api: [listen: "127.0.0.1:4444"]`.
+
+  ## Seeds
+
+  Without multicast or a source that lists the nodes, name a few machines, and every node learns the rest from them:
+
+      {ClusterHost, cluster: "production", secret: System.fetch_env!("CLUSTER_SECRET"), seeds: ["10.0.0.2"]}
+
+  That's short for `topologies: [default: [seeds: ["10.0.0.2"]]]`. In a topology with a strategy, `seeds: true` uses the strategy's
+  nodes as seeds. Either way, you need `secret` or `failure_detector: true`, and the start waits for the members that a seed names.
+
+  Nodes belong together if they have the same `cluster`, secret and topology name, so give each environment its own `cluster`.
 
   ## The price of `disconnect_after`
 
@@ -65,6 +76,9 @@ defmodule ClusterHost do
   @typedoc "An option of `start_link/1`. Any other key belongs to `cluster-host`'s configuration file, or to dns_cluster."
   @type option ::
           {:topologies, [{atom(), topology()}]}
+          | {:seeds, [seed()]}
+          | {:cluster, String.t()}
+          | {:secret, String.t() | [String.t()]}
           | {:query, query() | [query()] | :ignore}
           | {:name, atom() | {:global, term()} | {:via, module(), term()}}
           | {:failure_detector, boolean() | [failure_detector_option()]}
@@ -74,14 +88,21 @@ defmodule ClusterHost do
           | {:plugin_directory, Path.t()}
           | {atom(), term()}
 
-  @typedoc "A topology in libcluster's format. The strategy is a built-in one, or any `Cluster.Strategy` module."
+  @typedoc """
+  A topology in libcluster's format. The strategy is a built-in one, or any `Cluster.Strategy` module. With a list of `seeds`,
+  you can leave it out. `allow` limits the members to some networks, such as `["10.0.0.0/8"]`.
+  """
   @type topology :: [
           {:strategy, String.t() | atom()}
           | {:config, keyword() | map()}
           | {:connect | :disconnect | :list_nodes, {module(), atom(), list()}}
-          | {:seeds, boolean()}
+          | {:seeds, boolean() | [seed()]}
+          | {:allow, [String.t()]}
           | {atom(), term()}
         ]
+
+  @typedoc "The IP address or DNS name of a machine that runs a node or a watcher."
+  @type seed :: String.t() | :inet.ip_address()
 
   @typedoc "A DNS name that lists the nodes, with their basename if it differs from this node's."
   @type query :: String.t() | {basename :: String.t(), String.t()}

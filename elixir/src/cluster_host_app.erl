@@ -1,4 +1,4 @@
-%% The application. Starts the cluster if the application environment has topologies or a query.
+%% The application. Starts the cluster if the application environment has topologies, seeds or a query.
 -module(cluster_host_app).
 -behaviour(application).
 -behaviour(supervisor).

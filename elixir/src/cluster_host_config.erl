@@ -45,7 +45,7 @@
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
 %% Options of a whole `ClusterHost`, which `ClusterHost.Strategy` takes from the `config` of its topology.
 -define(INSTANCE_OPTIONS, [
-    api, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness, secret, start_timeout
+    api, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness, secret, start_timeout
 ]).
 %% Options whose loss would stay unnoticed until a machine dies.
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
@@ -80,10 +80,10 @@ options(Argument) ->
     Given = maps:filter(IsSet, table([options], Argument)),
     maps:foreach(fun check_option/2, Given),
     Environment = application:get_all_env(cluster_host),
-    [invalid([Key], "has no effect in the environment of cluster_host without `topologies` or `query`; move it to the "
-        "options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment, Value =/= nil,
-        maps:get(Key, Given, nil) =/= Value],
-    case maps:merge(Defaults, Given) of
+    [invalid([Key], "has no effect in the environment of cluster_host without `topologies`, `seeds` or `query`; "
+        "move it to the options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment,
+        Value =/= nil, maps:get(Key, Given, nil) =/= Value],
+    case maps:merge(Defaults, with_default_topology(Given)) of
         #{query := ignore} = Options when not is_map_key(topologies, Options) ->
             {[], Rest} = cluster_host_dns_cluster:take_topologies(Options),
             Rest#{query => ignore};
@@ -93,6 +93,14 @@ options(Argument) ->
         Options ->
             Options
     end.
+
+%% cluster-host puts the top-level `seeds` into the topology `default`, which needs our connector like any other.
+with_default_topology(#{seeds := Seeds} = Options) when Seeds =/= nil ->
+    Topologies = topologies(Options),
+    HasDefault = lists:any(fun({Name, _}) -> text(Name) =:= <<"default">> end, Topologies),
+    Options#{topologies => [{default, []} || not HasDefault] ++ Topologies};
+with_default_topology(Options) ->
+    Options.
 
 check_option(Key, _) when not is_atom(Key) ->
     invalid([Key], "expected an atom as the key", []);
@@ -122,7 +130,7 @@ instance_options() ->
 %% Returns whether an application environment starts a cluster.
 -spec has_source([{atom(), term()}]) -> boolean().
 has_source(Environment) ->
-    lists:keymember(topologies, 1, Environment) orelse lists:keymember(query, 1, Environment).
+    lists:any(fun(Key) -> lists:keymember(Key, 1, Environment) end, [topologies, seeds, query]).
 
 %% Returns whether the node is a cluster of one, as in tests and development. `options/1` removes each other `query`.
 -spec is_alone(map()) -> boolean().
@@ -136,7 +144,7 @@ in_use(Options) ->
         true -> only(?OWN_OPTIONS, Options);
         %% A node that discovers nobody can still be connected, as a FLAME runner is. Without its vote, `disconnect_after`
         %% would be off for the whole cluster.
-        false when is_map_key(query, Options) -> only([failure_detector, secret | ?OWN_OPTIONS], Options);
+        false when is_map_key(query, Options) -> only([cluster, failure_detector, secret | ?OWN_OPTIONS], Options);
         false -> Options
     end.
 
@@ -261,7 +269,7 @@ makes_visible_connections(_) ->
 %% Returns whether a change of the cookie changes the configuration.
 -spec uses_cookie(map()) -> boolean().
 uses_cookie(Options) ->
-    Cookie = erlang:get_cookie(),
+    Cookie = cookie(),
     case failure_detector(Options) of
         #{secret := Cookie} -> true;
         _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology, Options) end, running(Options))
@@ -279,7 +287,7 @@ is_guarded(Options) ->
 %% which cluster-host cannot read.
 failure_detector(Options) ->
     HasSecret = has_secret(Options),
-    Default = maps:from_list([{secret, erlang:get_cookie()} || not HasSecret]),
+    Default = maps:from_list([{secret, cookie()} || not HasSecret]),
     case maps:get(failure_detector, Options, nil) of
         nil when HasSecret -> Default;
         false when HasSecret -> invalid([failure_detector], "the option secret turns it on; move the secret into the config of the topology", []);
@@ -359,7 +367,7 @@ topology(#{name := Name, topology := #{config := Config} = Topology} = Translati
         end,
     Secret =
         case is_keyed_by_cookie(Topology, Options) of
-            true -> #{secret => erlang:get_cookie()};
+            true -> #{secret => cookie()};
             false -> secret(maps:get(secret, Config, nil))
         end,
     (maps:without([disconnect, list_nodes], Topology))#{connect => Connect, config := maps:merge(Config, Secret)}.
@@ -373,6 +381,13 @@ check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, functi
 is_keyed_by_cookie(#{config := Config} = Topology, Options) ->
     not has_secret(Options) andalso text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">> andalso
         lists:all(fun(Key) -> maps:get(Key, Config, nil) =:= nil end, [secret, cookie_file, cookie_env]).
+
+%% A node without a name has no cookie, and its options are only checked. `nocookie` would be reported as a short secret.
+cookie() ->
+    case erlang:get_cookie() of
+        nocookie -> 'this node has no cookie yet';
+        Cookie -> Cookie
+    end.
 
 has_secret(Options) -> maps:get(secret, Options, nil) =/= nil.
 

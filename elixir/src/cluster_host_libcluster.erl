@@ -31,7 +31,7 @@
 }).
 %% Names of modules that are more similar differ in about one character.
 -define(SIMILARITY_MIN, 0.96).
--define(TOPOLOGY_KEYS, [strategy, config, seeds, connect, disconnect, list_nodes]).
+-define(TOPOLOGY_KEYS, [strategy, config, seeds, allow, connect, disconnect, list_nodes]).
 %% A selector for all objects, because none has this label. cluster-host refuses an empty selector.
 -define(ALL_OBJECTS, <<"!cluster-host/never-set">>).
 
@@ -104,8 +104,8 @@ delegate([topologies, Name] = Path, Written, #{source_prefix := Prefix}) ->
     Topology = table(Path, Written),
     Connect = maps:get(connect, Topology, nil),
     Connect =:= nil orelse is_tuple(Connect) orelse invalid(Path ++ [connect], "expected {module, function, arguments}", []),
-    lists:member(maps:get(seeds, Topology, nil), [nil, false]) orelse
-        invalid(Path ++ [seeds], "does not work with a strategy that libcluster runs; remove it, or use a built-in strategy", []),
+    [invalid(Path ++ [Key], "does not work with a strategy that libcluster runs; remove it, or use a built-in strategy", [])
+     || Key <- [seeds, allow], not lists:member(maps:get(Key, Topology, nil), [nil, false])],
     Directory = <<Prefix/binary, "-", (name(Name))/binary>>,
     {Own, Optional, Warnings} = optional(Topology, ?TOPOLOGY_KEYS),
     #{

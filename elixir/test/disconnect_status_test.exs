@@ -100,12 +100,12 @@ defmodule DisconnectStatusTest do
   # A FLAME runner discovers nobody, and connects to its parent itself.
   test "a node with query: :ignore takes part" do
     a = start("a")
-    start_child(a, ClusterHost.child_spec([topologies: listing([a.name])] ++ @guarded))
+    start_child(a, ClusterHost.child_spec([cluster: "shop", topologies: listing([a.name])] ++ @guarded))
     runner = start("runner")
     assert call(runner, :net_kernel, :connect_node, [a.name])
     wait_for_obstacles(a, [{runner.name, :unanswered}])
 
-    start_child(runner, ClusterHost.child_spec([query: :ignore] ++ @guarded))
+    start_child(runner, ClusterHost.child_spec([cluster: "shop", query: :ignore] ++ @guarded))
     for node <- [a, runner], do: wait_until(fn -> status(node).status == :in_effect end)
     refute log(runner) =~ "without a topology"
   end

@@ -16,18 +16,6 @@ defmodule FailureDetectorTest do
 
   defp explain(node, name), do: call(node, ClusterHost, :explain, [name])
 
-  test "with seeds, the start waits for the learned members" do
-    start = fn name, strategy ->
-      topologies = [seeded: [strategy: strategy, seeds: true, config: [hosts: [:"any@127.0.0.1"]]]]
-      start_clustered(name, failure_detector: true, topologies: topologies)
-    end
-
-    first = [start.("seed", "epmd"), start.("a", "epmd")]
-    wait_for_cluster(first)
-    late = start.("late", Cluster.Strategy.Epmd)
-    for node <- first, do: assert(%{state: :up} = member(late, node))
-  end
-
   test "a frozen node is down, and keeps its connections" do
     [a, frozen] = start_all(~w(a frozen), disconnect_after: 0)
     {_, 0} = System.cmd("kill", ["-STOP", "#{frozen.pid}"])

@@ -8,10 +8,11 @@ use std::{
 };
 
 use cluster_sdk::{
-    Allow, ConfigDuration, ConfigError, LocalNode, Secret,
+    ConfigDuration, ConfigError, LocalNode, Secret,
     config::{OneOrMany, one_or_many},
     schemars::JsonSchema,
     serde::Deserialize,
+    serde_json::Value,
 };
 
 use crate::record::record;
@@ -63,13 +64,12 @@ pub struct Config {
     /// `authenticated_gossip` ignores heartbeats whose timestamp is off by more than this. There is no limit
     /// if both daemons run the failure detector.
     pub max_clock_skew: ConfigDuration,
-    /// Seeds for networks without multicast, such as most clouds: other daemons' addresses or DNS names, like
-    /// "10.0.0.5" or "seed.example:7950". They need the failure detector, and use only its port. One running
-    /// seed is enough to learn all members. Not in libcluster.
-    pub unicast: Vec<String>,
-    /// Accept only nodes whose host is an IP address in this list of networks or addresses, such as
-    /// "10.0.0.0/8". Default: all nodes. Not in libcluster.
-    pub allow: Option<Vec<String>>,
+    /// Always an error, which points to the topology's `seeds`.
+    #[schemars(skip)]
+    pub unicast: Option<Value>,
+    /// Always an error, which points to the topology's `allow`.
+    #[schemars(skip)]
+    pub allow: Option<Value>,
     /// How many distinct node names to accept while the topology runs. A BEAM node never frees a name, so
     /// this limits the damage from forged ones. libcluster's default is 10000.
     pub max_new_node_names: NonZeroU32,
@@ -104,7 +104,7 @@ impl Default for Config {
             cookie_file: None,
             cookie_env: None,
             max_clock_skew: DEFAULT_CLOCK_SKEW,
-            unicast: Vec::new(),
+            unicast: None,
             allow: None,
             max_new_node_names: DEFAULT_NAMES,
             heartbeat_interval: ConfigDuration::from_secs(5),
@@ -121,12 +121,6 @@ pub(crate) const DEFAULT_GROUPS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(233, 252, 1, 32), Ipv4Addr::new(230, 1, 1, 251)];
 
 impl Config {
-    /// Whether it's a problem if multicast doesn't work. With seeds it isn't, unless an interface was chosen
-    /// for it.
-    pub(crate) fn needs_multicast(&self) -> bool {
-        self.unicast.is_empty() || self.multicast_if.is_some()
-    }
-
     /// Returns the sources of the secrets: `secret`, or the Erlang cookie. Empty if datagrams are not
     /// protected.
     pub(crate) fn secrets(&self, kind: StrategyKind) -> Vec<Secret> {
@@ -143,11 +137,6 @@ impl Config {
     /// Whether heartbeats are meant for this machine only.
     pub(crate) fn is_loopback_only(&self) -> bool {
         !self.broadcast_only && self.multicast_if.is_some_and(|it| it.is_loopback())
-    }
-
-    /// Returns the accepted networks. [`Config::errors`] has already refused invalid ones.
-    pub(crate) fn allow(&self) -> Allow {
-        Allow::try_new(self.allow.as_deref()).unwrap_or_default()
     }
 
     /// Returns the errors that deserialization can't catch.
@@ -176,7 +165,7 @@ impl Config {
                 } else {
                     format!(
                         "{group} is not a multicast group (224.0.0.0 to 239.255.255.255); for a broadcast address, set \
-                         broadcast_only = true; write the addresses of single nodes into unicast"
+                         broadcast_only = true; for the addresses of single nodes, use seeds"
                     )
                 },
             );
@@ -192,8 +181,14 @@ impl Config {
             error(option, message.to_owned());
         }
 
-        if let Err(invalid) = Allow::try_new(self.allow.as_deref()) {
-            error("allow", invalid.to_string());
+        if let Some(seeds) = &self.unicast {
+            let fix = format!(
+                "write `seeds = {seeds}` in the topology; without multicast, also remove `strategy` and `config`"
+            );
+            error("unicast", format!("is not an option of gossip; {fix}"));
+        }
+        if let Some(networks) = &self.allow {
+            error("allow", format!("is not an option of gossip; write `allow = {networks}` in the topology"));
         }
 
         let interval = self.heartbeat_interval;

@@ -72,7 +72,6 @@ pub struct Protocol {
     peers: Peers,
     replays: ReplayGuard<NodeName>,
     is_loopback_only: bool,
-    has_seeds: bool,
     /// When we last heard a libcluster node. It may have taken over the name of a daemon that crashed.
     libcluster_at: Option<Instant>,
     schedule: Schedule,
@@ -93,7 +92,6 @@ impl Protocol {
             record: None,
             protection: None,
             is_loopback_only: config.is_loopback_only(),
-            has_seeds: !config.unicast.is_empty(),
             peers: Peers::new(config, now.instant),
             replays: ReplayGuard::new(config.max_clock_skew.get(), now.wall),
             libcluster_at: None,
@@ -212,19 +210,10 @@ impl Protocol {
             Content::Leave => (Node::new(name.clone()).with_left(), None),
         };
 
-        // With seeds, the topology's name tells clusters apart, also those whose daemons share a machine.
-        let other_topology = sender.and_then(|it| it.detector).is_some_and(|(_, it)| it != self.topology);
-        if self.has_seeds && other_topology {
-            return Received::OtherCluster;
-        }
         if name.as_str() == NAMELESS {
             return Received::Nameless;
         }
-        // Our own heartbeats loop back, and must count as ours even if `allow` excludes this host.
         let is_own_name = self.local.name.as_ref() == Some(name);
-        if !is_own_name && !self.peers.allow.contains(name.host()) {
-            return Received::NotAllowed;
-        }
 
         let freshness = opened.timestamp.map_or(Ok(()), |at| self.replays.check(name.clone(), at, now.wall));
         let now = now.instant;

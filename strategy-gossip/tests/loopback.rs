@@ -432,10 +432,10 @@ fn problems_with_the_socket_are_reported_with_a_fix_and_end() {
     wait_for_reason(&host, "secret file \"/nonexistent/key\" cannot be read");
 }
 
-/// Invalid datagrams, and nodes that `allow` excludes, are ignored.
+/// Invalid datagrams are ignored.
 #[test]
 fn recorded_heartbeats_of_libcluster_are_accepted() {
-    let net = Net::new(12).with("allow", json!(["127.0.0.0/8"]));
+    let net = Net::new(12);
     let host = net.start(node("own@127.0.0.1", 1));
     counts(&host, "datagrams_own", 1);
     for name in
@@ -444,11 +444,11 @@ fn recorded_heartbeats_of_libcluster_are_accepted() {
         net.send(&fixture(&format!("gossip-negative/{name}.bin")));
     }
     net.send(&fixture("gossip/real-plain-a@b.c.bin"));
+    wait_for_node(&host, "a@b.c");
     net.send(&fixture("gossip/derived-otp26-plain-a@127.0.0.1.bin"));
     let found = wait_for_node(&host, "a@127.0.0.1");
     assert_eq!((found.incarnation(), found.addresses().count()), (None, 0));
     counts(&host, "datagrams_unreadable", 4);
-    counts(&host, "datagrams_not_allowed", 1);
 }
 
 /// A datagram of libcluster's `AuthenticatedGossip` is accepted once. Recorded datagrams are counted and

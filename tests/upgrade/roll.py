@@ -33,6 +33,7 @@ WATCHER, INSTANCES = 0, (1, 2, 3, 4)
 MACHINES = (WATCHER, *INSTANCES)
 OTHER = {"old": "new", "new": "old"}
 SECRET = "the secret of the test for upgrades"
+TOPOLOGY = '[topologies.lan]\nconnect = "none"'
 REQUEST_SECONDS = 0.05
 # A single report takes 0.9 to 1.4 s, by the time since the last ping. So the medians of several deaths are compared.
 DEATH_RATIO_MAX = 1.5
@@ -97,7 +98,7 @@ def name(machine):
 class FixedList:
     """Daemons next to applications that keep running."""
 
-    topology = f'strategy = "epmd"\nconfig.hosts = {json.dumps([*map(name, INSTANCES)])}'
+    discovery = f'{TOPOLOGY}\nstrategy = "epmd"\nconfig.hosts = {json.dumps([*map(name, INSTANCES)])}'
 
     def __init__(self, versions, directory, log):
         self.versions, self.directory, self.log = versions, directory, log
@@ -249,7 +250,7 @@ class FixedList:
         if machine == WATCHER:
             role = 'dns = { listen = "127.0.0.1:8600", domain = "consul" }'
         config, installed = self.directory / f"{machine}.toml", self.versions / self.running[machine]
-        config.write_text(f'secret = "{SECRET}"\n{role}\n[topologies.lan]\nconnect = "none"\n{self.topology}')
+        config.write_text(f'secret = "{SECRET}"\n{role}\n{self.discovery}')
         command = [installed / "cluster-host", "run", "--config", config, "--plugins", installed / "plugins"]
         self.daemons[machine] = self.spawn(machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory)
 
@@ -260,9 +261,9 @@ class FixedList:
 
 
 class Seeds(FixedList):
-    """The same with gossip from two seeds, in a network without multicast."""
+    """The same with two seeds, in a network without multicast."""
 
-    topology = f'strategy = "authenticated_gossip"\nconfig.unicast = ["{address(1)}", "{address(2)}"]'
+    discovery = f'cluster = "upgrade"\nseeds = ["{address(1)}", "{address(2)}"]'
 
     def form(self):
         self.network.block("ip daddr 224.0.0.0/4")
@@ -272,7 +273,7 @@ class Seeds(FixedList):
 class Elixir(FixedList):
     """Releases with the package, and gossip by multicast. On machine 4, the package runs the other version's program."""
 
-    topology = 'strategy = "authenticated_gossip"'
+    discovery = f'{TOPOLOGY}\nstrategy = "authenticated_gossip"'
 
     def prepare(self, machine):
         # An epmd that Erlang starts would outlive the test.

@@ -5,20 +5,22 @@
 //! confirmed while it answers, and silent afterwards. That way it's dialed and removed by the same rules as a gossip
 //! member, and neither a failed seed nor a failed source can remove it.
 
-use super::{reported_node::Status, topology::Topology};
+use super::{
+    reported_node::Status,
+    topology::{SeedStatus, Topology},
+};
 use crate::{name::NodeName, node::Node, observation::Observation, reason::Reason, time::Now};
 
 /// What a daemon has found out about a topology with seeds, apart from new members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SeedEvent {
-    /// Whether a seed answers, or why none does.
+    /// Whether the daemon has found its cluster.
     ///
-    /// Report this once the members that the seeds named have had their first probe, because it marks the topology as
-    /// [`answered`](crate::TopologyStatus::answered). A topology without members only gets that mark if a seed answers
-    /// and the daemon has a node of its own.
-    Status(Result<(), Reason>),
-    /// A member still answers the failure detector, but doesn't belong to the topology any more.
-    Moved(NodeName, Reason),
+    /// Report this once the members that the seeds named have had their first probe, because it can mark the topology
+    /// as [`answered`](crate::TopologyStatus::answered).
+    Status(SeedStatus),
+    /// A member still answers the failure detector, but has dropped the topology or isn't allowed in it.
+    Excluded(NodeName, Reason),
 }
 
 impl Topology {
@@ -64,16 +66,26 @@ impl Topology {
         }
     }
 
-    /// Sets whether a seed answers, or why none does.
-    pub(crate) fn set_seeds(&mut self, result: Result<(), Reason>, has_local_node: bool) {
-        // Without members, a working seed is only enough for a daemon that has a node. A watcher has none, and can't
-        // tell an empty cluster from one whose nodes haven't found it yet.
-        self.has_answered |= !self.nodes.is_empty() || (result.is_ok() && has_local_node);
-        self.seeds = Some(result);
+    /// Sets whether the daemon has found its cluster.
+    pub(crate) fn set_seeds(&mut self, status: SeedStatus) {
+        // A node that has nobody to wait for is a cluster of one. A watcher can't tell an empty cluster from one whose
+        // nodes haven't found it yet.
+        self.has_answered |= self.remote_count() > 0 || (self.local.is_some() && !status.awaits_peer);
+        self.seeds = Some(status);
+    }
+
+    /// Returns the last status of the seeds, if the topology has any.
+    pub(crate) fn seeds(&self) -> Option<&SeedStatus> {
+        if self.spec.has_seeds { self.seeds.as_ref() } else { None }
     }
 
     /// See [`TopologyStatus::seeds_answer`](crate::TopologyStatus::seeds_answer).
     pub(crate) fn seeds_answer(&self) -> Option<bool> {
-        self.spec.has_seeds.then_some(self.seeds == Some(Ok(())))
+        self.spec.has_seeds.then(|| self.seeds().is_some_and(|seeds| seeds.problem.is_none()))
+    }
+
+    /// See [`Snapshot::awaits_seeds`](crate::Snapshot::awaits_seeds).
+    pub(crate) fn awaits_seeds(&self) -> bool {
+        self.spec.has_seeds && self.seeds().is_none_or(|seeds| seeds.awaits_peer)
     }
 }

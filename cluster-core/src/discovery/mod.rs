@@ -25,8 +25,11 @@ mod reported_node;
 mod topology;
 
 pub use self::{
-    learning::SeedEvent, prune::PrunePolicy, report::ReportRefused, reported_node::FORGET_AFTER,
-    topology::TopologySpec,
+    learning::SeedEvent,
+    prune::PrunePolicy,
+    report::ReportRefused,
+    reported_node::FORGET_AFTER,
+    topology::{SeedStatus, TopologySpec},
 };
 pub(crate) use self::{
     report::Living,

@@ -8,9 +8,10 @@ use std::sync::Arc;
 
 use super::{
     reported_node::{Absence, Parts, ReportedNode, Status},
-    topology::{Answer, CompleteAnswer, NodeChange, Topology},
+    topology::{Answer, CompleteAnswer, NodeChange, Topology, TopologySpec},
 };
 use crate::{
+    allow::Allow,
     connections::Recovery,
     health::Health,
     name::{NodeName, TopologyName},
@@ -80,10 +81,10 @@ impl Topology {
         living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
-        let accepted = match report {
+        let accepted = self.admit(report).and_then(|report| match report {
             Report::Reset(view) => self.handle_list(view, now),
             Report::Apply(changes) => self.handle_changes(&changes, living, now),
-        };
+        });
 
         self.refusal = match &accepted {
             Ok(accepted) => self.limit_reason(accepted.refused),
@@ -94,6 +95,28 @@ impl Topology {
             self.health = (Health::Running, None);
         }
         accepted
+    }
+
+    /// Takes the nodes that can't be members out of a report, along with the addresses that `allow` excludes.
+    fn admit(&self, mut report: Report) -> Result<Report, ReportRefused> {
+        let TopologySpec { name, allow, has_seeds, .. } = &self.spec;
+        // Most topologies have no such limits, and a long list is expensive to decode.
+        if *allow == Allow::default() && !has_seeds {
+            return Ok(report);
+        }
+
+        let (Report::Reset(View { nodes, .. }) | Report::Apply(Changes { upserts: nodes, .. })) = &mut report;
+        let mut admitted = Vec::new();
+        for node in decode(nodes)? {
+            // With seeds, the topology's name tells clusters apart, even if they hear each other's heartbeats.
+            let is_foreign =
+                *has_seeds && node.daemon().is_some_and(|(_, topology)| topology != name.as_str());
+            if self.is_local(node.name()) || (allow.contains(node.name().host()) && !is_foreign) {
+                admitted.push(allow.restrict(&node));
+            }
+        }
+        *nodes = admitted.into_iter().collect();
+        Ok(report)
     }
 
     /// Confirms or adds a node with the description in its answer to the failure detector.

@@ -53,13 +53,26 @@ pub struct TopologySpec {
     pub uses_failure_detector: bool,
     /// Whether members are learned from seeds. That needs `has_heartbeats` and `uses_failure_detector`.
     pub has_seeds: bool,
-    /// Networks to which the addresses of learned members are limited.
+    /// Networks to which the members' hosts and addresses are limited.
     pub allow: Allow,
     /// When to remove a member that the strategy has stopped reporting.
     pub prune: PrunePolicy,
     /// How many nodes the strategy may report, which bounds memory. Beyond that, new nodes are ignored and those that
     /// have been silent longest are removed.
     pub members_max: usize,
+}
+
+/// How far a daemon has come in joining a topology through its seeds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SeedStatus {
+    /// Why the seeds don't lead to the cluster. It makes the topology `degraded`.
+    pub problem: Option<Reason>,
+    /// Whether the daemon is in contact with its cluster, through a seed or otherwise. Until it is, a service without
+    /// members is unknown rather than empty.
+    pub has_joined: bool,
+    /// Whether there is a node that a new one has to reach before it serves, and hasn't reached yet. See
+    /// [`Snapshot::awaits_seeds`](crate::Snapshot::awaits_seeds).
+    pub awaits_peer: bool,
 }
 
 #[derive(Debug)]
@@ -82,8 +95,8 @@ pub(crate) struct Topology {
     pub(crate) missing_is_leaving: bool,
     /// Health that the strategy or its supervisor reported.
     pub(super) health: (Health, Option<Reason>),
-    /// Whether a seed answers, or why none does. `None` until that is known.
-    pub(super) seeds: Option<Result<(), Reason>>,
+    /// Whether the seeds have led to the cluster. `None` until that is known.
+    pub(super) seeds: Option<SeedStatus>,
     /// Why the last report was refused.
     pub(super) refusal: Option<Reason>,
     /// Time to live (TTL) of the last report: a node that is not reported again within it is silent.
@@ -182,14 +195,17 @@ impl Topology {
 
     /// Returns the health that the strategy or its supervisor reported, unless we know of a more specific problem.
     pub(crate) fn health(&self) -> (Health, Option<Reason>) {
-        match (&self.refusal, self.health.0, &self.seeds) {
-            (_, Health::Denied | Health::Stopped, _) => self.health.clone(),
-            (Some(reason), ..) => (Health::Degraded, Some(reason.clone())),
+        let problem = match self.health.0 {
+            Health::Denied | Health::Stopped => None,
             // If the source of the seeds fails, that is the better explanation.
-            (_, Health::Starting | Health::Running, Some(Err(reason))) if self.spec.has_seeds => {
-                (Health::Degraded, Some(reason.clone()))
+            Health::Degraded => self.refusal.as_ref(),
+            Health::Starting | Health::Running => {
+                self.refusal.as_ref().or_else(|| self.seeds()?.problem.as_ref())
             }
-            _ => self.health.clone(),
+        };
+        match problem {
+            Some(reason) => (Health::Degraded, Some(reason.clone())),
+            None => self.health.clone(),
         }
     }
 
@@ -377,6 +393,17 @@ impl Topology {
         self.answers.clear();
         self.awaits_list = true;
         self.ttl = None;
+    }
+
+    /// Removes the nodes that `allow` excludes.
+    pub(crate) fn remove_excluded(&mut self) -> Vec<NodeChange> {
+        let reason = ReasonCode::Left.because("the option `allow` excludes the node");
+        let excluded = self.names().filter(|name| !self.spec.allow.contains(name.host()));
+        let changes = Vec::from_iter(excluded.map(|name| NodeChange::because(name, reason.clone())));
+        for change in &changes {
+            self.remove(&change.node);
+        }
+        changes
     }
 
     /// Handles the local node getting a new name, which the source may already have reported as a remote node.

@@ -6,7 +6,7 @@ use super::{Instances, Selected};
 use crate::{
     Liveness::{self, Frozen, Stopped, Unreachable},
     Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
-    membership::{MembershipOptions, SeedEvent, TopologySpec},
+    membership::{MembershipOptions, SeedEvent, SeedStatus, TopologySpec},
 };
 
 /// The first letter of a node is its service, and the digit is its machine.
@@ -368,10 +368,17 @@ fn a_node_that_reaches_no_seed_marks_its_answer_as_incomplete() {
     let mut daemon = Daemon { membership, now };
     daemon.check("w", "unknown");
 
-    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(Err("no seed answers".into())), now);
+    let alone = SeedStatus { problem: Some("no seed answers".into()), has_joined: false, awaits_peer: true };
+    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(alone.clone()), now);
     daemon.check("w", "3 incomplete").check("d", "unknown");
-    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(Ok(())), now);
+
+    let joined = SeedStatus { problem: None, has_joined: true, awaits_peer: false };
+    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(joined), now);
     daemon.check("w", "3").check("d", "");
+
+    // The source of a cluster of one may list other nodes later on.
+    daemon.membership.handle_seed_event(&topology(), SeedEvent::Status(alone), now);
+    daemon.check("w", "3 incomplete").check("d", "unknown");
 }
 
 #[test]

@@ -149,8 +149,11 @@ impl Membership {
         // The addresses in heartbeats have passed their strategy's filters, so they replace those in the answers.
         let answer = if heartbeats.is_empty() { description } else { None };
         let reported = heartbeats.iter().chain(&lists).flat_map(|reported| self.addresses(reported));
+        let is_allowed = |address: &&str| {
+            local.is_some() || self.reports(name).any(|(it, _)| it.spec.allow.contains(address))
+        };
         let mut addresses: Vec<&str> = Vec::new();
-        for address in answer.into_iter().flat_map(Node::addresses).chain(reported) {
+        for address in answer.into_iter().flat_map(Node::addresses).filter(is_allowed).chain(reported) {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }

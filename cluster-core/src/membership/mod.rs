@@ -53,7 +53,7 @@ pub use crate::{
         CONNECTIONS_MAX, ConnectorId, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE,
         OperationId, Outcome, STABLE_AFTER, UNKNOWN_MAX,
     },
-    discovery::{FORGET_AFTER, PrunePolicy, ReportRefused, SeedEvent, TopologySpec},
+    discovery::{FORGET_AFTER, PrunePolicy, ReportRefused, SeedEvent, SeedStatus, TopologySpec},
 };
 use crate::{
     connections::{ConnectionChange, Connector, Recovery},
@@ -321,38 +321,28 @@ impl Membership {
         self.handle_topology_input(name, now, |topology| topology.missing_is_leaving = is_leaving);
     }
 
-    /// Handles a change to the strategy's configuration. The members stay until the new source has answered.
+    /// Handles a change to the strategy's configuration. The members stay until the new source has answered, unless
+    /// [`allow`](TopologySpec::allow) excludes them now.
     pub fn replace_source(&mut self, name: &TopologyName, now: Now) {
         self.save_listing();
-        self.handle_topology_input(name, now, |topology| topology.replace_source(now));
+        self.handle_input(now, |this| {
+            let Some(topology) = this.topologies.get_mut(name) else { return };
+            topology.replace_source(now);
+            let excluded = topology.remove_excluded();
+            this.apply(name, excluded, now);
+            this.refresh_unconfirmed(name, now);
+        });
     }
 
     /// Removes a topology. Nodes that no other topology reports leave.
     pub fn remove_topology(&mut self, name: &TopologyName, now: Now) {
         self.handle_input(now, |this| {
-            if let Some(topology) = this.topologies.remove(name) {
-                this.drop_nodes(&topology, "the topology was removed", now);
+            let Some(topology) = this.topologies.remove(name) else { return };
+            let cause = Cause::reconfigured(name, "the topology was removed");
+            for node in topology.names() {
+                this.update(node, &cause, now);
             }
         });
-    }
-
-    /// Removes all nodes from a topology whose seeds may now belong to another cluster. Call it before its strategy
-    /// starts.
-    pub fn clear_topology(&mut self, name: &TopologyName, now: Now) {
-        self.handle_input(now, |this| {
-            let local = this.local_name().cloned();
-            if let Some(topology) = this.topologies.get_mut(name) {
-                let cleared = std::mem::replace(topology, Topology::new(topology.spec.clone(), local));
-                this.drop_nodes(&cleared, "the topology's seeds have changed", now);
-            }
-        });
-    }
-
-    fn drop_nodes(&mut self, topology: &Topology, reason: &str, now: Now) {
-        let cause = Cause::reconfigured(&topology.spec.name, reason);
-        for node in topology.names() {
-            self.update(node, &cause, now);
-        }
     }
 
     /// Handles a topology's strategy starting. Its first report must be a list.
@@ -381,8 +371,8 @@ impl Membership {
         self.handle_input(now, |this| {
             let Some(topology) = this.topologies.get_mut(name) else { return };
             match event {
-                SeedEvent::Status(result) => topology.set_seeds(result, this.local.is_some()),
-                SeedEvent::Moved(node, reason) => {
+                SeedEvent::Status(status) => topology.set_seeds(status),
+                SeedEvent::Excluded(node, reason) => {
                     topology.remove(&node);
                     let cause = Cause::new(name, Some(reason.with_code(ReasonCode::Left)));
                     this.update(&node, &cause, now);

@@ -23,6 +23,11 @@ impl Membership {
             self.publish_topology(name, Some("the topology was removed".into()), now);
         }
 
+        let unjoined =
+            self.topologies.iter().filter(|(_, it)| it.seeds().is_some_and(|seeds| !seeds.has_joined));
+        self.overview.reach.unjoined = unjoined.map(|(name, _)| name.clone()).collect();
+        self.overview.reach.awaits_seeds = self.topologies.values().any(Topology::awaits_seeds);
+
         let mut changed = Vec::new();
         for (name, topology) in &self.topologies {
             let old = self.statuses.get(name);

@@ -4,6 +4,7 @@
 //! - `random` runs random scripts, and checks the `rules` of that page.
 //! - The other modules run fixed scripts (`script`) in a simulated `world`, and compare the events.
 
+mod allow;
 mod connections;
 mod keeping;
 mod learning;

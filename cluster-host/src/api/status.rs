@@ -15,7 +15,7 @@ use tokio::task::{JoinError, spawn_blocking};
 use super::backend::Backend;
 use crate::{
     clock,
-    controller::UNWATCHED_HELP,
+    controller::{NAME_CONFLICT_HELP, UNWATCHED_HELP},
     status::{by_service, plugin_list},
     text::{count, few},
 };
@@ -112,7 +112,7 @@ impl Checks {
         }
     }
 
-    /// Checks the daemon's plugins, hooks and DNS server.
+    /// Checks the daemon's plugins, hooks, failure detector and DNS server.
     async fn add_daemon(&mut self, backend: &Arc<dyn Backend>) {
         let (registry, _) = backend.plugins().await;
         for plugin in plugin_list(&registry, None).plugins {
@@ -128,6 +128,10 @@ impl Checks {
                 let details = format!("{} is failing: {reason}", hook.name);
                 self.add(Check::warn("hook", details, "'cluster-host hooks' shows how far behind it is"));
             }
+        }
+
+        for conflict in backend.counters().name_conflicts() {
+            self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
         }
 
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
@@ -150,7 +154,8 @@ impl Checks {
             let details = "the strategy hasn't answered yet, so members may be missing";
             self.add_for(name, Check::warn("members", details, "if that lasts, run 'cluster-host doctor'"));
         }
-        if !topology.status.missing.is_empty() {
+        // No source has listed a member that was learned from seeds. If it's gone, it counts as not up.
+        if !topology.status.missing.is_empty() && topology.status.seeds_answer.is_none() {
             let names = few(topology.status.missing.iter().map(|missing| &missing.name));
             let fix = "'cluster-host topologies' shows why, and when they will be removed";
             self.add_for(name, Check::warn("members", format!("missing from the source: {names}"), fix));

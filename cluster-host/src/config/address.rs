@@ -26,7 +26,7 @@ const SERVICE_STATE: &str = "/var/lib/cluster-host";
 pub(super) struct AddressHints {
     /// The file that records the last start's choice. `None` if no state is saved.
     file: Option<PathBuf>,
-    /// The `unicast` entries.
+    /// The listed seeds of all topologies.
     seeds: Vec<String>,
     /// `$POD_IP`, the address at which Kubernetes lists this pod.
     pod_ip: Option<IpAddr>,
@@ -58,7 +58,8 @@ impl AddressHints {
         let file = directory.map(|it| it.join(format!("{cluster}-{node}.address").replace('/', "_")));
 
         let topologies = config.get("topologies").and_then(Value::as_object).into_iter().flatten();
-        let lists = topologies.filter_map(|(_, topology)| topology.pointer("/config/unicast")?.as_array());
+        let tables = topologies.map(|(_, topology)| topology).chain([config]);
+        let lists = tables.filter_map(|table| table.get("seeds")?.as_array());
         let seeds = lists.flatten().filter_map(Value::as_str).map(str::to_owned).collect();
         Self { file, seeds, pod_ip: env("POD_IP").and_then(|ip| ip.parse().ok()) }
     }

@@ -68,8 +68,7 @@ impl Default for FailureDetectorConfig {
 impl FailureDetectorConfig {
     /// Reads the secrets.
     pub(crate) fn secrets(&self) -> Result<Vec<String>, Reason> {
-        let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
-        let cookie = [Secret::file(home.join(".erlang.cookie"))];
+        let cookie = [default_cookie()];
         let (sources, help) = match self.secret.as_slice() {
             [] => (
                 cookie.as_slice(),
@@ -109,6 +108,12 @@ impl FailureDetectorConfig {
         }
         errors
     }
+}
+
+/// Returns the Erlang cookie in its usual place.
+pub(super) fn default_cookie() -> Secret {
+    let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
+    Secret::file(home.join(".erlang.cookie"))
 }
 
 /// Returns the address in a member's `failure_detector` attribute.

@@ -66,7 +66,11 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
             );
         } else if accepts_any_sender(topology) {
             let message = "any machine on the network can make this node connect to any address";
-            warn(&format!("{path}.connect"), message.to_owned(), "set `secret` or `allow` in `config`");
+            warn(
+                &format!("{path}.connect"),
+                message.to_owned(),
+                "set `secret` in `config`, or `allow` in the topology",
+            );
         }
         if let Some((other, _)) =
             topologies.iter().take(index).find(|(_, other)| shares_heartbeats(topology, other))
@@ -162,7 +166,7 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
         let has_key =
             ["secret", "cookie_file", "cookie_env"].iter().any(|key| topology.config.get(key).is_some());
         if node.service.is_some()
-            && topology.strategy == "authenticated_gossip"
+            && topology.strategy_name() == "authenticated_gossip"
             && !has_key
             && loaded.config.secret.is_empty()
         {
@@ -183,8 +187,7 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
             );
         }
         if let Some(address) = node.loopback_address()
-            && is_gossip
-            && !topology.is_loopback_only()
+            && (topology.has_remote_seed() || (is_gossip && !topology.is_loopback_only()))
         {
             let message =
                 format!("topology {name} announces {address} to other machines, which cannot reach it");
@@ -197,7 +200,7 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
 /// machine can relay the proof to another node.
 fn exposes_erlang_nodes(topology: &TopologyConfig) -> bool {
     let has_tls = |connector: &ConnectorConfig| connector.config.get("tls").is_some();
-    topology.strategy == "gossip"
+    topology.strategy_name() == "gossip"
         && topology.config.get("secret").is_none()
         && topology
             .connect
@@ -207,11 +210,10 @@ fn exposes_erlang_nodes(topology: &TopologyConfig) -> bool {
 
 /// Returns whether any machine can send heartbeats that decide which nodes get connected.
 fn accepts_any_sender(topology: &TopologyConfig) -> bool {
-    let is_set = |key| topology.config.get(key).is_some();
-    topology.strategy == "gossip"
+    topology.strategy_name() == "gossip"
         && topology.connect != ConnectConfig::None
-        && !is_set("secret")
-        && !is_set("allow")
+        && topology.config.get("secret").is_none()
+        && topology.allow.is_none()
 }
 
 /// Returns whether two topologies accept the same gossip heartbeats.
@@ -219,7 +221,9 @@ fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool 
     let is_equal = |key| topology.config.get(key) == other.config.get(key);
     topology.is_gossip()
         && topology.strategy == other.strategy
-        && ["port", "secret", "cookie_file", "cookie_env", "if_addr", "allow"].into_iter().all(is_equal)
+        && topology.allow == other.allow
+        && !(topology.has_seeds() && other.has_seeds())
+        && ["port", "secret", "cookie_file", "cookie_env", "if_addr"].into_iter().all(is_equal)
 }
 
 fn needs_second_connector(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
@@ -232,7 +236,7 @@ fn needs_second_connector(topology: &TopologyConfig, other: &TopologyConfig) -> 
 /// members to become ready would deadlock with them.
 fn ready_only_source(topology: &TopologyConfig) -> Option<(&'static str, &'static str)> {
     let option = |key| topology.config.get(key).and_then(|value| value.as_str());
-    match topology.strategy.as_str() {
+    match topology.strategy_name() {
         "kubernetes" => {
             let help = match option("include") {
                 Some("all") => return None,

@@ -28,6 +28,8 @@ struct ConfigParser {
     errors: Vec<ConfigError>,
     /// Whether the error at `node.interface` may go away on its own.
     lacks_address: bool,
+    /// Whether the file has the default topology's seeds at its top level, so that is where their errors belong.
+    has_short_seeds: bool,
     hints: AddressHints,
     derived_address: Option<DerivedAddress>,
 }
@@ -247,8 +249,13 @@ impl ConfigParser {
         if value.get("on_event").is_some_and(Value::is_object) {
             self.errors.push(ConfigError::new("on_event", "expected a list; write [[on_event]]"));
         }
+        match short_form::expand_seeds(&mut value) {
+            Ok(has_short_seeds) => self.has_short_seeds = has_short_seeds,
+            Err(error) => self.report("", [error]),
+        }
         self.expand_node(&mut value);
 
+        let has_cluster = value.get("cluster").is_some();
         let secret = value.get("secret").cloned();
         let topologies = take(&mut value, "topologies", Value::is_object);
         let hooks = take(&mut value, "on_event", Value::is_array);
@@ -257,6 +264,13 @@ impl ConfigParser {
         let hooks = hooks.as_ref().and_then(Value::as_array).map(|tables| self.hooks(tables));
         let tables = topologies.as_ref().and_then(Value::as_object);
         let mut topologies = tables.map(|tables| self.topologies(tables)).unwrap_or_default();
+
+        // An invalid `secret` is reported separately, and so are the other general settings.
+        let has_detector = secret.is_some() || config.as_ref().is_none_or(|it| it.failure_detector.is_some());
+        for (name, topology) in &topologies {
+            self.report(&topology::path(name), topology.errors(has_detector));
+        }
+
         let mut config = config?;
         config.on_event = hooks.unwrap_or_default();
 
@@ -271,10 +285,10 @@ impl ConfigParser {
             self.report("ready", config.ready.errors(tables));
         }
 
-        // An invalid `secret` is reported separately.
-        let has_detector = config.failure_detector.is_some() || secret.is_some();
-        for (name, topology) in &topologies {
-            self.report(&topology::path(name), topology.seed_errors(has_detector));
+        if !has_cluster && topologies.values().any(TopologyConfig::has_seeds) {
+            let help = "write a name such as cluster = \"production\" at the top of the file, and another one in each \
+                        environment, so that a wrong seed can't merge them; in Elixir, set `cluster: \"production\"`";
+            self.report("cluster", [ConfigError::new("", "is required with seeds").with_help(help)]);
         }
 
         // These decide which plugins are loaded and what they are told. If one is invalid, plugin errors would mislead.
@@ -299,17 +313,20 @@ impl ConfigParser {
         }
     }
 
-    /// Adds the keys that follow from `service` and `port`.
+    /// Adds the keys that follow from `service` and `port`, or from there being no node.
     fn expand_node(&mut self, value: &mut Value) {
-        let Some(Value::Object(node)) = value.get_mut("node") else { return };
-        let expansion = short_form::expand(node, &self.hints);
+        let node = value.get_mut("node").and_then(Value::as_object_mut);
+        let is_watcher = node.is_none();
+        let expansion = node.map(|node| short_form::expand(node, &self.hints)).unwrap_or_default();
         self.lacks_address = expansion.lacks_address;
-        let service = node.get("service").cloned();
+        let service = value.pointer("/node/service").cloned();
         if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
             for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
                 expansion.select_interface(topology);
                 if let Some(service) = &service {
                     short_form::complete_topology(topology, service);
+                } else if is_watcher && !topology.contains_key("strategy") {
+                    topology.entry("connect").or_insert_with(|| "none".into());
                 }
             }
         }
@@ -365,7 +382,10 @@ impl ConfigParser {
     /// Records the errors in the part at `path`. Only the first error per key is kept, because an unset environment
     /// variable causes follow-on errors about its value.
     fn report(&mut self, path: &str, errors: impl IntoIterator<Item = ConfigError>) {
-        for error in errors.into_iter().map(|error| error.within(path)) {
+        for mut error in errors.into_iter().map(|error| error.within(path)) {
+            if self.has_short_seeds && contains("topologies.default.seeds", &error.path) {
+                error.path = error.path.replacen("topologies.default.", "", 1);
+            }
             if !self.errors.iter().any(|known| known.path == error.path) {
                 self.errors.push(error);
             }

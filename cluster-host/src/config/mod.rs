@@ -69,7 +69,7 @@ pub use self::{
     ready::ReadyConfig,
     settings::{ApiConfig, Config, ReloadConfig},
     state::StateConfig,
-    topology::TopologyConfig,
+    topology::{SeedsConfig, TopologyConfig},
     validate::validate,
 };
 pub(crate) use self::{

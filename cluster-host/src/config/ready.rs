@@ -20,7 +20,8 @@ pub struct ReadyConfig {
     pub topologies: Option<Vec<TopologyName>>,
     /// Stay unready at startup until the node has joined its cluster, so a wrong secret or blocked port stops
     /// a rollout. Every topology must have answered. If one lists serving instances of this node's service,
-    /// the node must have reached one; otherwise, Kubernetes must at least list the node itself.
+    /// the node must have reached one; otherwise, Kubernetes must at least list the node itself. With a fixed
+    /// list of seeds, it must also have reached the cluster, unless it's a seed itself.
     pub require_peer: bool,
     /// Apply these conditions only at startup, then stay ready while the local node is up. If `false`, the
     /// daemon is unready whenever fewer than `min_members` are up, so losing one node can take all others out

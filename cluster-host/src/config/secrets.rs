@@ -7,7 +7,9 @@ use cluster_sdk::{
     config::{key_path, one_or_many},
 };
 
-use super::{Diagnostic, LoadedConfig, settings::SYSTEM_DIRECTORY, topology};
+use super::{
+    Diagnostic, LoadedConfig, failure_detector::default_cookie, settings::SYSTEM_DIRECTORY, topology,
+};
 
 /// 128 bits. A single captured datagram is enough to guess a shorter secret offline.
 const SECRET_BYTES_MIN: usize = 16;
@@ -41,15 +43,13 @@ pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
 }
 
 pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
-    for (path, secret) in of_cluster(loaded) {
-        // The Elixir package writes the Erlang cookie into the other keys.
-        let is_chosen = path == "secret" || loaded.is_written(&path);
-        if is_chosen && secret.reveal().is_ok_and(|value| value.len() < SECRET_BYTES_MIN) {
-            warn(
-                &path,
-                format!("has fewer than {SECRET_BYTES_MIN} bytes, so it can be guessed"),
-                KEYGEN_HELP,
-            );
+    for (path, secret) in of_cluster(loaded).into_iter().chain(cookies(loaded)) {
+        if secret.reveal().is_ok_and(|value| value.len() < SECRET_BYTES_MIN) {
+            // The Elixir package writes the Erlang cookie into the other keys.
+            let is_chosen = path == "secret" || loaded.is_written(&path);
+            let origin = if is_chosen { "" } else { "is the Erlang cookie unless you set it, and " };
+            let message = format!("{origin}has fewer than {SECRET_BYTES_MIN} bytes, so it can be guessed");
+            warn(&path, message, KEYGEN_HELP);
         }
         // Elsewhere, a directory or a container may protect the file.
         if let Some(file) = secret.path().filter(|file| file.starts_with(SYSTEM_DIRECTORY))
@@ -61,7 +61,7 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&st
     }
     for (name, topology) in &loaded.config.topologies {
         if !loaded.config.secret.is_empty()
-            && topology.strategy == "gossip"
+            && topology.strategy_name() == "gossip"
             && topology.config.get("secret").is_none()
         {
             let message = "the cluster secret does not protect this strategy".to_owned();
@@ -77,6 +77,26 @@ fn of_cluster(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
     let of_detector = of_detector.map(|it| ("failure_detector.secret".to_owned(), it.clone()));
     let overrides = of_detector.chain(of_strategies(loaded, "secret")).filter(|(_, it)| !common.contains(it));
     common.iter().map(|it| ("secret".to_owned(), it.clone())).chain(overrides).collect()
+}
+
+/// Returns the Erlang cookies that stand in for a missing secret, each with that secret's config key.
+fn cookies(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
+    let mut cookies = Vec::new();
+    if loaded.config.failure_detector.as_ref().is_some_and(|detector| detector.secret.is_empty()) {
+        cookies.push(("failure_detector.secret".to_owned(), default_cookie()));
+    }
+    for (name, topology) in &loaded.config.topologies {
+        if topology.strategy_name() == "authenticated_gossip" && topology.config.get("secret").is_none() {
+            let option = |key| topology.config.get(key)?.as_str();
+            let named =
+                option("cookie_env").map(Secret::env).or_else(|| option("cookie_file").map(Secret::file));
+            cookies.push((
+                format!("{}.config.secret", topology::path(name)),
+                named.unwrap_or_else(default_cookie),
+            ));
+        }
+    }
+    cookies
 }
 
 fn of_strategies(loaded: &LoadedConfig, key: &str) -> Vec<(String, Secret)> {

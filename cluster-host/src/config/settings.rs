@@ -30,7 +30,8 @@ pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// Cluster name. Nodes ignore heartbeats from other clusters.
+    /// Cluster name. Daemons with different names ignore each other, so give each environment its own. Required
+    /// with seeds.
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
     #[schemars(with = "String")]
     pub cluster: String,
@@ -40,6 +41,10 @@ pub struct Config {
     #[serde(default, deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,
+    /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One running seed is enough. Short for
+    /// `seeds` in `[topologies.default]`.
+    #[serde(default)]
+    pub seeds: Vec<String>,
     /// The node that runs next to this daemon. Without one, the daemon only watches the members.
     pub node: Option<NodeConfig>,
     /// The topologies by name.

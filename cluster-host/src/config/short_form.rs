@@ -1,10 +1,11 @@
-//! Derives the name, address and check in `[node]` from `service` and `port`, so that one file works on every machine.
-//! Values of the wrong type are left for the parser to report.
+//! Derives the name, address and check in `[node]` from `service` and `port`, so that one file works on every machine,
+//! and a topology from the top-level `seeds`. Values of the wrong type are left for the parser to report.
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use cluster_core::SERVICE_ATTRIBUTE;
 use cluster_sdk::config::{ConfigError, key_path};
+use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::{
@@ -60,6 +61,29 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
     expansion
 }
 
+/// Copies the top-level `seeds` into `[topologies.default]`. Returns whether there were any.
+pub(super) fn expand_seeds(config: &mut Value) -> Result<bool, ConfigError> {
+    let Some(seeds) = config.get("seeds").and_then(|seeds| Vec::<String>::deserialize(seeds).ok()) else {
+        return Ok(false);
+    };
+    if seeds.is_empty() {
+        return Err(ConfigError::new("seeds", "is empty").with_help("list at least one address"));
+    }
+
+    let mut table = config;
+    for key in ["topologies", "default"] {
+        let Value::Object(outer) = table else { return Ok(false) };
+        table = outer.entry(key).or_insert_with(|| json!({}));
+    }
+    match table.as_object_mut().and_then(|topology| topology.insert("seeds".to_owned(), seeds.into())) {
+        Some(_) => {
+            Err(ConfigError::new("seeds", "is also set in [topologies.default]")
+                .with_help("remove one of them"))
+        }
+        None => Ok(true),
+    }
+}
+
 /// Adds the defaults that follow from `service` to a topology.
 pub(super) fn complete_topology(topology: &mut Map<String, Value>, service: &Value) {
     topology.entry("connect").or_insert_with(|| "none".into());
@@ -73,12 +97,12 @@ pub(super) fn complete_topology(topology: &mut Map<String, Value>, service: &Val
 }
 
 impl Expansion {
-    /// Makes gossip without seeds send its multicasts on the selected interface.
+    /// Makes gossip send its multicasts on the selected interface.
     pub(super) fn select_interface(&self, topology: &mut Map<String, Value>) {
         if matches!(topology.get("strategy").and_then(Value::as_str), Some("gossip" | "authenticated_gossip"))
             && let Some(address) = self.selected
             && let Value::Object(options) = topology.entry("config").or_insert_with(|| json!({}))
-            && !["unicast", "if_addr", "broadcast_only"].iter().any(|key| options.contains_key(*key))
+            && !["if_addr", "broadcast_only"].iter().any(|key| options.contains_key(*key))
         {
             options.entry("multicast_if").or_insert_with(|| json!(address));
         }

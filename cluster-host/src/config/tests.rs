@@ -1,4 +1,5 @@
 mod hooks;
+mod seeds;
 
 use std::{collections::HashMap, path::Path};
 
@@ -67,9 +68,9 @@ fn reads_all_options_and_their_defaults() {
     expect![[r#"
         shop ApiConfig { listen: Some(Tcp(127.0.0.1:4444)), probe_listen: None, token_file: None, tls: None, allow_writes: false, allow_plaintext: false }
         Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None, roles: {} })
-        a.b: TopologyConfig { strategy: "dns", config: {}, connect: None, failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
-        c: TopologyConfig { strategy: "epmd", config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: false, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
-        full: TopologyConfig { strategy: "gossip", config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: false, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, has_cluster_secret: false }
+        a.b: TopologyConfig { strategy: Some("dns"), config: {}, connect: None, failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
+        c: TopologyConfig { strategy: Some("epmd"), config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
+        full: TopologyConfig { strategy: Some("gossip"), config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, has_cluster_secret: false }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -105,11 +106,11 @@ fn reports_the_first_error_of_each_part() {
         strategy = "x"
         "#,
         &expect![[r#"
-            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`
-            host.toml:7: topologies.one.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
+            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `state`, `topologies`
+            host.toml:7: topologies.one.conect: unknown key; did you mean `connect`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
             host.toml:9: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
             host.toml:10: topologies.two.members_max: expected a whole number from 1, found 0
-            host.toml:11: topologies.three.strategy: missing: this key is required (name of a strategy in any plugin)
+            host.toml:11: topologies.three.strategy: missing; name a strategy, or write just a list of seeds, such as seeds = ["10.0.0.5"]
             host.toml:13: topologies."not good": topology name "not good" must be 1 to 64 letters, digits, '-', '_' or '.'
         "#]],
     );
@@ -383,27 +384,29 @@ fn warns_about_settings_that_are_probably_not_intended() {
             host.toml:1: warning: topologies: without a topology, no node is discovered
         "#]],
     );
+    let allow = "allow = ['10.0.0.0/8']";
     let gossip = |config: &str, connect: &str| {
         format!("[topologies.a]\nstrategy = 'gossip'\nconnect = {connect}\nconfig = {config}\n")
     };
     check_warnings(
         &gossip("{}", "{ tcp = { port = 1 } }"),
         &expect![[r#"
-            host.toml:3: warning: topologies.a.connect: any machine on the network can make this node connect to any address; set `secret` or `allow` in `config`
+            host.toml:3: warning: topologies.a.connect: any machine on the network can make this node connect to any address; set `secret` in `config`, or `allow` in the topology
         "#]],
     );
     check_warnings(
-        &gossip("{ allow = ['10.0.0.0/8'] }", "'erlang'"),
+        &(gossip("{}", "'erlang'") + allow),
         &expect![[r#"
         host.toml:2: warning: topologies.a.strategy: any machine that can send heartbeats to this node can run code on the Erlang nodes; use the strategy `authenticated_gossip`, or set `tls` of the connector
     "#]],
     );
     for quiet in [
         gossip("{}", "'none'"),
-        gossip("{}", "{ erlang = { tls = { certfile = 'c' } } }").replace("{}", "{ allow = ['10.0.0.0/8'] }"),
-        gossip("{}", "'erlang'").replace("'gossip'", "'authenticated_gossip'"),
+        gossip("{}", "{ erlang = { tls = { certfile = 'c' } } }") + allow,
+        gossip("{ secret = 'the secret of the tests' }", "'erlang'")
+            .replace("'gossip'", "'authenticated_gossip'"),
         gossip("{ secret = 'the secret of the tests' }", "{ tcp = { port = 1 } }"),
-        gossip("{ allow = ['10.0.0.0/8'] }", "{ tcp = { port = 1 } }"),
+        gossip("{}", "{ tcp = { port = 1 } }") + allow,
     ] {
         check_warnings(&quiet, &expect![""]);
     }
@@ -423,65 +426,6 @@ fn warns_about_settings_that_are_probably_not_intended() {
         "#,
         &expect![[r#"
             host.toml:8: warning: topologies.b.opts: members of this topology and of a get two connections, because the topologies have the same `connect`, but different `opts`; use the same `retry`, `dials_max`, `deadline` and `list_interval`
-        "#]],
-    );
-}
-
-#[test]
-fn seeds_need_the_failure_detector() {
-    let topologies = r#"
-        [topologies.a]
-        strategy = "dns"
-        seeds = true
-        [topologies.b]
-        strategy = "gossip"
-        config.unicast = ["10.0.0.5"]
-        [topologies.c]
-        strategy = "other"
-        config.unicast = ["an option of another plugin"]
-        "#;
-    check(
-        topologies,
-        &expect![[r#"
-            host.toml:4: topologies.a.seeds: seeds need the failure detector; set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`
-            host.toml:7: topologies.b.config.unicast: seeds need the failure detector; set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`
-        "#]],
-    );
-    for detector in ["secret = '${SECRET}'", "[failure_detector]\nsecret = '${SECRET}'"] {
-        check(&format!("{detector}\n{topologies}"), &expect![""]);
-    }
-}
-
-#[test]
-fn a_seed_must_be_the_address_of_a_failure_detector() {
-    check(
-        r#"
-        secret = "${SECRET}"
-        [topologies.a]
-        strategy = "gossip"
-        config.unicast = ["10.0.0.5", "seed.example:7951", "[fd00::1]:7950", "10.0.0.5:45892", "a b", "a:b"]
-        "#,
-        &expect![[r#"
-            host.toml:5: topologies.a.config.unicast[3]: "10.0.0.5:45892" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
-            host.toml:5: topologies.a.config.unicast[4]: "a b" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
-            host.toml:5: topologies.a.config.unicast[5]: "a:b" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
-        "#]],
-    );
-}
-
-#[test]
-fn warns_that_learned_members_are_always_watched() {
-    check_warnings(
-        r#"
-        secret = "0123456789abcdef0123456789abcdef"
-        [topologies.a]
-        strategy = "dns"
-        connect = "none"
-        seeds = true
-        failure_detector = false
-        "#,
-        &expect![[r#"
-            host.toml:7: warning: topologies.a.failure_detector: has no effect, because members that are learned from seeds are always watched; remove it
         "#]],
     );
 }

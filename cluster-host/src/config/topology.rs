@@ -1,4 +1,4 @@
-//! `[topologies.NAME]`: a topology's strategy and connector, and their options.
+//! `[topologies.NAME]`: a topology's strategy, seeds and connector, and their options.
 
 use std::num::NonZeroUsize;
 
@@ -6,7 +6,7 @@ use cluster_core::{Allow, Reason, TopologyName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{ConfigError, ExportKind, config::key_path};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
@@ -24,9 +24,8 @@ const GOSSIP_PORT: u16 = 45_892;
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct TopologyConfig {
-    /// Name of the strategy.
-    #[schemars(description = "name of a strategy in any plugin")]
-    pub strategy: String,
+    /// Name of a strategy in any plugin. You can leave it out if `seeds` is a list.
+    pub strategy: Option<String>,
     /// The strategy's options.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, Value>")]
@@ -35,18 +34,21 @@ pub struct TopologyConfig {
     #[serde(default)]
     #[schemars(
         description = "Connector. Default: \"erlang\" from libstrategy_epmd.so, or \"none\" (no connections) if [node] has \
-                       a `service`."
+                       a `service`, or if there is neither a [node] nor a strategy."
     )]
     pub connect: ConnectConfig,
     /// Let the failure detector, if any, watch these nodes. A listed node without a connector is then `up`
     /// only while it answers. Set `false` for machines without a daemon.
     #[serde(default = "failure_detector_default")]
     pub failure_detector: bool,
-    /// Treat the strategy's nodes as seeds: join through any of them and learn the members from it. The
-    /// source may then list just some nodes, under any names. Needs the failure detector, and the same
-    /// topology name on all daemons.
+    /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. The list stands alone, or next to a
+    /// strategy whose nodes announce themselves. `true` treats any strategy's nodes as seeds instead. Needs
+    /// `cluster`, the failure detector, and the same topology name on all daemons.
     #[serde(default)]
-    pub seeds: bool,
+    pub seeds: SeedsConfig,
+    /// Accept only nodes whose host is an IP address in these networks, such as ["10.0.0.0/8"], and drop their
+    /// other addresses. Default: all nodes.
+    pub allow: Option<Vec<String>>,
     /// Restart, connection and isolation options.
     #[serde(default)]
     pub opts: Options,
@@ -59,6 +61,22 @@ pub struct TopologyConfig {
     /// Whether `config` contains the secret of the cluster, which only a shipped plugin may receive.
     #[serde(skip)]
     has_cluster_secret: bool,
+}
+
+/// `seeds`: where a topology gets the addresses of the daemons that it joins through.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected `true`, or a list of addresses such as [\"10.0.0.5\"]")]
+pub enum SeedsConfig {
+    /// Whether the strategy's nodes are seeds rather than members.
+    FromStrategy(bool),
+    /// IP addresses or DNS names, each with an optional port.
+    List(Vec<String>),
+}
+
+impl Default for SeedsConfig {
+    fn default() -> Self {
+        Self::FromStrategy(false)
+    }
 }
 
 /// Returns the key of a topology's table: `topologies.NAME`.
@@ -75,13 +93,31 @@ fn members_max_default() -> NonZeroUsize {
 }
 
 impl TopologyConfig {
-    pub(crate) fn is_gossip(&self) -> bool {
-        matches!(self.strategy.as_str(), "gossip" | "authenticated_gossip")
+    /// Returns the strategy's name for display. A topology without one shows `seeds`.
+    pub(crate) fn strategy_name(&self) -> &str {
+        self.strategy.as_deref().unwrap_or("seeds")
     }
 
-    /// Whether the members are learned from seeds, which are the strategy's nodes or gossip's `unicast`.
+    pub(crate) fn is_gossip(&self) -> bool {
+        matches!(self.strategy_name(), "gossip" | "authenticated_gossip")
+    }
+
+    /// Whether the members are learned from seeds.
     pub(crate) fn has_seeds(&self) -> bool {
-        self.seeds || !self.unicast().is_empty()
+        self.reports_seeds() || !self.seed_list().is_empty()
+    }
+
+    /// Whether the strategy's nodes are seeds rather than members.
+    pub(crate) fn reports_seeds(&self) -> bool {
+        self.seeds == SeedsConfig::FromStrategy(true)
+    }
+
+    /// Returns the seeds that the config file lists.
+    pub(crate) fn seed_list(&self) -> &[String] {
+        match &self.seeds {
+            SeedsConfig::List(seeds) => seeds,
+            SeedsConfig::FromStrategy(_) => &[],
+        }
     }
 
     /// Whether a failure detector watches the members. Learned members have no other sign of life.
@@ -89,66 +125,75 @@ impl TopologyConfig {
         self.failure_detector || self.has_seeds()
     }
 
-    /// Returns the seeds in gossip's options. It's the daemon that contacts them, not the plugin.
-    pub(crate) fn unicast(&self) -> Vec<String> {
-        self.gossip_list("unicast").unwrap_or_default()
-    }
-
-    /// Returns gossip's `allow`, which also limits the learned members.
+    /// Returns the accepted networks. [`TopologyConfig::errors`] has already refused invalid ones.
     pub(crate) fn allow(&self) -> Allow {
-        // The plugin reports an invalid network. Until that is fixed, no node is accepted.
-        let networks = self.gossip_list("allow");
-        Allow::try_new(networks.as_deref()).or_else(|_invalid| Allow::try_new(Some(&[]))).unwrap_or_default()
+        Allow::try_new(self.allow.as_deref()).unwrap_or_default()
     }
 
     /// Whether gossip stays on this machine.
     pub(crate) fn is_loopback_only(&self) -> bool {
-        let is_local = |address: &str| is_loopback_host(host_and_port(address).0);
-        self.config.get("multicast_if").and_then(Value::as_str).is_some_and(is_local)
-            && self.unicast().iter().all(|seed| is_local(seed))
+        self.config.get("multicast_if").and_then(Value::as_str).is_some_and(is_loopback_host)
+            && !self.has_remote_seed()
     }
 
-    fn gossip_list(&self, key: &str) -> Option<Vec<String>> {
-        if self.is_gossip() { Vec::deserialize(self.config.get(key)?).ok() } else { None }
+    /// Whether the list of seeds has any address other than loopback.
+    pub(super) fn has_remote_seed(&self) -> bool {
+        self.seed_list().iter().any(|seed| !is_loopback_host(host_and_port(seed).0))
     }
 
-    /// Returns the errors in the seeds, with paths relative to the topology.
-    pub(super) fn seed_errors(&self, has_detector: bool) -> Vec<ConfigError> {
+    /// Returns the errors that the types don't rule out, with paths relative to the topology.
+    pub(super) fn errors(&self, has_detector: bool) -> Vec<ConfigError> {
         let mut errors = Vec::new();
-        if self.has_seeds() && !has_detector {
-            let key = if self.seeds { "seeds" } else { "config.unicast" };
-            let help = "set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`";
-            errors.push(ConfigError::new(key, "seeds need the failure detector").with_help(help));
+        if self.strategy.is_none() && (self.seed_list().is_empty() || self.config != PluginConfig::default())
+        {
+            let help = "name a strategy, or write just a list of seeds, such as seeds = [\"10.0.0.5\"]";
+            errors.push(ConfigError::new("strategy", "missing").with_help(help));
         }
-        for (index, seed) in self.unicast().iter().enumerate() {
+        if self.has_seeds() && !has_detector {
+            let help = "set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`";
+            errors.push(ConfigError::new("seeds", "seeds need the failure detector").with_help(help));
+        }
+        for (index, seed) in self.seed_list().iter().enumerate() {
             if address_error(seed).is_some() || host_and_port(seed).1 == Some(GOSSIP_PORT) {
                 let message = format!("{seed:?} is not the address of a failure detector");
                 let help = "write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one";
-                errors.push(ConfigError::new(format!("config.unicast[{index}]"), message).with_help(help));
+                errors.push(ConfigError::new(format!("seeds[{index}]"), message).with_help(help));
             }
         }
+        if let Err(invalid) = Allow::try_new(self.allow.as_deref()) {
+            errors.push(ConfigError::new("allow", invalid.to_string()));
+        }
         errors
+    }
+
+    /// Returns the error for a strategy that only lists nodes, if there is a list of seeds next to it. One would remove
+    /// the members that the other adds.
+    pub(crate) fn seed_list_error(&self) -> Option<ConfigError> {
+        let message =
+            format!("a list can't be combined with {}, which only lists nodes", self.strategy_name());
+        let help = "write `seeds = true` in the topology to use its nodes as seeds, or remove `strategy` and `config`";
+        (!self.seed_list().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
     }
 
     /// Adds the cluster secret to `authenticated_gossip`'s options, unless they name their own.
     pub(super) fn inherit_secret(&mut self, secret: &Value) {
         let has_own =
             ["secret", "cookie_file", "cookie_env"].iter().any(|key| self.config.get(key).is_some());
-        if self.strategy == "authenticated_gossip" && !has_own {
+        if self.strategy_name() == "authenticated_gossip" && !has_own {
             self.config.insert("secret", secret.clone());
             self.has_cluster_secret = true;
         }
     }
 
-    /// Returns the strategy, and the connector if there is one.
+    /// Returns the strategy and the connector, as far as the topology has them.
     pub(crate) fn components(&self) -> impl Iterator<Item = (ExportKind, &str)> {
         let connector = self.connect.connector().map(|it| (ExportKind::Connector, it.name.as_str()));
-        [(ExportKind::Strategy, self.strategy.as_str())].into_iter().chain(connector)
+        self.strategy.as_deref().map(|name| (ExportKind::Strategy, name)).into_iter().chain(connector)
     }
 
     /// Checks that the strategy's plugin is allowed to receive its options.
     pub(crate) fn check_recipient(&self, registry: &PluginRegistry) -> Result<(), Reason> {
-        match registry.find(ExportKind::Strategy, &self.strategy) {
+        match registry.find(ExportKind::Strategy, self.strategy_name()) {
             Ok(source) if self.has_cluster_secret => registry.check_shipped(source),
             _ => Ok(()),
         }

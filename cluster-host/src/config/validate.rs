@@ -81,22 +81,23 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
     if config.node.as_ref().is_none_or(|node| node.check.is_none()) {
         return Vec::new();
     }
-    let announces = |topology: &TopologyConfig| {
-        let source = registry.find(ExportKind::Strategy, &topology.strategy).ok()?;
+    let is_watched = |topology: &TopologyConfig| config.failure_detector.is_some() && topology.is_watched();
+    let silent = config.topologies.iter().filter(|(_, it)| !is_watched(it) && only_lists(it, registry));
+    silent.map(|(name, _)| name.clone()).collect()
+}
+
+/// Whether a topology's strategy only lists nodes, and doesn't announce the local one. A plugin that can't be asked
+/// has an error of its own.
+fn only_lists(topology: &TopologyConfig, registry: &PluginRegistry) -> bool {
+    let announces = || {
+        let name = topology.strategy.as_deref()?;
+        let source = registry.find(ExportKind::Strategy, name).ok()?;
         topology.check_recipient(registry).ok()?;
         let plugin =
             open_plugin(registry, source, &topology.opts.isolation, &topology.config.to_value()).ok()?;
-        Some(
-            plugin
-                .describe()
-                .ok()?
-                .iter()
-                .any(|export| export.name == topology.strategy && export.announces_local_node),
-        )
+        Some(plugin.describe().ok()?.iter().any(|export| export.name == name && export.announces_local_node))
     };
-    let is_watched = |topology: &TopologyConfig| config.failure_detector.is_some() && topology.is_watched();
-    let silent = config.topologies.iter().filter(|(_, it)| !is_watched(it) && announces(it) == Some(false));
-    silent.map(|(name, _)| name.clone()).collect()
+    announces() == Some(false)
 }
 
 /// Warns wherever a topology doesn't get the plugin that its operator may expect.
@@ -165,7 +166,7 @@ impl Validator<'_> {
         let path = topology::path(name);
         let strategy = PluginValidation {
             kind: ExportKind::Strategy,
-            name: &topology.strategy,
+            name: topology.strategy_name(),
             config: &topology.config,
             isolation: &topology.opts.isolation,
             isolation_path: key_path(&key_path(&path, "opts"), "isolation"),
@@ -173,8 +174,14 @@ impl Validator<'_> {
             config_path: key_path(&path, "config"),
         };
         match topology.check_recipient(self.registry) {
+            _ if topology.strategy.is_none() => {}
             Ok(()) => self.component(&strategy),
             Err(reason) => self.unusable(&strategy, &reason),
+        }
+        if let Some(error) = topology.seed_list_error()
+            && only_lists(topology, self.registry)
+        {
+            self.report(&path, vec![error]);
         }
         if let Some(connector) = topology.connect.connector() {
             let connect = key_path(&path, "connect");
@@ -233,7 +240,8 @@ impl Validator<'_> {
 /// Returns the Erlang cookie option on which a strategy and its connector disagree. This matters because
 /// `authenticated_gossip` uses the cookie if it has no secret.
 fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> Option<&'static str> {
-    let uses_cookie = topology.strategy == "authenticated_gossip" && topology.config.get("secret").is_none();
+    let uses_cookie =
+        topology.strategy_name() == "authenticated_gossip" && topology.config.get("secret").is_none();
     let differs = |option: &&str| topology.config.get(option) != connector.config.get(option);
     if !uses_cookie || connector.name != "erlang" {
         return None;

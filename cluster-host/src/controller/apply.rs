@@ -165,7 +165,7 @@ impl Controller {
         self.membership.change_topology(desired.spec(name, connector), now);
         self.membership.set_missing_is_leaving(
             name,
-            desired.config.prune.is_leaving(&desired.config.strategy),
+            desired.config.prune.is_leaving(desired.config.strategy_name()),
             now,
         );
         if change == TopologyChange::Source || was_removed {
@@ -173,24 +173,30 @@ impl Controller {
         }
 
         let id = InstanceId::Strategy(name.clone());
-        let Some(instance) = self.instances.get_mut(&id) else {
-            self.ctx.status.add(name.clone(), desired.stats());
-            let instance = SupervisedInstance::new(desired.instance(name), desired.policy(), now.instant);
-            self.instances.insert(id, instance);
-            return;
-        };
-
         let is_same_strategy = matches!(change, TopologyChange::Adjusted | TopologyChange::None);
         // A reload also revives a strategy that we gave up on, since the cause may have been fixed.
-        if is_same_strategy && !instance.has_given_up() {
-            instance.set_policy(desired.policy());
+        if is_same_strategy && !self.instances.get(&id).is_some_and(SupervisedInstance::has_given_up) {
+            if let Some(instance) = self.instances.get_mut(&id) {
+                instance.set_policy(desired.policy());
+            }
             self.ctx.status.set_connector(name, desired.config.connect.name(), desired.connector_isolation);
             return;
         }
 
         self.ctx.status.add(name.clone(), desired.stats());
-        instance.replace(desired.instance(name), desired.policy(), now.instant);
-        self.membership.strategy_stopped(name, now);
+        match (desired.instance(name), self.instances.get_mut(&id)) {
+            (Some(spec), Some(instance)) => {
+                instance.replace(spec, desired.policy(), now.instant);
+                self.membership.strategy_stopped(name, now);
+            }
+            (Some(spec), None) => {
+                self.instances.insert(id, SupervisedInstance::new(spec, desired.policy(), now.instant));
+            }
+            (None, _) => {
+                self.stop_instance(&id, now);
+                self.due_without_strategy.push(name.clone());
+            }
+        }
     }
 
     /// Stops a topology's strategy. Its members stay until the `awaited` topologies have reported.

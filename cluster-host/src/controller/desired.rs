@@ -18,6 +18,7 @@ use cluster_sdk::{
     config::key_path,
     host::{Export, PluginError},
 };
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::{
@@ -91,10 +92,11 @@ pub(crate) struct DesiredState {
 #[derive(Debug)]
 pub(crate) struct DesiredTopology {
     pub(crate) config: TopologyConfig,
-    pub(crate) plugin: ResolvedPlugin,
+    /// `None` if the topology has only seeds.
+    pub(crate) plugin: Option<ResolvedPlugin>,
     pub(crate) connector: Option<usize>,
     pub(crate) connector_isolation: Option<Isolation>,
-    /// Whether the strategy announces the local node, so that its reports are heartbeats.
+    /// Whether the nodes announce themselves, through the strategy or through seeds.
     pub(crate) has_heartbeats: bool,
     pub(crate) uses_failure_detector: bool,
 }
@@ -151,15 +153,19 @@ impl DesiredState {
 
             let strategy = PluginRef {
                 kind: ExportKind::Strategy,
-                name: &topology.strategy,
+                name: topology.strategy_name(),
                 isolation: &topology.opts.isolation,
                 config: &topology.config,
                 path: "config".to_owned(),
             };
-            let plugin = resolver.resolve(name, &strategy)?;
+            let plugin = topology.strategy.as_ref().map(|_| resolver.resolve(name, &strategy)).transpose()?;
+            let offer = plugin.as_ref().and_then(|plugin| plugin.offer(&strategy));
+            let announces = offer.map(|offer| offer.announces_local_node);
+            if let (Some(false), Some(error)) = (announces, topology.seed_list_error()) {
+                return Err(StartError::Options { topology: name.clone(), errors: vec![error] });
+            }
 
             let connector = desired.connector(&resolver, name, topology)?;
-            let has_heartbeats = plugin.offer(&strategy).is_some_and(|offer| offer.announces_local_node);
             let uses_failure_detector = topology.is_watched() && config.failure_detector.is_some();
             let connector_isolation =
                 connector.and_then(|it| Some(desired.connectors.get(it)?.plugin.isolation()));
@@ -168,7 +174,7 @@ impl DesiredState {
                 plugin,
                 connector,
                 connector_isolation,
-                has_heartbeats,
+                has_heartbeats: announces == Some(true) || topology.has_seeds(),
                 uses_failure_detector,
             };
             desired.topologies.insert(name.clone(), part);
@@ -284,26 +290,18 @@ impl ResolvedPlugin {
 impl DesiredTopology {
     /// Returns a fingerprint of the source. Hashing keeps any secrets in its config out of the state
     /// directory.
-    fn fingerprint(&self) -> String {
-        let TopologyConfig { strategy, config, seeds, .. } = &self.config;
-        let config = config.to_value().to_string();
-        let digest =
-            Sha256::new().chain_update(strategy).chain_update([u8::from(*seeds)]).chain_update(config);
+    pub(super) fn fingerprint(&self) -> String {
+        let TopologyConfig { strategy, config, allow, .. } = &self.config;
+        let source = json!([strategy, config.to_value(), self.config.reports_seeds(), allow]);
+        let digest = Sha256::new().chain_update(source.to_string());
         digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
     }
 
     /// Returns the topology as the failure detector's discovery needs it.
     pub(super) fn discovery(&self) -> DiscoveryOptions {
         let config = &self.config;
-        // When `seeds_id` changes, the daemon assumes that it's in another cluster, and discards its saved
-        // members. So the ID leaves out gossip's other options, such as a rotated secret, and the order of
-        // its seeds.
-        let mut unicast = config.unicast();
-        unicast.sort();
         DiscoveryOptions {
-            seeds_id: config
-                .has_seeds()
-                .then(|| if config.seeds { self.fingerprint() } else { unicast.join(" ") }),
+            has_seeds: config.has_seeds(),
             learns: config.has_seeds() || (config.is_gossip() && config.failure_detector),
             is_loopback_only: config.is_loopback_only(),
             allow: config.allow(),
@@ -315,7 +313,7 @@ impl DesiredTopology {
         TopologySpec {
             name: name.clone(),
             connector,
-            has_heartbeats: self.has_heartbeats || self.config.has_seeds(),
+            has_heartbeats: self.has_heartbeats,
             has_seeds: self.config.has_seeds(),
             allow: self.config.allow(),
             uses_failure_detector: self.uses_failure_detector,
@@ -326,32 +324,38 @@ impl DesiredTopology {
 
     /// Returns the initial statistics.
     pub(crate) fn stats(&self) -> TopologyStats {
+        let plugin = self.plugin.as_ref();
         TopologyStats {
-            strategy: self.config.strategy.clone(),
-            plugin: self.plugin.source.clone(),
-            plugin_version: self.plugin.version.clone(),
-            isolation: self.plugin.isolation(),
+            strategy: self.config.strategy_name().to_owned(),
+            plugin: plugin.and_then(|it| it.source.clone()),
+            plugin_version: plugin.and_then(|it| it.version.clone()),
+            isolation: plugin.map(ResolvedPlugin::isolation).unwrap_or_default(),
             connector: self.config.connect.name().to_owned(),
             connector_isolation: self.connector_isolation,
             ..TopologyStats::default()
         }
     }
 
-    /// Returns what's needed to start the strategy.
-    pub(crate) fn instance(&self, name: &TopologyName) -> InstanceSpec {
-        InstanceSpec {
+    /// Returns the code that the strategy runs, if there is one.
+    pub(super) fn code_id(&self) -> Option<CodeId> {
+        Some(self.plugin.as_ref()?.code_id)
+    }
+
+    /// Returns what's needed to start the strategy, if there is one.
+    pub(crate) fn instance(&self, name: &TopologyName) -> Option<InstanceSpec> {
+        Some(InstanceSpec {
             id: InstanceId::Strategy(name.clone()),
             kind: ExportKind::Strategy,
-            name: self.config.strategy.clone(),
-            plugin: self.plugin.plugin.clone(),
+            name: self.config.strategy.clone()?,
+            plugin: self.plugin.as_ref()?.plugin.clone(),
             config: self.config.config.to_value(),
             topologies: vec![name.clone()],
-        }
+        })
     }
 
     pub(crate) fn policy(&self) -> RestartPolicy {
         // Giving up would stop the topology, although it's only waiting for its plugin.
-        if self.plugin.code_id == CodeId::Missing {
+        if self.code_id() == Some(CodeId::Missing) {
             return DesiredConnector::policy();
         }
 

@@ -35,12 +35,12 @@ use crate::{
 pub struct ConfigDiff {
     /// New topologies.
     pub added: Vec<TopologyName>,
-    /// Topologies whose strategy, strategy config or seeds have changed.
+    /// Topologies whose source has changed: the strategy, its config, `seeds = true` or `allow`.
     pub changed: Vec<TopologyName>,
     /// Topologies whose strategy restarts with the same config, because its plugin file or its isolation
     /// changed.
     pub restarted: Vec<TopologyName>,
-    /// Topologies whose options or connector changed. Their strategy keeps running.
+    /// Topologies whose options, list of seeds or connector changed. Their strategy keeps running.
     pub adjusted: Vec<TopologyName>,
     /// Removed topologies.
     pub removed: Vec<TopologyName>,
@@ -109,8 +109,8 @@ fn node_name(config: &Config) -> Option<&NodeName> {
 #[derive(Debug, Default)]
 pub(super) struct ActiveState {
     config: Config,
-    /// The code that each topology's strategy runs.
-    code_ids: BTreeMap<TopologyName, CodeId>,
+    /// Each topology's source, and the code that its strategy runs.
+    sources: BTreeMap<TopologyName, (String, Option<CodeId>)>,
     pub(super) connectors: BTreeMap<ConnectorId, DesiredConnector>,
     /// How many connector IDs have been handed out. They are never reused.
     connectors_count: u32,
@@ -203,14 +203,14 @@ impl ActiveState {
 
     /// Returns how a topology differs from the active one.
     pub(super) fn diff_topology(&self, name: &TopologyName, desired: &DesiredTopology) -> TopologyChange {
-        let Some(old) = self.config.topologies.get(name) else {
+        let (Some(old), Some((source, code_id))) = (self.config.topologies.get(name), self.sources.get(name))
+        else {
             return TopologyChange::Added;
         };
         let new = &desired.config;
-        let is_same_plugin = self.code_ids.get(name) == Some(&desired.plugin.code_id);
-        if old.strategy != new.strategy || old.config != new.config || old.seeds != new.seeds {
+        if *source != desired.fingerprint() {
             TopologyChange::Source
-        } else if !is_same_plugin || old.opts.isolation != new.opts.isolation {
+        } else if *code_id != desired.code_id() || old.opts.isolation != new.opts.isolation {
             TopologyChange::Restarted
         } else if old != new {
             TopologyChange::Adjusted
@@ -221,10 +221,10 @@ impl ActiveState {
 
     /// Records that a configuration has been applied, along with the IDs of its connectors.
     pub(super) fn set(&mut self, desired: &DesiredState, connectors: Vec<ConnectorId>) {
-        self.code_ids = desired
+        self.sources = desired
             .topologies
             .iter()
-            .map(|(name, topology)| (name.clone(), topology.plugin.code_id))
+            .map(|(name, topology)| (name.clone(), (topology.fingerprint(), topology.code_id())))
             .collect();
         self.config = desired.config.clone();
         self.wanted = connectors.into_iter().collect();

@@ -9,13 +9,10 @@ use std::{
 use cluster_client::Preview;
 use cluster_core::{Completeness, EventLog, Member, NodeName, Snapshot, TopologyName};
 use cluster_plugin::{Discovered, DryRun};
-use cluster_sdk::{ExportKind, LocalNode};
+use cluster_sdk::LocalNode;
 use futures_util::future::join_all;
 
-use super::{
-    desired::{DesiredState, DesiredTopology},
-    diff::ConfigDiff,
-};
+use super::{desired::DesiredState, diff::ConfigDiff, spec::InstanceSpec};
 
 /// How long a strategy gets to produce its first result.
 const PREVIEW_MAX: Duration = Duration::from_secs(10);
@@ -34,8 +31,16 @@ pub(crate) async fn dry_run(
     let topologies = names.filter_map(|name| Some((name, desired.topologies.get(name)?)));
     let previews = topologies.map(async |(name, topology)| {
         let before = members_of(&snapshot, name);
-        let preview = match discover(name, topology, desired.config.local_node(0)).await {
-            Ok(discovered) => compare(&before, discovered, local),
+        let unknown = Preview { partial: true, ..Preview::default() };
+        let Some(strategy) = topology.instance(name) else { return (name.clone(), unknown) };
+        let preview = match discover(strategy, desired.config.local_node(0)).await {
+            // Seeds aren't members, and changing them removes none.
+            Ok(_) if topology.config.reports_seeds() => unknown,
+            Ok(mut discovered) => {
+                let allow = topology.config.allow();
+                discovered.nodes.retain(|name, _| allow.contains(name.host()));
+                compare(&before, discovered, local)
+            }
             Err(error) => Preview { error: Some(error), ..Preview::default() },
         };
         (name.clone(), preview)
@@ -65,15 +70,10 @@ fn compare(before: &BTreeSet<NodeName>, discovered: Discovered, local: Option<&N
 }
 
 /// Runs one topology's strategy until its first result.
-async fn discover(
-    name: &TopologyName,
-    topology: &DesiredTopology,
-    local: LocalNode,
-) -> Result<Discovered, String> {
-    let config = topology.config.config.to_value();
-    let label = format!("dry run of {name}");
-    let dry_run = DryRun::new(ExportKind::Strategy, &topology.config.strategy, config, &label, local);
-    let result = dry_run.run(&*topology.plugin.plugin, PREVIEW_MAX).await;
+async fn discover(strategy: InstanceSpec, local: LocalNode) -> Result<Discovered, String> {
+    let label = format!("dry run of {}", strategy.label());
+    let dry_run = DryRun::new(strategy.kind, &strategy.name, strategy.config, &label, local);
+    let result = dry_run.run(&*strategy.plugin, PREVIEW_MAX).await;
     let result = result.map_err(|error| format!("cannot start the strategy: {error}"))?;
 
     let reason = result.reason().map(|reason| reason.to_string());

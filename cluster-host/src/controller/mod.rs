@@ -33,7 +33,7 @@ use std::{
 };
 
 use cluster_core::{
-    Health, Membership, Now,
+    Health, Membership, Now, Report, TopologyName, View,
     membership::{ConnectorId, ConnectorInput},
 };
 use cluster_sdk::{LocalNode, LocalReport, StopReason};
@@ -43,7 +43,9 @@ use tracing::{debug, info, warn};
 
 #[cfg(test)]
 pub(crate) use self::diff::RESTART_KEYS;
-pub(crate) use self::failure_detector::{ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, test_paths};
+pub(crate) use self::failure_detector::{
+    NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, seed_addresses, test_paths,
+};
 use self::{
     check::{CheckEvent, Checker, RoleChecker, RoleEvent, passes_last_check},
     diff::ActiveState,
@@ -100,6 +102,8 @@ pub(crate) struct Controller {
     membership: Membership,
     events: EventWriter,
     instances: BTreeMap<InstanceId, SupervisedInstance>,
+    /// Topologies that have only seeds, and have yet to be started.
+    due_without_strategy: Vec<TopologyName>,
     ctx: Context,
     random: fastrand::Rng,
     active: ActiveState,
@@ -136,6 +140,7 @@ impl Controller {
             membership,
             events,
             instances: BTreeMap::new(),
+            due_without_strategy: Vec::new(),
             ctx,
             random,
             active: ActiveState::default(),
@@ -263,11 +268,7 @@ impl Controller {
         }
 
         if let (Some(detector), Some(directory)) = (&mut self.detector, self.events.directory()) {
-            for topology in detector.restore_peers(directory) {
-                // The machine may have moved to another cluster, which its old members would merge with theirs.
-                info!(%topology, "seeds have changed; saved members and peers are discarded");
-                self.membership.clear_topology(&topology, now);
-            }
+            detector.restore_peers(directory);
         }
 
         self.events.set_sources(sources);
@@ -331,6 +332,13 @@ impl Controller {
         for (id, exit) in failed {
             self.on_exit(&id, &exit);
         }
+
+        // To the membership, such a topology looks like one with `seeds = true`, whose reports have no nodes.
+        for topology in std::mem::take(&mut self.due_without_strategy) {
+            self.membership.strategy_started(&topology, now);
+            self.membership.set_health(&topology, Health::Running, None, now);
+            self.on_report(&topology, Report::Reset(View::partial([])));
+        }
     }
 
     /// Handles everything that was waiting in the mailbox.
@@ -338,14 +346,8 @@ impl Controller {
         for (topology, pending) in drained.reports {
             let id = InstanceId::Strategy(topology.clone());
             if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
-                for mut report in pending.reports {
-                    if let Some(detector) = &mut self.detector {
-                        detector.handle_report(&topology, &mut report);
-                    }
-                    // The topology's status explains why any nodes were refused.
-                    let refused = self.membership.handle_report(&topology, report, clock::now());
-                    let has_accepted_all = refused == Ok(0);
-                    self.ctx.status.record_view(&topology, has_accepted_all);
+                for report in pending.reports {
+                    self.on_report(&topology, report);
                 }
             }
         }
@@ -373,6 +375,16 @@ impl Controller {
                 "connectors report too many connection changes; some were dropped"
             );
         }
+    }
+
+    fn on_report(&mut self, topology: &TopologyName, mut report: Report) {
+        if let Some(detector) = &mut self.detector {
+            detector.handle_report(topology, &mut report);
+        }
+        // The topology's status explains why any nodes were refused.
+        let refused = self.membership.handle_report(topology, report, clock::now());
+        let has_accepted_all = refused == Ok(0);
+        self.ctx.status.record_view(topology, has_accepted_all);
     }
 
     fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent) {

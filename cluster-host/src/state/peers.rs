@@ -2,7 +2,7 @@
 //! that have left, so a cluster that was shut down cleanly can form again without its seeds.
 //!
 //! ```json
-//! {"lan": {"seeds": "10.0.0.2 10.0.0.3", "peers": [["web@10.0.0.4", {"address": "10.0.0.4:7950", "seeds": 7}, 24]]}}
+//! {"default": {"peers": [["web@10.0.0.4", {"address": "10.0.0.4:7950", "has_left": false}, 24]]}}
 //! ```
 
 use std::{

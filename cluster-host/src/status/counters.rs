@@ -98,6 +98,8 @@ pub struct Counters {
 struct Lists {
     connector_restarts: BTreeMap<String, u64>,
     plugins: Plugins,
+    /// A description of each node name that two running daemons use.
+    name_conflicts: Vec<String>,
 }
 
 /// Plugin file counts from the last scan.
@@ -227,6 +229,15 @@ impl Counters {
 
     pub(crate) fn plugin_files(&self) -> Plugins {
         self.lists().plugins.clone()
+    }
+
+    pub(crate) fn name_conflicts(&self) -> Vec<String> {
+        self.lists().name_conflicts.clone()
+    }
+
+    /// Sets the name conflicts, and returns the previous ones.
+    pub(crate) fn replace_name_conflicts(&self, conflicts: Vec<String>) -> Vec<String> {
+        std::mem::replace(&mut self.lists().name_conflicts, conflicts)
     }
 
     fn lists(&self) -> MutexGuard<'_, Lists> {

@@ -94,7 +94,7 @@ impl ReadinessCheck {
         state.has_node = has_node;
         state.expects_listing = has_node
             && !config.topologies.is_empty()
-            && config.topologies.values().all(|it| it.prune.is_leaving(&it.strategy));
+            && config.topologies.values().all(|it| it.prune.is_leaving(it.strategy_name()));
     }
 
     /// Checks whether the host is ready.
@@ -203,7 +203,11 @@ impl ReadinessState {
 
     /// Returns why the local node doesn't count as having joined its cluster.
     fn join_problem(&self, peers: &[&Member], snapshot: &Snapshot) -> Option<&'static str> {
-        if peers.iter().any(|peer| peer.has_been_reached()) {
+        if snapshot.awaits_seeds() {
+            Some(
+                "the node hasn't joined through its seeds, as with a wrong address, a wrong secret or a blocked port",
+            )
+        } else if peers.iter().any(|peer| peer.has_been_reached()) {
             None
         } else if !peers.is_empty() {
             Some("none of the node's serving peers can be reached, as with a wrong secret or a blocked port")

@@ -138,9 +138,9 @@ pub struct Topologies {
 pub struct Topology {
     /// Name of the topology.
     pub name: TopologyName,
-    /// Name of the strategy.
+    /// Name of the strategy, or `seeds` if the topology has only a list of seeds.
     pub strategy: String,
-    /// Plugin that contains the strategy; null if no plugin has it.
+    /// Plugin that contains the strategy; null if no plugin has it, or if there is no strategy.
     pub plugin: Option<String>,
     /// Version of that plugin.
     pub plugin_version: Option<String>,

@@ -4,18 +4,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
 
-use cluster_core::{NodeName, Suspicion};
+use cluster_core::{NodeName, SERVICE_ATTRIBUTE, Suspicion};
 use tracing::debug;
 
-use self::{broadcasts::Broadcasts, turns::Turns};
+pub use self::namesakes::NameConflict;
+use self::{broadcasts::Broadcasts, namesakes::Namesakes, turns::Turns};
 use crate::{
     budget::Budget,
     digest::Digest,
-    message::{Body, Description, Message, NodeId, ProbeResult, Target, TopologyTag},
+    message::{Body, Description, Message, NodeId, ProbeResult, ServiceId, Target, TopologyTag},
     options::Options,
     output::Output,
     peer::Peer,
@@ -28,6 +29,7 @@ use crate::{
 
 mod broadcasts;
 mod machines;
+mod namesakes;
 mod observing;
 mod probing;
 mod receiving;
@@ -53,6 +55,9 @@ pub struct Detector {
     pub(crate) is_watcher: bool,
     local: Description,
     version: u64,
+    /// See [`Detector::set_local_hosts`].
+    pub(crate) local_hosts: BTreeSet<IpAddr>,
+    namesakes: Namesakes,
     pub(crate) peers: Peers,
     pub(crate) subscribers: Subscribers,
     /// The peers that we ping in every interval.
@@ -103,6 +108,8 @@ impl Detector {
             is_watcher: id == Description::of_watcher().id(),
             version: local.version(),
             local,
+            local_hosts: BTreeSet::new(),
+            namesakes: Namesakes::default(),
             peers: Peers::default(),
             subscribers: Subscribers::default(),
             observed: BTreeSet::new(),
@@ -133,6 +140,11 @@ impl Detector {
     #[must_use]
     pub fn name(&self) -> &NodeName {
         self.local.node.name()
+    }
+
+    /// Returns the service of the local node.
+    pub(crate) fn service(&self) -> ServiceId {
+        ServiceId::of(self.local.node.attribute_map().get(SERVICE_ATTRIBUTE).map(AsRef::as_ref))
     }
 
     /// Whether we sent a message ourselves. All watchers share an id, so the run tells them apart.
@@ -174,6 +186,16 @@ impl Detector {
     #[must_use]
     pub fn uses_tcp(&self) -> bool {
         self.tcp_until.is_some()
+    }
+
+    /// Returns the names that two running daemons use, as far as both have sent messages to this one.
+    pub fn name_conflicts(&self) -> impl Iterator<Item = &NameConflict> {
+        self.namesakes.conflicts()
+    }
+
+    /// Sets this machine's IP addresses, which tell the daemons that share it from those on other machines.
+    pub fn set_local_hosts(&mut self, hosts: BTreeSet<IpAddr>) {
+        self.local_hosts = hosts;
     }
 
     /// Changes [`Options::timeout`].
@@ -252,6 +274,10 @@ impl Detector {
             && !peer.joins.contains(&topology)
         {
             peer.joins.push(topology);
+            // A ping that is already on its way lacks the join, so its ack must not end the probe.
+            if self.probes.contains_key(&id) {
+                peer.confirm_from = Some(now);
+            }
         }
 
         if peer.is_alive() {
@@ -353,6 +379,7 @@ impl Detector {
             self.verified_ports = 0;
             self.intervals += 1;
             self.subscribers.expire(now);
+            self.namesakes.expire(now);
             self.check_observer();
             // While the cluster forms, our successor keeps changing, and each change costs a message to every member.
             if !self.is_forming() {

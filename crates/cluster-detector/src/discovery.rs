@@ -16,15 +16,15 @@
 //! # Rules
 //!
 //! 1. **An address is only a candidate.** A node becomes a member when its own daemon answers under its name. So an
-//!    outdated list, a recorded heartbeat or a reused address costs a handshake, and nothing else.
+//!    outdated list or a recorded heartbeat costs a handshake, and nothing else.
 //! 2. A list includes the daemons that have only just joined. So of two newcomers, the later one learns of the other.
 //! 3. The request is repeated from time to time, with a digest of the members. That repairs missed joins and merges
 //!    the sides of a partition, like the push/pull of [memberlist].
 //! 4. A watcher is in no list, so newcomers don't contact it. Its seeds tell it about them instead.
-//! 5. While no seed answers, the peers of the last day stand in for the seeds, unless they have moved on.
-//! 6. **An ack shows that a daemon lives, and not that it still belongs to the cluster.** So its description names its
-//!    topologies and their seeds. A member whose seeds have changed has to list the local node, or be named by another
-//!    daemon. Otherwise, it has moved to another cluster, and is removed.
+//! 5. The peers of the last day are addresses to try too: one per request while a seed answers, and all of them while
+//!    none does.
+//! 6. **A cluster is its name, its secret and its topology name.** The handshake checks the first two, and a member's
+//!    description lists its topologies. The seeds play no part in that, so changing them never removes a member.
 //! 7. With multicast, a newly heard daemon acts as the seed.
 //!
 //! [memberlist]: https://github.com/hashicorp/memberlist#protocol
@@ -35,14 +35,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Member, Node, NodeName, Observation, TopologyName, membership::SeedEvent};
+use cluster_core::{
+    Member, Node, NodeName, Observation, SERVICE_ATTRIBUTE, TopologyName, membership::SeedEvent,
+};
 
 use self::topology::{Origin, Topology};
 pub use self::{saved::SavedPeers, seeds::Seed, topology::DiscoveryOptions};
 use crate::{
     Detector,
     datagram::{Endpoint, Transport},
-    message::{Body, Members, Message, NodeId, TAGS_MAX, TopologyTag},
+    message::{Body, Members, Message, NodeId, ServiceId, TAGS_MAX, TopologyTag},
 };
 
 mod exchange;
@@ -70,7 +72,7 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Replaces the topologies. One whose seeds have changed starts afresh, without its saved peers.
+    /// Replaces the topologies. Those that exist already keep their members and their saved peers.
     pub fn configure(&mut self, topologies: BTreeMap<TopologyName, DiscoveryOptions>, now: Instant) {
         let mut previous = std::mem::take(&mut self.topologies);
         for (name, options) in topologies {
@@ -84,17 +86,26 @@ impl Discovery {
     }
 
     /// Replaces the addresses of a topology's seeds.
-    pub fn set_seeds(&mut self, name: &TopologyName, seeds: Vec<Seed>, now: Instant) {
+    ///
+    /// `is_reported` says that they are a strategy's answer, and not a fixed list. Only such an answer can show that
+    /// there is no cluster to join yet, so leave it `false` until the strategy has answered.
+    pub fn set_seeds(&mut self, name: &TopologyName, seeds: Vec<Seed>, is_reported: bool, now: Instant) {
         if let Some(topology) = self.topologies.get_mut(name) {
-            topology.set_seeds(seeds, now);
+            topology.set_seeds(seeds, is_reported, now);
         }
     }
 
     /// Follows a change of a member. `None` means that it was removed.
     pub fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
+        let id = NodeId::of(name);
         for (topology_name, topology) in &mut self.topologies {
-            let is_member = member.is_some_and(|it| it.topologies.iter().any(|it| it.name == *topology_name));
-            topology.set_member(NodeId::of(name), is_member);
+            match member.filter(|it| it.topologies.iter().any(|it| it.name == *topology_name)) {
+                Some(member) => {
+                    let service = ServiceId::of(member.attributes.get(SERVICE_ATTRIBUTE));
+                    topology.members.insert(id, member.is_up().then_some(service))
+                }
+                None => topology.members.remove(&id),
+            };
         }
     }
 
@@ -120,11 +131,12 @@ impl Discovery {
         now: Instant,
     ) {
         match &message.body {
+            // This was meant for a saved peer, whose address we have now.
+            Some(Body::MembersRequest(request)) if request.saved_peer.is_some_and(|id| id != detector.id) => {
+                return;
+            }
             Some(Body::MembersRequest(request)) => {
                 if let Some(topology) = self.topology(&request.topology, from) {
-                    if !topology.accepts(detector, from.address, message, request) {
-                        return;
-                    }
                     topology.handle_request(detector, from, message, request);
                     // Only a watcher asks without joining.
                     if message.join.is_none() && !detector.is_own(message) {
@@ -136,6 +148,7 @@ impl Discovery {
                         topology: request.reply_topology.clone(),
                         source: None,
                         members: Vec::new(),
+                        has_instance: false,
                     };
                     detector.send(vec![from], Body::Members(reply));
                 }
@@ -204,17 +217,16 @@ impl Discovery {
         let mut events = Vec::new();
         for (name, topology) in &mut self.topologies {
             ended.extend(topology.take_ended_candidates(detector, now));
-            let moved = topology.take_moved_members(detector, now);
-            let status = topology.take_status(now).map(SeedEvent::Status);
-            events.extend(moved.into_iter().chain(status).map(|event| (name.clone(), event)));
+            let excluded = topology.take_excluded_members(detector, now);
+            let status = topology.take_status(detector, now).map(SeedEvent::Status);
+            events.extend(excluded.into_iter().chain(status).map(|event| (name.clone(), event)));
         }
 
         // The detector only lets go of a peer once no topology has it as a candidate.
         ended.retain(|id| !self.topologies.values().any(|topology| topology.candidates.contains_key(id)));
         for id in ended {
             let Some(peer) = detector.peers.get_mut(id) else { continue };
-            // Stop sending joins with our pings. We go on pinging dead members, and a join would pull back a machine
-            // that has moved to another cluster.
+            // We go on pinging a member, even a dead one, but those pings needn't introduce us.
             peer.joins = Vec::new();
             if !peer.is_listed {
                 let name = peer.name.clone();
@@ -239,9 +251,10 @@ impl Discovery {
         topologies.filter_map(|(name, it)| Some((name.clone(), it.saved_peers(detector, now)?))).collect()
     }
 
-    /// Restores the peers of a topology after a restart. The time in between doesn't count. Returns `false`, and
-    /// restores nothing, if the topology has other seeds now.
-    pub fn restore(&mut self, name: &TopologyName, saved: SavedPeers, now: Instant) -> bool {
-        self.topologies.get_mut(name).is_none_or(|topology| topology.restore(saved, now))
+    /// Restores the peers of a topology after a restart. The time in between doesn't count.
+    pub fn restore(&mut self, name: &TopologyName, saved: SavedPeers, now: Instant) {
+        if let Some(topology) = self.topologies.get_mut(name) {
+            topology.saved.restore(saved, now);
+        }
     }
 }

@@ -25,11 +25,10 @@ const DATAGRAMS_MAX: usize = 16;
 /// Returns the discovery of the topology `lan`, whose seed is the peer.
 fn discovery(now: Instant) -> Discovery {
     let topology = TopologyName::try_new("lan").unwrap();
-    let options =
-        DiscoveryOptions { seeds_id: Some("peer".to_owned()), learns: true, ..DiscoveryOptions::default() };
+    let options = DiscoveryOptions { has_seeds: true, learns: true, ..DiscoveryOptions::default() };
     let mut discovery = Discovery::default();
     discovery.configure([(topology.clone(), options)].into(), now);
-    discovery.set_seeds(&topology, vec![Seed { ip: PEER.ip(), port: None }], now);
+    discovery.set_seeds(&topology, vec![Seed { ip: PEER.ip(), port: None, is_ready: true }], false, now);
     discovery
 }
 

@@ -98,7 +98,7 @@ mod subscribers;
 
 pub use self::{
     datagram::{DATAGRAM_BYTES_MAX, Endpoint, Rejection, Sessions, Transport, Version},
-    detector::Detector,
+    detector::{Detector, NameConflict},
     discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, GuardOutput, Participation},
     message::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX, Description, Message, NodeId},

@@ -25,7 +25,7 @@ pub const ADVERTISE_ATTRIBUTE: &str = "failure_detector";
 /// Number of alerts, targets or opinions that fit in a datagram.
 pub(crate) const ITEMS_MAX: usize = 28;
 /// Number of topologies that fit in an ack, next to the largest description.
-pub(crate) const TAGS_MAX: usize = 5;
+pub(crate) const TAGS_MAX: usize = 15;
 
 /// The hash of a node's name. It's the node's position in the ring, and stands in for the name in messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -59,17 +59,16 @@ pub struct Description {
     pub(crate) topologies: Option<Vec<TopologyTag>>,
 }
 
-/// Short form of a topology. It lets other daemons notice that a node has moved to another cluster, or has dropped the
-/// topology, although it still answers their pings.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
-pub(crate) struct TopologyTag {
-    /// Hash of the topology's name.
-    #[n(0)]
-    pub(crate) name: u16,
-    /// Hash of its seeds.
-    #[n(1)]
-    pub(crate) seeds: u32,
-}
+/// The hash of a topology's name. It lets other daemons notice that a node has dropped the topology, although it still
+/// answers their pings.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub(crate) struct TopologyTag(pub(crate) u16);
+
+/// The hash of a service's name in lower case. Nodes without a service share the hash of the empty name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(transparent)]
+pub(crate) struct ServiceId(u64);
 
 /// Orders the descriptions from one run of a daemon, because datagrams can overtake each other.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
@@ -134,23 +133,13 @@ pub(crate) struct MembersRequest {
     /// Number of these members. It is 0 if the sender doesn't want to be asked in return.
     #[n(3)]
     pub(crate) count: u32,
-    /// Set if the receiver is a saved peer, and not a seed.
+    /// Set if the receiver is a saved peer, and not a seed. Its address may belong to another daemon by now, so only
+    /// this node may answer.
     #[n(4)]
-    pub(crate) recall: Option<Recall>,
-}
-
-/// Conditions for answering a request that was sent to a saved peer. Its address may belong to another daemon by now, and
-/// the peer itself may have moved to another cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub(crate) struct Recall {
-    /// The peer that the sender has saved.
-    #[n(0)]
-    pub(crate) peer: NodeId,
-    /// Hash of the seeds that the peer had then. A receiver with other seeds answers only if it has saved the sender
-    /// too, or if the sender is one of its seeds.
-    #[n(1)]
-    pub(crate) seeds: u32,
+    pub(crate) saved_peer: Option<NodeId>,
+    /// The service of the sender's node.
+    #[n(5)]
+    pub(crate) service: ServiceId,
 }
 
 /// Some of the living members of a topology. A long list takes several of these messages.
@@ -166,6 +155,9 @@ pub(crate) struct Members {
     /// Name of each member, and the address at which the sender reaches its daemon.
     #[n(2)]
     pub(crate) members: Vec<(String, SocketAddr)>,
+    /// Whether another instance of the receiver's service is up, in any page of the list.
+    #[n(3)]
+    pub(crate) has_instance: bool,
 }
 
 /// Reply to a [`Body::SecretsRequest`].
@@ -433,8 +425,14 @@ impl Group {
 
 impl TopologyTag {
     #[expect(clippy::cast_possible_truncation, reason = "any part of a hash is a hash")]
-    pub(crate) fn new(name: &str, seeds: &str) -> Self {
-        Self { name: hash(name.as_bytes()) as u16, seeds: hash(seeds.as_bytes()) as u32 }
+    pub(crate) fn of(name: &str) -> Self {
+        Self(hash(name.as_bytes()) as u16)
+    }
+}
+
+impl ServiceId {
+    pub(crate) fn of(service: Option<&str>) -> Self {
+        Self(hash(service.unwrap_or_default().to_ascii_lowercase().as_bytes()))
     }
 }
 

@@ -66,7 +66,7 @@ impl PathTest {
         let number = PingNumber::default();
         for ((address, paths), transport) in self.peers.values().flat_map(|it| TRANSPORTS.map(|by| (it, by)))
         {
-            if !paths.outbound.contains(&transport) {
+            if !paths.outbound.contains(&transport) && paths.other_node.is_none() {
                 add(*address, transport, Body::Ping(Ping { number, relay_to: None }));
             }
             if !paths.inbound.contains(&transport) {

@@ -135,11 +135,9 @@ impl Peer {
         self.liveness == Some(Liveness::Alive)
     }
 
-    /// Returns the hash of the peer's seeds for a topology, or `None` if it doesn't have the topology. A peer that names
-    /// no topologies may have any of them.
-    pub(crate) fn seeds(&self, topology: TopologyTag) -> Option<u32> {
-        let Some(tags) = &self.topologies else { return Some(0) };
-        tags.iter().find(|tag| tag.name == topology.name).map(|tag| tag.seeds)
+    /// Whether the peer has a topology. One that names no topologies may have any of them.
+    pub(crate) fn has_topology(&self, topology: TopologyTag) -> bool {
+        self.topologies.as_ref().is_none_or(|tags| tags.contains(&topology))
     }
 
     /// Whether the first probe of a peer that will probably answer is still running.

@@ -13,14 +13,17 @@ defmodule ClusterHost.Strategy do
   libcluster's functions `connect`, `disconnect` and `list_nodes` are used.
 
   libcluster passes nothing else to a strategy, so `ClusterHost`'s own options also go into `config`: `failure_detector`,
-  `readiness`, `start_timeout`, `name`, `secret`, `node`, `api`, `dns`, `plugins`, `program` and `plugin_directory`. Anywhere else, they are
-  an error. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`, whose other topologies would connect
+  `readiness`, `start_timeout`, `name`, `cluster`, `secret`, `node`, `api`, `dns`, `plugins`, `program` and `plugin_directory`. Anywhere else,
+  they are an error. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`, whose other topologies would connect
   nodes too early after an outage.
+
+  To join through seeds, write `config: [cluster: "production", seeds: ["10.0.0.2"], failure_detector: true]`. Name the topology
+  `default` if other nodes use the top-level `seeds`.
   """
 
   @functions [:connect, :disconnect, :list_nodes]
   # libcluster ignores unknown keys, so a topology may have some that were never meant for us.
-  @topology_keys [:disconnect_after, :prune, :retry, :seeds]
+  @topology_keys [:allow, :disconnect_after, :prune, :retry, :seeds]
 
   @doc false
   def start_link([%{topology: name, config: config} = state]) do

@@ -50,7 +50,7 @@ fn secrets_are_one_or_a_list() {
 fn options_are_described() {
     let schema = cluster_sdk::schemars::schema_for!(Config);
     let options = schema.get("properties").and_then(Value::as_object).unwrap();
-    assert_eq!(options.len(), 16);
+    assert_eq!(options.len(), 14);
     for (name, option) in options {
         let description = option.get("description").and_then(Value::as_str).unwrap_or_default();
         assert!(!description.is_empty(), "{name}");
@@ -60,21 +60,31 @@ fn options_are_described() {
 }
 
 #[test]
+fn the_options_of_the_topology_are_errors_that_show_the_new_line() {
+    check(
+        StrategyKind::Gossip,
+        json!({ "unicast": ["10.0.0.5"], "allow": ["10.0.0.0/8"] }),
+        &expect![[r#"
+            unicast: is not an option of gossip; write `seeds = ["10.0.0.5"]` in the topology; without multicast, also remove `strategy` and `config`
+            allow: is not an option of gossip; write `allow = ["10.0.0.0/8"]` in the topology"#]],
+    );
+}
+
+#[test]
 fn errors_show_the_fix() {
     check(
         StrategyKind::Gossip,
         json!({ "multicast_addr": "10.0.0.255", "heartbeat_interval": "20s", "heartbeat_timeout": 30000 }),
         &expect![[r#"
-            multicast_addr: 10.0.0.255 is not a multicast group (224.0.0.0 to 239.255.255.255); for a broadcast address, set broadcast_only = true; write the addresses of single nodes into unicast
+            multicast_addr: 10.0.0.255 is not a multicast group (224.0.0.0 to 239.255.255.255); for a broadcast address, set broadcast_only = true; for the addresses of single nodes, use seeds
             heartbeat_timeout: 30s is less than twice the heartbeat_interval of 20s; with one lost heartbeat, a node would be silent"#]],
     );
     check(
         StrategyKind::Gossip,
-        json!({ "broadcast_only": true, "heartbeat_interval": 5, "allow": ["10.0.0.0/40"], "cookie_env": "C" }),
+        json!({ "broadcast_only": true, "heartbeat_interval": 5, "cookie_env": "C" }),
         &expect![[r#"
             multicast_addr: 233.252.1.32 is a multicast group; with broadcast_only, write a broadcast address such as "255.255.255.255"
             cookie_env: has no effect with the strategy "gossip"; set strategy = "authenticated_gossip"
-            allow: "10.0.0.0/40" is not a network: write 10.0.0.0/8, fd00::/8 or a single address
             heartbeat_interval: 5ms is too short; write at least 10ms"#]],
     );
     check(
@@ -92,7 +102,7 @@ fn errors_show_the_fix() {
         (
             json!({ "multicast_adr": "230.1.1.251" }),
             expect![
-                "multicast_adr: unknown key; did you mean `multicast_addr`? possible: `allow`, `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`, `unicast`"
+                "multicast_adr: unknown key; did you mean `multicast_addr`? possible: `broadcast_only`, `cookie_env`, `cookie_file`, `heartbeat_interval`, `heartbeat_timeout`, `if_addr`, `max_clock_skew`, `max_new_node_names`, `multicast_addr`, `multicast_if`, `multicast_ttl`, `port`, `secret`, `secret_is_hex`"
             ],
         ),
         (json!({ "port": 0 }), expect!["port: expected a whole number from 1 to 65535, found 0"]),

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_sdk::{Allow, Changes, Node, NodeName};
+use cluster_sdk::{Changes, Node, NodeName};
 
 use super::Received;
 use crate::{config::Config, message::Sender};
@@ -41,9 +41,6 @@ const FREQUENT_MEMBERS_MAX: u32 = 100;
 const MONITORED_MEMBERS_MAX: u32 = 2;
 /// Caps how far intervals and timeouts can stretch, as a multiple of the configured ones.
 const INTERVAL_FACTOR_MAX: f64 = 100.0;
-/// With seeds, rare heartbeats assume at least this many members. On most such networks, nobody hears them
-/// anyway.
-const SEEDED_MEMBERS_MIN: u32 = 24;
 
 /// Effect of a message on the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +57,6 @@ pub(super) enum PeerUpdate {
 #[derive(Debug)]
 pub(super) struct Peers {
     config: Config,
-    pub(super) allow: Allow,
     peers: BTreeMap<NodeName, Peer>,
     /// Whether a heartbeat of any node has arrived since the start.
     pub(super) has_had_node: bool,
@@ -105,7 +101,6 @@ impl Peers {
     pub(super) fn new(config: &Config, now: Instant) -> Self {
         Self {
             config: config.clone(),
-            allow: config.allow(),
             peers: BTreeMap::new(),
             has_had_node: false,
             names: HashSet::new(),
@@ -117,8 +112,7 @@ impl Peers {
         }
     }
 
-    /// Returns the node in a message as it is reported: without addresses that `allow` excludes, and with the
-    /// address of its failure detector.
+    /// Returns the node in a message as it is reported, with the address of its failure detector.
     pub(super) fn describe(
         &self,
         node: &Node,
@@ -126,7 +120,7 @@ impl Peers {
         from: Ipv4Addr,
         sender: Option<Sender<'_>>,
     ) -> Node {
-        let mut node = self.allow.restrict(node);
+        let mut node = node.clone();
         if let Some(incarnation) = incarnation {
             node = node.with_incarnation(incarnation);
         }
@@ -225,9 +219,8 @@ impl Peers {
 
     /// Returns the maximum time until the next heartbeat of the local node. It grows with the cluster.
     pub(super) fn interval(&self, is_rare: bool) -> Duration {
-        let members_min = if is_rare && !self.config.unicast.is_empty() { SEEDED_MEMBERS_MIN } else { 1 };
         let frequent_members_max = if is_rare { MONITORED_MEMBERS_MAX } else { FREQUENT_MEMBERS_MAX };
-        let factor = f64::from(self.members().max(members_min)) / f64::from(frequent_members_max);
+        let factor = f64::from(self.members()) / f64::from(frequent_members_max);
         self.config.heartbeat_interval.get().mul_f64(factor.clamp(1.0, INTERVAL_FACTOR_MAX))
     }
 

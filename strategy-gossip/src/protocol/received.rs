@@ -12,7 +12,7 @@ pub enum Received {
     Own,
     /// A message from another node with our name, or from an earlier incarnation of ours.
     Namesake,
-    /// The datagram belongs to another cluster. With seeds, that includes a topology with another name.
+    /// The datagram belongs to another cluster.
     OtherCluster,
     /// The copy of a daemon's heartbeat that is meant for libcluster.
     ForLibcluster,
@@ -21,7 +21,7 @@ pub enum Received {
     Unreadable,
     /// A heartbeat from `nonode@nohost`, an Erlang node without distribution.
     Nameless,
-    /// The option `allow` excludes the host of the node, or `multicast_if` excludes other machines.
+    /// The datagram comes from another machine, which `multicast_if` excludes.
     NotAllowed,
     /// The datagram is from an earlier incarnation, or is older than another one that has arrived.
     Late,

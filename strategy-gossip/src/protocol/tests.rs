@@ -15,9 +15,8 @@ fn protection(kind: &str) -> Protection {
     }
 }
 
-fn protocol(allow: Option<&str>, kind: &str) -> Protocol {
-    let allow = allow.map(|network| vec![network.to_owned()]);
-    let mut protocol = Protocol::new("lan", &Config { allow, ..Config::default() }, 1, now());
+fn protocol(kind: &str) -> Protocol {
+    let mut protocol = Protocol::new("lan", &Config::default(), 1, now());
     let local = LocalNode::default()
         .with_cluster("blue".to_owned())
         .with_name(Some("me@10.0.0.1".parse().unwrap()))
@@ -81,8 +80,7 @@ fn libcluster(name: &str) -> Vec<u8> {
     [LIBCLUSTER_PREFIX, b"\x83\x74\0\0\0\x01\x77\x04node\x77", &[length], name.as_bytes()].concat()
 }
 
-/// Returns one datagram of each kind, for a node `me@10.0.0.1` of incarnation 100 in cluster `blue` that
-/// allows 10.0.0.0/8.
+/// Returns one datagram of each kind, for a node `me@10.0.0.1` of incarnation 100 in cluster `blue`.
 fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
     let seal = |message| protection("plain").seal(&message, 0);
     let without_incarnation = Message { incarnation: None, ..leave("b@10.0.0.3", "blue", 0) };
@@ -102,9 +100,6 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
         ("other cluster, own name", seal(alive("me@10.0.0.1", "green", 101))),
         ("not distributed", libcluster("nonode@nohost")),
         ("no @", libcluster("nohost")),
-        ("outside", seal(alive("d@11.0.0.1", "blue", 1))),
-        ("outside, leaving", seal(leave("d@11.0.0.1", "blue", 1))),
-        ("host name", seal(alive("d@db.example", "blue", 1))),
         ("leaving", seal(leave("a@10.0.0.2", "blue", 6))),
         ("leaving again", seal(leave("a@10.0.0.2", "blue", 6))),
         ("after the leave message", seal(alive("a@10.0.0.2", "blue", 6))),
@@ -119,7 +114,7 @@ fn datagrams() -> Vec<(&'static str, Vec<u8>)> {
 
 #[test]
 fn each_kind_of_datagram_has_a_counter() {
-    let mut protocol = protocol(Some("10.0.0.0/8"), "plain");
+    let mut protocol = protocol("plain");
     let now = now();
     let table = datagrams().into_iter().map(|(what, datagram)| {
         format!("{what}: {}\n", protocol.handle_datagram(now, HOST, &datagram).counter())
@@ -141,9 +136,6 @@ fn each_kind_of_datagram_has_a_counter() {
         other cluster, own name: datagrams_other_cluster
         not distributed: datagrams_nameless
         no @: datagrams_unreadable
-        outside: datagrams_not_allowed
-        outside, leaving: datagrams_not_allowed
-        host name: datagrams_not_allowed
         leaving: datagrams_leave
         leaving again: datagrams_late
         after the leave message: datagrams_late
@@ -165,7 +157,7 @@ fn each_kind_of_datagram_has_a_counter() {
 
 #[test]
 fn a_new_node_is_answered_within_20_ms_and_a_known_one_is_not() {
-    let mut protocol = protocol(None, "plain");
+    let mut protocol = protocol("plain");
     let start = now();
     assert_eq!(protocol.poll_transmit(start).len(), 2, "one heartbeat, and its copy for libcluster");
     let regular = protocol.poll_timeout();
@@ -191,7 +183,7 @@ fn nothing_is_read_or_sent_until_the_secret_is_known() {
 
 #[test]
 fn the_list_of_other_clusters_is_limited() {
-    let mut protocol = protocol(None, "plain");
+    let mut protocol = protocol("plain");
     for number in 0..1_000 {
         let datagram = protection("plain").seal(&alive("a@10.0.0.2", &format!("green{number}"), 1), 0);
         assert_eq!(protocol.handle_datagram(now(), HOST, &datagram), Received::OtherCluster);
@@ -206,29 +198,27 @@ fn invalid_datagrams_change_nothing() {
     const FLOOD: u32 = 10_000;
     let mut random = fastrand::Rng::with_seed(1);
     for kind in ["plain", "encrypted", "authenticated"] {
-        let (mut protocol, mut other) = (protocol(Some("10.0.0.0/8"), kind), named("a@10.0.0.2", 2, kind));
+        let (mut protocol, mut other) = (protocol(kind), named("a@10.0.0.2", 2, kind));
         let (start, protection) = (now(), protection(kind));
         exchange([&mut protocol, &mut other], start);
         protocol.poll_transmit(after(start, SECOND));
         let before = format!("{:?}", protocol.poll_changes(start.instant + SECOND).unwrap());
         let timeout = protocol.poll_timeout();
 
-        // `allow` excludes the name in the damaged heartbeats, so that no random change makes them
-        // acceptable.
         let template = protection.seal(&alive("x@192.0.2.1", "blue", 7), 1);
         for number in 0..FLOOD {
             let mut datagram = template.clone();
             match number % 3 {
                 0 => datagram.truncate(random.usize(..template.len())),
-                1 => datagram[random.usize(..template.len())] ^= random.u8(1..),
+                // Without authentication, a changed byte can make another valid heartbeat.
+                1 if kind == "authenticated" => datagram[random.usize(..template.len())] ^= random.u8(1..),
                 _ => {
                     datagram.truncate(random.usize(..64));
                     random.fill(&mut datagram);
                 }
             }
             let received = protocol.handle_datagram(start, HOST, &datagram);
-            let expected =
-                [Received::Unreadable, Received::NotAllowed, Received::OtherCluster, Received::Unknown];
+            let expected = [Received::Unreadable, Received::OtherCluster, Received::Unknown];
             assert!(expected.contains(&received), "{received:?}: {}", datagram.escape_ascii());
         }
         assert_eq!(protocol.poll_timeout(), timeout);

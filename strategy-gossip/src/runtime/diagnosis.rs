@@ -74,11 +74,7 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
     };
     let mut checks = vec![Check::pass("socket", format!("bound to {}:{}", config.if_addr, config.port))];
     if let Some(err) = &socket.group_error {
-        checks.push(if config.needs_multicast() {
-            Check::fail("multicast", err.to_string(), err.help)
-        } else {
-            Check::pass("multicast", "this machine has no multicast, and the seeds replace it")
-        });
+        checks.push(Check::fail("multicast", err.to_string(), err.help));
         return checks;
     }
 
@@ -98,8 +94,7 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
         checks.push(Check::pass("secret", "the secret is readable, and no other secret is in use here"));
     }
 
-    // With seeds, a healthy node may hear nobody.
-    let is_alone = observer.nodes.is_empty() && config.unicast.is_empty();
+    let is_alone = observer.nodes.is_empty();
     for (name, Finding { message, help, is_fatal }) in observer.findings {
         checks.push(match name {
             "same name" => Check::fail(name, message, help),
@@ -198,10 +193,6 @@ impl Observer<'_> {
             }
             return;
         }
-        if !self.config.allow().contains(name.host()) {
-            let help = "if this node belongs here, add its network to allow";
-            return self.add("allow", format!("the option allow excludes {name}"), help, false);
-        }
 
         let skew = Duration::from_millis(sent_at.map_or(0, |at| at.abs_diff(timestamp(now().wall))));
         // Two failure detectors find each other whatever their clocks show.
@@ -261,9 +252,6 @@ impl Observer<'_> {
             let by = self.config.multicast_if.map(|address| format!(" on the interface of {address}"));
             return Check::pass(name, format!("datagrams to {groups} return{}", by.unwrap_or_default()));
         }
-        if !self.config.needs_multicast() {
-            return Check::pass(name, format!("this machine has no {name}, and the seeds replace it"));
-        }
         if let Err(err) = sent {
             return Check::fail(name, err.to_string(), err.help);
         }
@@ -278,7 +266,7 @@ impl Observer<'_> {
         let message = format!("{name} is blocked: no datagram to {groups} returns, not even to this machine");
         let help = format!(
             "allow UDP port {port} to {groups} in the firewall of this machine ('nft list ruleset' shows it), set \
-             multicast_if to the address of an interface that carries multicast, or list some seeds in unicast"
+             multicast_if to the address of an interface that carries multicast, or use seeds instead of gossip"
         );
         // If other nodes' heartbeats arrive, multicast works at least in part.
         if self.nodes.is_empty() {

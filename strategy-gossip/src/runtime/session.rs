@@ -122,11 +122,9 @@ impl RunningTopology {
             self.handle_silence(at);
         }
         self.complete_at.take_if(|due| at >= *due);
-        // A watcher can't tell an empty cluster from one that it can't reach. With seeds, the daemon reports
-        // this itself.
-        if self.complete_at.is_none() && self.protocol.awaits_first_node() && self.config.unicast.is_empty() {
-            let help =
-                "start a node, or check `port` and `secret`; without multicast, list some seeds in `unicast`";
+        // A watcher can't tell an empty cluster from one that it can't reach.
+        if self.complete_at.is_none() && self.protocol.awaits_first_node() {
+            let help = "start a node, or check `port` and `secret`; without multicast, use `seeds` instead of gossip";
             self.health.set(Problem::NoNode, Reason::new("no node has answered yet").with_help(help));
         } else if self.health.has(Problem::NoNode) {
             self.health.clear(Problem::NoNode);
@@ -173,8 +171,7 @@ impl RunningTopology {
     /// other problem explains why they don't.
     fn silence_due(&self) -> Option<Instant> {
         let problems = [Problem::Secret, Problem::Socket, Problem::Send];
-        let is_expected = self.config.needs_multicast()
-            && !self.config.broadcast_only
+        let is_expected = !self.config.broadcast_only
             && self.transport.is_open()
             && !problems.iter().any(|problem| self.health.has(*problem));
         is_expected.then(|| self.received_at + self.protocol.interval() * SILENT_INTERVALS)
@@ -183,7 +180,7 @@ impl RunningTopology {
     fn handle_silence(&mut self, now: Instant) {
         let if_addr = self.config.if_addr;
         let help = if if_addr.is_unspecified() {
-            "set multicast_if, or list a seed in unicast: multicast may be blocked".to_owned()
+            "set multicast_if, or use seeds instead of gossip: multicast may be blocked".to_owned()
         } else {
             format!(
                 "set multicast_if instead of if_addr: a socket bound to {if_addr} receives no multicast on Linux"

@@ -36,8 +36,8 @@ pub(super) struct SocketError {
     source: io::Error,
 }
 
-const OTHER_INTERFACE: &str = "set multicast_if to the address of an interface that carries multicast, or list some \
-                               seeds in unicast";
+const OTHER_INTERFACE: &str = "set multicast_if to the address of an interface that carries multicast, or use seeds \
+                               instead of gossip";
 
 impl SocketError {
     /// Returns the error with its fix.

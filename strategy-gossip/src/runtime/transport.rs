@@ -25,8 +25,6 @@ pub(super) struct Transport {
     retry_at: Option<Instant>,
     failures: u32,
     groups: Vec<SocketAddrV4>,
-    /// Whether a network without multicast is a problem. With seeds, it is normal.
-    needs_multicast: bool,
 }
 
 impl Transport {
@@ -38,7 +36,6 @@ impl Transport {
             retry_at: Some(now),
             failures: 0,
             groups: config.multicast_addr.iter().map(group).collect(),
-            needs_multicast: config.needs_multicast(),
         }
     }
 
@@ -115,9 +112,7 @@ impl Transport {
 
     /// Schedules another attempt to open the socket.
     fn retry(&mut self, now: Instant, problem: Problem, err: &SocketError, health: &mut Problems) {
-        if self.needs_multicast {
-            health.set(problem, err.reason());
-        }
+        health.set(problem, err.reason());
         // Every failed send ends up here, and mustn't postpone a retry that is already scheduled.
         if self.retry_at.is_none() {
             tracing::debug!(%err, ?problem, "the gossip socket will be reopened");

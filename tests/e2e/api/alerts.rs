@@ -126,8 +126,7 @@ fn wait_firing(prometheus: &Prometheus, expected: &BTreeSet<Alert>) -> BTreeSet<
 fn maintenance<'a>(site: &mut Site<'a>) -> Fault<'a> {
     let [serving, held] = site.start_pair("healthy");
 
-    let topology = gossip_topology(&format!("unicast = [\"{}\"]", site.address("healthy-1")));
-    let config = format!("cluster = \"healthy\"\n{SECRET}\n{topology}");
+    let config = format!("cluster = \"healthy\"\n{SECRET}\nseeds = [{:?}]", site.address("healthy-1"));
     let watcher = site.start("healthy-watcher", &config);
 
     Fault::new(&[], move || {
@@ -350,8 +349,7 @@ impl<'a> Site<'a> {
     /// Starts the daemons `CLUSTER-1` and `CLUSTER-2`, and waits until they have met. The first is the seed.
     fn start_pair(&mut self, cluster: &str) -> [Host; 2] {
         let seed = self.lab.address(self.daemons.len() + 1);
-        let topology = gossip_topology(&format!("unicast = [\"{seed}\"]"));
-        let config = format!("cluster = {cluster:?}\n{SECRET}\nnode.service = \"web\"\n{topology}");
+        let config = format!("cluster = {cluster:?}\n{SECRET}\nseeds = [\"{seed}\"]\nnode.service = \"web\"");
 
         let daemons = [1, 2].map(|number| self.start(&format!("{cluster}-{number}"), &config));
         for daemon in &daemons {

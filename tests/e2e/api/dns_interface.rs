@@ -12,7 +12,7 @@ use test_support::{DEADLINE, free_port, wait_until, write_file};
 use crate::harness::{
     clients::metric,
     dns::{ask, query, summary},
-    host::{BASIC, GOSSIP, Host, Launch, Plugins, outcome, private_directory},
+    host::{BASIC, Host, Launch, Plugins, outcome, private_directory},
     lab,
 };
 
@@ -102,16 +102,13 @@ fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
 #[ignore = "needs namespaces, ip, nft"]
 fn a_watcher_of_two_clusters_does_not_merge_them() {
     lab::run(4, |lab| {
-        lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
         let start = |machine: usize, table: &str, seeds: &[usize]| {
             let topology = |seed: &usize| {
-                let config = format!("unicast = [\"{}\"]", lab.address(*seed));
-                format!(
-                    "[topologies.t{seed}]\nconnect = \"none\"\nstrategy = \"gossip\"\nconfig = {{ {config} }}\n"
-                )
+                format!("[topologies.t{seed}]\nconnect = \"none\"\nseeds = [\"{}\"]\n", lab.address(*seed))
             };
             let topologies: String = seeds.iter().map(topology).collect();
-            let config = format!("{table}\nfailure_detector.secret = \"s\"\n{topologies}");
+            let config =
+                format!("cluster = \"test\"\n{table}\nfailure_detector.secret = \"s\"\n{topologies}");
             let (plugins, starter) = (lab.plugins().to_owned(), lab.starter(machine));
             Host::start(Launch { config, plugins, starter, ..Launch::default() })
         };
@@ -120,7 +117,6 @@ fn a_watcher_of_two_clusters_does_not_merge_them() {
         let [mut alone, first, _second] = [(2, 2), (3, 3), (4, 3)].map(member);
         let watcher = start(1, "", &[2, 3]);
         watcher.wait_up(&lab.nodes(2..=4));
-        assert!(watcher.log().contains("have the same port and secret"), "{}", watcher.log());
 
         // A seed that has lost its state takes the members that others offer, so this is when they could merge.
         alone.terminate();
@@ -136,12 +132,11 @@ fn a_watcher_of_two_clusters_does_not_merge_them() {
 #[ignore = "needs namespaces, ip, nft"]
 fn a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
     lab::run(4, |lab| {
-        let plugins = Plugins::with(&[GOSSIP]);
-        lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
+        let plugins = Plugins::with(&[]);
         let start = |machine: usize, table: &str| {
             let config = format!(
-                "{table}\nfailure_detector = {{ secret = \"s\", timeout = \"3s\" }}\n[topologies.web]\nconnect = \"none\"\n\
-                 strategy = \"authenticated_gossip\"\nconfig = {{ secret = \"s\", unicast = [\"10.77.0.2\"], heartbeat_interval = \"1s\" }}"
+                "cluster = \"test\"\n{table}\nfailure_detector = {{ secret = \"s\", timeout = \"3s\" }}\n\
+                 [topologies.web]\nconnect = \"none\"\nseeds = [\"10.77.0.2\"]"
             );
             let (plugins, starter) = (plugins.path().to_owned(), lab.starter(machine));
             Host::start(Launch { config, plugins, starter, ..Launch::default() })

@@ -25,16 +25,17 @@ use crate::harness::{
 };
 
 const SECRET: &str = "'the secret of the tests'";
-const SEEDS: &str = "unicast = ['10.77.0.1']";
+const SEEDS: &str = "seeds = ['10.77.0.1']";
+const MULTICAST: &str = "strategy = 'authenticated_gossip'";
 const WEB: &str = "node = { service = 'web', port = 8080, check.tcp = '127.0.0.1:8080' }";
 const WATCHER: &str = "dns.listen = '127.0.0.1:8600'";
 
-/// Starts a daemon with these options of gossip. The timeout is long enough for a busy machine.
-fn start(lab: &Lab, machine: usize, lines: &str, gossip: &str) -> Host {
+/// Starts a daemon whose topology finds its members in this way. The timeout is long enough for a busy machine.
+fn start(lab: &Lab, machine: usize, lines: &str, discovery: &str) -> Host {
     list_shipped();
     let config = format!(
-        "secret = {SECRET}\nfailure_detector.timeout = '3s'\n{lines}\n\
-         topologies.lan = {{ strategy = 'authenticated_gossip', connect = 'none', config = {{ {gossip} }} }}"
+        "cluster = 'test'\nsecret = {SECRET}\nfailure_detector.timeout = '3s'\n{lines}\n\
+         topologies.lan = {{ {discovery}, connect = 'none' }}"
     );
     let env = vec![("PORT".to_owned(), "8080".to_owned())];
     Host::start(Launch {
@@ -85,7 +86,8 @@ fn drain(host: &Host, node: &str) {
 fn a_new_interface_changes_neither_a_reload_nor_a_restart() {
     lab::run(1, |lab| {
         // Without seeds, only the saved address can decide. Templates produce the other two values.
-        let mut host = start(lab, 1, "node = { service = 'web', port = '${PORT}', addresses = [] }", "");
+        let mut host =
+            start(lab, 1, "node = { service = 'web', port = '${PORT}', addresses = [] }", MULTICAST);
         host.wait_up(&[web(1)]);
         ip(1, "link add vpn0 up type bridge\naddress add 100.64.0.1/32 dev vpn0\n");
         assert!(host.cli("reload").status.success());
@@ -116,7 +118,7 @@ fn a_running_daemon_does_not_move_to_a_virtual_ip() {
     lab::run(1, |lab| {
         lab.within(1, || fs::write("/proc/sys/net/ipv4/conf/eth0/promote_secondaries", "1").unwrap());
         ip(1, "address add 10.77.0.100/16 dev eth0\n");
-        let host = start(lab, 1, "node = { service = 'web', port = 8080 }", "");
+        let host = start(lab, 1, "node = { service = 'web', port = 8080 }", MULTICAST);
         host.wait_up(&[web(1)]);
 
         // The daemon looks at its address several times before its next search for restart risks.
@@ -288,10 +290,10 @@ fn a_node_that_reaches_no_seed_says_that_its_endpoints_are_incomplete() {
 #[ignore = "needs namespaces, ip, nft"]
 fn forget_removes_a_dead_member_everywhere_and_a_living_one_returns() {
     lab::run(4, |lab| {
-        for gossip in [SEEDS, ""] {
+        for discovery in [SEEDS, MULTICAST] {
             let lines =
                 |machine| if machine == 4 { WATCHER } else { "node = { service = 'web', port = 8080 }" };
-            let hosts = [1, 2, 4, 3].map(|machine| start(lab, machine, lines(machine), gossip));
+            let hosts = [1, 2, 4, 3].map(|machine| start(lab, machine, lines(machine), discovery));
             hosts.iter().for_each(|host| host.wait_up(&[1, 2, 3].map(web)));
             let forget = format!("forget {}", web(3));
             assert_eq!(hosts[0].cli(&forget).status.code(), Some(1), "it is alive");

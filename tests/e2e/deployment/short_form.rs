@@ -1,6 +1,12 @@
 //! One file and one secret for all machines, and the ordinary errors in such a file.
 
-use std::{fs, io::Write as _, net::SocketAddr, process::Command};
+use std::{
+    fs::{self, Permissions},
+    io::Write as _,
+    net::SocketAddr,
+    os::unix::fs::PermissionsExt as _,
+    process::Command,
+};
 
 use test_support::server::{Reply, Server};
 
@@ -18,14 +24,30 @@ fn short_file() -> String {
     recipe::blocks("../guides/services.md", "toml").remove(0)
 }
 
+/// Returns the same file with gossip in place of its seeds. It ends inside the topology's table.
+fn gossip_file() -> String {
+    short_file().replace("\nseeds = ", "\n# ") + "[topologies.lan]\nstrategy = \"authenticated_gossip\"\n"
+}
+
 /// Returns the exit code and the lines of `check`.
 fn check(config: &str, plugins: &Plugins) -> (Option<i32>, String) {
+    check_with_cookie(config, plugins, "a cookie that is long enough")
+}
+
+/// Runs `check` with an Erlang cookie, which is both in `~/.erlang.cookie` and in `$COOKIE`.
+fn check_with_cookie(config: &str, plugins: &Plugins, cookie: &str) -> (Option<i32>, String) {
     let directory = private_directory();
     let file = directory.path().join("cluster.toml");
     fs::write(&file, config).unwrap();
-    let arguments =
-        ["check", "--config", file.to_str().unwrap(), "--plugins", plugins.path().to_str().unwrap()];
-    let (code, out, warnings) = outcome(&cluster_host(&arguments));
+    let cookie_file = directory.path().join(".erlang.cookie");
+    fs::write(&cookie_file, cookie).unwrap();
+    fs::set_permissions(&cookie_file, Permissions::from_mode(0o400)).unwrap();
+
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
+    command.args(["check", "--config"]).arg(&file).arg("--plugins").arg(plugins.path());
+    command.env("HOME", directory.path()).env("XDG_STATE_HOME", directory.path());
+    command.env("COOKIE", cookie).env("NO_COLOR", "1");
+    let (code, out, warnings) = outcome(&command.output().unwrap());
     (code, if code == Some(0) { warnings } else { out })
 }
 
@@ -43,9 +65,14 @@ fn as_root_one_file_runs_two_services_on_three_machines_without_privileges() {
 fn each_ordinary_error_gets_one_line_with_its_fix() {
     const ADDRESS: &str = "10.0.0.5:8080";
     let plugins = Plugins::with(&[GOSSIP, EPMD]);
-    let valid = short_file().replace("port = 8080", &format!("addresses = [\"{ADDRESS}\"]"));
-    assert_eq!(check(&valid, &plugins), (Some(0), String::new()));
-    let unnamed = valid.replace("service = ", "name = ");
+    let [valid, gossip] = [short_file(), gossip_file()]
+        .map(|file| file.replace("port = 8080", &format!("addresses = [\"{ADDRESS}\"]")));
+    for config in [&valid, &gossip] {
+        assert_eq!(check(config, &plugins), (Some(0), String::new()));
+    }
+
+    let unnamed = gossip.replace("service = ", "name = ");
+    let with_strategy = |name| gossip.replace("authenticated_gossip", name);
     let changed = |old, new| valid.replace(old, new);
     for (config, code, fix) in [
         (changed(ADDRESS, "0.0.0.0:8080"), 1, "replace `addresses` with `port`"),
@@ -59,21 +86,23 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
         (changed(SECRET, "$SECRET"), 1, "{ env = "),
         (changed(SECRET, "$(cat secret)"), 1, "{ env = "),
         (changed(SECRET, "{{ secret }}"), 1, "{ env = "),
-        (changed("secret = ", "# ").replace("config = ", "# "), 0, "cluster-host keygen"),
+        (gossip.replace("secret = ", "# "), 0, "cluster-host keygen"),
         (changed("secret = ", "# "), 1, "seeds need the failure detector"),
         (
-            changed("unicast = [", "unicast = [\"10.0.0.9:45892\", "),
+            changed("seeds = [", "seeds = [\"10.0.0.9:45892\", "),
             1,
             "is not the address of a failure detector",
         ),
         (changed(SECRET, "/etc/passwd"), 1, "{ file = "),
         (changed(SECRET, "a long random string"), 1, "cluster-host keygen"),
         (changed(SECRET, "x"), 0, "fewer than 16 bytes"),
-        (changed("{ unicast", "{ secret = \"$SECRET\", unicast"), 1, "{ env = "),
-        (changed("authenticated_gossip", "gossip"), 0, "use `authenticated_gossip`"),
-        (changed("authenticated_gossip", "consul"), 1, "docs/strategies/consul.md"),
-        (changed("authenticated_gossip", "static"), 1, "the strategy `epmd`"),
-        (changed("authenticated_gossip", "ec2"), 1, "the plugin strategy-ec2"),
+        (format!("{gossip}config.secret = '$SECRET'"), 1, "{ env = "),
+        (format!("{gossip}config.unicast = ['10.0.0.2']"), 1, "write `seeds = [\"10.0.0.2\"]`"),
+        (format!("{gossip}config.allow = ['10.0.0.0/8']"), 1, "write `allow = [\"10.0.0.0/8\"]`"),
+        (with_strategy("gossip"), 0, "use `authenticated_gossip`"),
+        (with_strategy("consul"), 1, "docs/strategies/consul.md"),
+        (with_strategy("static"), 1, "the strategy `epmd`"),
+        (with_strategy("ec2"), 1, "the plugin strategy-ec2"),
         (changed("check.http", "attributes.tags = 'a, Primary'\ncheck.http"), 0, "set a check in `roles`"),
         (changed("check.http", "roles.'a.b' = '/primary'\ncheck.http"), 1, "is not a valid DNS label"),
         (changed("check.http", "roles.primary = 'primary'\ncheck.http"), 1, "is not a path such as"),
@@ -83,6 +112,30 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
     ] {
         let (actual, text) = check(&config, &plugins);
         assert!(actual == Some(code) && text.lines().count() == 1 && text.contains(fix), "{config}\n{text}");
+    }
+}
+
+#[test]
+fn a_short_cookie_gets_a_warning_however_it_becomes_the_secret() {
+    let plugins = Plugins::with(&[GOSSIP]);
+    list_shipped();
+    for (head, option) in [
+        ("secret = { file = '.erlang.cookie' }", ""),
+        ("", "config.cookie_file = '${HOME}/.erlang.cookie'"),
+        ("", "config.cookie_env = 'COOKIE'"),
+        ("", ""),
+        ("[failure_detector]", "config.secret = 'the secret of the tests'"),
+    ] {
+        let config = format!(
+            "{head}\n[node]\nname = 'app@127.0.0.1'\n\
+             [topologies.lan]\nstrategy = 'authenticated_gossip'\nconnect = 'none'\n{option}"
+        );
+        let (code, text) = check_with_cookie(&config, &plugins, "shop12");
+        assert!(code == Some(0) && text.contains("fewer than 16 bytes"), "{config}\n{text}");
+        assert!(text.lines().count() == 1 && !text.contains("shop12"), "{config}\n{text}");
+
+        let with_long_cookie = check_with_cookie(&config, &plugins, "sixteen bytes ok");
+        assert_eq!(with_long_cookie, (Some(0), String::new()), "{config}");
     }
 }
 
@@ -109,10 +162,10 @@ fn only_the_shipped_gossip_plugin_receives_the_secret() {
         .unwrap()
         .write_all(b"changed")
         .unwrap();
-    let config = short_file().replace("port = 8080", "addresses = [\"10.0.0.5:8080\"]");
+    let config = gossip_file().replace("port = 8080", "addresses = [\"10.0.0.5:8080\"]");
     let (code, text) = check(&config, &plugins);
     assert!(code == Some(1) && text.contains("does not receive the secret of the cluster"), "{text}");
-    let with_own = config.replace("{ unicast", "{ secret = \"a secret for this plugin\", unicast");
+    let with_own = format!("{config}config.secret = 'a secret for this plugin'");
     assert_eq!(check(&with_own, &plugins), (Some(0), String::new()));
 }
 
@@ -214,11 +267,13 @@ fn an_application_on_loopback_or_without_the_path_is_not_up_and_doctor_names_the
 fn gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
     lab::run(3, |lab| {
         let start = |machine, seeds: &str| {
-            lab.start(
-                machine,
-                &format!("multicast_if = '127.0.0.1'\nunicast = [{seeds}]\n[failure_detector]\nsecret = 's'"),
-                "connect = 'none'",
-            )
+            let config = format!(
+                "cluster = 'test'\nfailure_detector.secret = 's'\nnode.name = '{}'\n[topologies.lan]\n\
+                 strategy = 'gossip'\nconfig.multicast_if = '127.0.0.1'\nconnect = 'none'\nseeds = [{seeds}]",
+                lab.node(machine)
+            );
+            let (plugins, starter) = (lab.plugins().into(), lab.starter(machine));
+            Host::start(Launch { config, plugins, starter, ..Launch::default() })
         };
         let hosts = [start(1, ""), start(2, "'10.77.0.1'"), start(3, "'10.77.0.1', '10.77.0.2'")];
         hosts[2].wait_up(&lab.nodes([2, 3]));
@@ -237,7 +292,7 @@ fn interface_selects_the_network_of_multicast() {
                 &["-netns", &format!("n{machine}"), "route", "replace", "224.0.0.0/4", "dev", "lo"],
                 "",
             );
-            let config = short_file().replace("check.http", "interface = 'eth0' #").replace("config =", "#");
+            let config = gossip_file().replace("check.http", "interface = 'eth0' #");
             Host::start(Launch {
                 config,
                 plugins: lab.plugins().into(),

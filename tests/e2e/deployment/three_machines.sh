@@ -58,25 +58,23 @@ await '(?s)/etc/cluster-host/api.toml.*10.0.0.1:8081 accepts.*no check failed' o
 prints 'permission denied' on 1 setpriv --reuid=12347 --regid=12347 --clear-groups cluster-host members
 prints 'Permission denied' on 1 $application cat /etc/cluster-host/secret
 
-! grep 'no heartbeat' /mnt/{web,api}?.log || false
-
 # The socket and the port work together.
 for machine in 1 2 3; do on $machine $application cluster-host drain --instance api; done
 await 'api +down +0 of 3.*\nweb +up +3 of 3' on 2 $application cluster-host services --api 127.0.0.1:4444
 prints 'cluster_service_instances\{cluster="production",service="api",state="up"\} 0' on 2 curl --silent 127.0.0.1:4444/metrics
 
 on 3 ip address add 192.0.2.3/24 dev eth0
-sed '/unicast/d' <<<"$file" >/mnt/multicast.toml
+{ sed '/^seeds/d' <<<"$file"; printf '[topologies.lan]\nstrategy = "authenticated_gossip"\n'; } >/mnt/multicast.toml
 prints 'several addresses: 10.0.0.3 on eth0, 192.0.2.3 on eth0; .*interface = "10.0.0.0/24"' \
     on 3 cluster-host check --config /mnt/multicast.toml
 on 3 cluster-host check --config /etc/cluster-host/cluster.toml
 
-sed 's/lan/api/; s/8080/8082/' <<<"$file" >/etc/cluster-host/copy.toml
+sed 's/8080/8082/' <<<"$file" >/etc/cluster-host/copy.toml
 prints 'is the same node as in cluster.toml' on 1 cluster-host check --config /etc/cluster-host/copy.toml
 prints 'would replace the node' on 1 timeout 60 $run --config /etc/cluster-host/copy.toml --instance copy
 
 # A daemon with gossip over loopback starts on the seed, and a machine returns with a new address.
-sed 's/"web"/"local"/; s/unicast.*]/multicast_if = "127.0.0.1"/' <<<"$file" >/mnt/local.toml
+{ sed 's/"web"/"local"/' /mnt/multicast.toml; echo 'config.multicast_if = "127.0.0.1"'; } >/mnt/local.toml
 on 2 $run --config /mnt/local.toml --listen unix:/run/state/local.sock &>/mnt/local.log &
 await 'topology healthy' cat /mnt/local.log
 on 1 sh -ec 'ip address flush dev eth0; ip address add 10.0.0.11/24 dev eth0'

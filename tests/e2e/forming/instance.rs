@@ -7,7 +7,7 @@ use tempfile::TempDir;
 use test_support::{Process, tied};
 
 use crate::harness::{
-    host::{Host, Launch, list_shipped, private_directory},
+    host::{Host, Launch, private_directory},
     lab::Lab,
 };
 
@@ -50,11 +50,9 @@ impl Instance {
         let address = lab.address(machine).to_string();
         let seeds = Vec::from_iter(lab.all().map(|seed| lab.address(seed).to_string()));
         let config = format!(
-            "secret = 'the secret of the tests'\n{tables}\n\
-             [node]\nservice = 'db'\naddresses = ['{address}:7000']\nCHECK\n\
-             [topologies.lan]\nstrategy = 'authenticated_gossip'\nconfig.unicast = {seeds:?}\n"
+            "cluster = 'test'\nsecret = 'the secret of the tests'\nseeds = {seeds:?}\n{tables}\n\
+             [node]\nservice = 'db'\naddresses = ['{address}:7000']\nCHECK\n"
         );
-        list_shipped();
         let plugins = lab.plugins().to_owned();
         Self::boot(Launch { config, plugins, starter: lab.starter(machine), ..Launch::default() })
     }

@@ -109,12 +109,12 @@ fn start_daemon(lab: &Lab, machine: usize, lines: &str) -> Host {
     let seed = lab.address(WATCHER);
     let config = format!(
         r#"
+cluster = "test"
 secret = "the secret of the tests"
 {lines}
 
-[topologies.lan]
-strategy = "authenticated_gossip"
-config = {{ unicast = ["{seed}"] }}
+[topologies.default]
+seeds = ["{seed}"]
 connect = "none"
 "#
     );

@@ -1,4 +1,7 @@
-//! Daemons learn their members from seeds: gossip's `unicast`, or the nodes of any strategy with `seeds = true`.
+//! Daemons learn their members from seeds: a list of addresses, or the nodes of any strategy with `seeds = true`.
+
+mod loopback;
+mod warnings;
 
 use std::{fs, path::Path};
 
@@ -8,19 +11,20 @@ use test_support::write_file;
 use crate::harness::{
     c_plugin::compile,
     clients::metric,
-    host::{BASIC, DNS, Host, Launch, Plugins, outcome, private_directory},
+    host::{BASIC, DNS, Host, Launch, Plugins, cluster_host, outcome, private_directory},
     knot::Knot,
     lab::{self, Lab},
 };
 
 /// The timeout is long enough that no living node is `down` on a busy machine.
 const DETECTOR: &str = "failure_detector = { secret = 'the secret of the tests', timeout = '5s' }";
+const CLUSTER: &str = "cluster = 'production'";
 const SEEDS_ANSWERING: &str = "cluster_topology_seeds_answering{topology=\"lan\"}";
 
 /// Starts a daemon with a failure detector. Without a node, it is a watcher.
 fn start_with(lab: &Lab, machine: usize, plugins: &Path, node: Option<&str>, rest: &str) -> Host {
     let node = node.map(|name| format!("node.name = '{name}'")).unwrap_or_default();
-    let config = format!("{DETECTOR}\n{node}\n{rest}\n");
+    let config = format!("{CLUSTER}\n{DETECTOR}\n{node}\n{rest}\n");
     Host::start(Launch {
         config,
         plugins: plugins.into(),
@@ -34,12 +38,17 @@ fn start(lab: &Lab, machine: usize, rest: &str) -> Host {
     start_with(lab, machine, lab.plugins(), Some(&lab.node(machine)), rest)
 }
 
-/// Returns a topology `lan` with gossip from the seeds on these machines.
-fn gossip(lab: &Lab, seeds: &[usize]) -> String {
+/// Returns a topology `lan` whose seeds are these machines.
+fn listed(lab: &Lab, seeds: &[usize]) -> String {
     let seeds: Vec<_> = seeds.iter().map(|seed| lab.address(*seed).to_string()).collect();
+    format!("[topologies.lan]\nconnect = 'none'\nseeds = {seeds:?}")
+}
+
+/// Returns the same topology with gossip next to its seeds.
+fn gossip(lab: &Lab, seeds: &[usize]) -> String {
     format!(
-        "[topologies.lan]\nstrategy = 'authenticated_gossip'\nconnect = 'none'\n\
-         config = {{ secret = 'the secret of gossip', unicast = {seeds:?} }}"
+        "{}\nstrategy = 'authenticated_gossip'\nconfig.secret = 'the secret of gossip'",
+        listed(lab, seeds)
     )
 }
 
@@ -50,15 +59,11 @@ fn seeds_from(strategy: &str, config: &str) -> String {
     )
 }
 
-/// Restarts a daemon whose seed was machine 1, with its saved state and another seed.
-fn restart_with_seed(lab: &Lab, host: &mut Host, seed: usize) {
+#[track_caller]
+fn edit_config(host: &Host, old: &str, new: &str) {
     let config = fs::read_to_string(host.config_file()).unwrap();
-    write_file(&host.config_file(), &config.replace(&gossip(lab, &[1]), &gossip(lab, &[seed])));
-    host.restart_with_state();
-}
-
-fn block_multicast(lab: &Lab) {
-    lab.all().for_each(|machine| lab.filter(machine, "ip daddr 224.0.0.0/4 drop"));
+    assert!(config.contains(old), "{config}");
+    write_file(&host.config_file(), &config.replace(old, new));
 }
 
 #[track_caller]
@@ -68,6 +73,20 @@ fn wait_all_up(hosts: &[Host], nodes: &[String]) {
     }
 }
 
+/// Waits until the output of `status` contains all these parts.
+#[track_caller]
+fn wait_status(host: &Host, parts: &[&str]) {
+    let mut last = String::new();
+    host.wait_for(&format!("a status with {parts:?}"), || {
+        let (_, printed, _) = outcome(&host.cli("status"));
+        if printed != last {
+            println!("{printed}");
+            last = printed;
+        }
+        parts.iter().all(|part| last.contains(part)).then_some(())
+    });
+}
+
 #[track_caller]
 fn wait_seeds_answer(host: &Host) {
     host.wait_topology("lan", "an answer of a seed", |topology| topology["seeds_answer"] == true);
@@ -75,16 +94,39 @@ fn wait_seeds_answer(host: &Host) {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
+fn one_line_of_seeds_forms_a_cluster_without_any_plugin() {
+    lab::run(3, |lab| {
+        const WATCHER: &str =
+            "cluster = 'production'\nsecret = { file = '/run/secret' }\nseeds = ['10.77.0.2']\n";
+        let instance = format!("{WATCHER}[node]\nservice = 'web'\nport = 8080\n");
+        assert!(cluster_host(&["keygen", "/run/secret"]).status.success());
+        let plugins = Plugins::with(&[]);
+
+        let hosts =
+            [(1, instance.as_str()), (2, instance.as_str()), (3, WATCHER)].map(|(machine, config)| {
+                let (plugins, starter) = (plugins.path().into(), lab.starter(machine));
+                Host::start(Launch { config: config.into(), plugins, starter, ..Launch::default() })
+            });
+        for host in &hosts {
+            host.wait_up(&["web@10.77.0.1", "web@10.77.0.2"]);
+            wait_status(host, &["no warnings"]);
+            let topology = host.topology("default");
+            assert_eq!(json!([topology["strategy"], topology["connector"]]), json!(["seeds", "none"]));
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn a_cluster_without_living_seeds_forms_again_from_its_saved_peers() {
     lab::run(4, |lab| {
-        block_multicast(lab);
-        let mut hosts: Vec<_> = lab.all().map(|machine| start(lab, machine, &gossip(lab, &[1, 2]))).collect();
+        let mut hosts: Vec<_> = lab.all().map(|machine| start(lab, machine, &listed(lab, &[1, 2]))).collect();
         wait_all_up(&hosts, &lab.nodes(lab.all()));
         wait_seeds_answer(&hosts[2]);
         assert_eq!(metric(&hosts[2], SEEDS_ANSWERING), 1);
 
         let check_warnings = |host: &Host| {
-            host.wait_health("lan", "degraded", &["no seed answers", "saved peers"]);
+            host.wait_health("lan", "degraded", &["no seed answers", "new nodes can't join"]);
             assert_eq!(metric(host, SEEDS_ANSWERING), 0);
             for command in ["topologies", "doctor"] {
                 let (_, text, _) = outcome(&lab.within(3, || host.cli(command)));
@@ -107,7 +149,7 @@ fn a_cluster_without_living_seeds_forms_again_from_its_saved_peers() {
         wait_all_up(&hosts, &lab.nodes([3, 4]));
         check_warnings(&hosts[0]);
 
-        let _seed = start(lab, 1, &gossip(lab, &[1, 2]));
+        let _seed = start(lab, 1, &listed(lab, &[1, 2]));
         wait_all_up(&hosts, &lab.nodes([1, 3, 4]));
         hosts[0].wait_health("lan", "running", &[]);
     });
@@ -115,70 +157,48 @@ fn a_cluster_without_living_seeds_forms_again_from_its_saved_peers() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_machine_that_restarts_with_other_seeds_merges_nothing() {
-    lab::run(4, |lab| {
-        block_multicast(lab);
-        let mut production = [1, 2, 3].map(|machine| start(lab, machine, &gossip(lab, &[1])));
-        wait_all_up(&production, &lab.nodes(1..=3));
+fn a_rolling_restart_with_another_seed_never_splits_the_cluster() {
+    lab::run(3, |lab| {
+        let mut hosts: Vec<_> = lab.all().map(|machine| start(lab, machine, &listed(lab, &[1]))).collect();
+        let nodes = lab.nodes(lab.all());
+        wait_all_up(&hosts, &nodes);
 
-        // The new seed isn't running yet, so this is when saved peers would be tried.
-        let moved = &mut production[2];
-        moved.terminate();
-        restart_with_seed(lab, moved, 4);
-        moved.wait_health("lan", "degraded", &["no seed answers"]);
-        assert_eq!(moved.topology("lan")["reason"], "no seed answers");
-        moved.wait_up(&lab.nodes([3]));
-
-        let staging = start(lab, 4, &gossip(lab, &[4]));
-        staging.wait_up(&lab.nodes([3, 4]));
-        moved.wait_up(&lab.nodes([3, 4]));
-        wait_all_up(&production[..2], &lab.nodes([1, 2]));
+        // The new seed goes first, while no other daemon lists it.
+        for host in (0..hosts.len()).rev() {
+            hosts[host].terminate();
+            edit_config(&hosts[host], &listed(lab, &[1]), &listed(lab, &[3]));
+            hosts[host].restart_with_state();
+            wait_all_up(&hosts, &nodes);
+        }
+        hosts.iter().for_each(wait_seeds_answer);
     });
 }
 
-/// Both clusters have the same secret, so the old one still gets answers from the machine.
+/// The machine keeps its secret, its state directory and even its old seed.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_machine_that_crashes_and_returns_with_other_seeds_leaves_its_old_cluster() {
-    lab::run(4, |lab| {
-        block_multicast(lab);
-        let [seed, mut moved, _witness] = [1, 2, 4].map(|machine| start(lab, machine, &gossip(lab, &[1])));
-        let staging = start(lab, 3, &gossip(lab, &[3]));
-        seed.wait_up(&lab.nodes([1, 2, 4]));
-        wait_seeds_answer(&moved);
+fn a_machine_that_returns_with_another_cluster_name_merges_nothing() {
+    lab::run(3, |lab| {
+        const STAGING: &str = "cluster = 'staging'";
+        let topology = listed(lab, &[1, 3]);
+        let [production, mut moved] = [1, 2].map(|machine| start(lab, machine, &topology));
+        production.wait_up(&lab.nodes([1, 2]));
+        moved.wait_up(&lab.nodes([1, 2]));
 
         moved.kill();
-        seed.wait("the crash", |view| view.state(&lab.node(2)) != Some("up"));
-        restart_with_seed(lab, &mut moved, 3);
-        moved.wait_up(&lab.nodes([2, 3]));
-        seed.wait("the removal", |view| view.state(&lab.node(2)).is_none());
-        seed.wait_up(&lab.nodes([1, 4]));
+        production.wait("the crash", |view| view.state(&lab.node(2)) == Some("down"));
+        edit_config(&moved, CLUSTER, STAGING);
+        moved.restart_with_state();
+        moved.wait_health("lan", "degraded", &["no seed answers"]);
+
+        let config = format!("{STAGING}\n{DETECTOR}\nnode.name = '{}'\n{topology}", lab.node(3));
+        let (plugins, starter) = (lab.plugins().into(), lab.starter(3));
+        let staging = Host::start(Launch { config, plugins, starter, ..Launch::default() });
         staging.wait_up(&lab.nodes([2, 3]));
-    });
-}
+        moved.wait_up(&lab.nodes([2, 3]));
 
-#[test]
-#[ignore = "needs namespaces, ip, nft"]
-fn saved_peers_do_not_pull_back_a_machine_that_has_other_seeds() {
-    lab::run(5, |lab| {
-        block_multicast(lab);
-        let mut hosts = [1, 2, 3, 4].map(|machine| start(lab, machine, &gossip(lab, &[1])));
-        let staging = start(lab, 5, &gossip(lab, &[5]));
-        wait_all_up(&hosts, &lab.nodes(1..=4));
-        let [seed, searching, moved, returning] = &mut hosts;
-        for host in [&*seed, moved, returning] {
-            host.terminate();
-        }
-        searching.wait_health("lan", "degraded", &["saved peers"]);
-
-        restart_with_seed(lab, moved, 5);
-        moved.wait("staging", |view| view.state(&lab.node(5)) == Some("up"));
-        // Without its state, this daemon can only be found by a round that tries all saved peers.
-        returning.restart();
-        returning.wait_up(&lab.nodes([2, 4]));
-        searching.wait_up(&lab.nodes([2, 4]));
-        staging.wait_up(&lab.nodes([3, 5]));
-        moved.wait_up(&lab.nodes([3, 5]));
+        let view = production.view();
+        assert_eq!([2, 3].map(|machine| view.state(&lab.node(machine))), [Some("down"), None]);
     });
 }
 
@@ -186,8 +206,7 @@ fn saved_peers_do_not_pull_back_a_machine_that_has_other_seeds() {
 #[ignore = "needs namespaces, ip, nft"]
 fn a_watcher_can_be_the_only_seed() {
     lab::run(4, |lab| {
-        block_multicast(lab);
-        let topology = gossip(lab, &[1]);
+        let topology = listed(lab, &[1]);
         let mut hosts = vec![start_with(lab, 1, lab.plugins(), None, &topology)];
         hosts.extend([2, 3].map(|machine| start(lab, machine, &topology)));
         wait_all_up(&hosts, &lab.nodes([2, 3]));
@@ -207,8 +226,7 @@ fn a_watcher_can_be_the_only_seed() {
 #[ignore = "needs namespaces, ip, nft"]
 fn daemons_on_one_machine_do_not_depend_on_each_other() {
     lab::run(2, |lab| {
-        block_multicast(lab);
-        let topology = gossip(lab, &[1]);
+        let topology = listed(lab, &[1]);
         let start = |machine, name: &str, rest: &str| {
             let node = format!("{name}@{}", lab.address(machine));
             let host = start_with(lab, machine, lab.plugins(), Some(&node), rest);
@@ -217,7 +235,12 @@ fn daemons_on_one_machine_do_not_depend_on_each_other() {
             (host, node)
         };
         // A daemon of another cluster has the first port on the seed's machine.
-        let (stranger, stranger_node) = start(1, "other", &format!("cluster = 'other'\n{topology}"));
+        let (mut stranger, stranger_node) = start(1, "other", &topology);
+        stranger.terminate();
+        edit_config(&stranger, CLUSTER, "cluster = 'other'");
+        stranger.restart();
+        stranger.members();
+
         let (mut hosts, mut nodes): (Vec<_>, Vec<_>) = [(1, "seed"), (2, "first")]
             .map(|(machine, name)| start(machine, name, &topology))
             .into_iter()
@@ -288,7 +311,8 @@ fn dns_supplies_seeds() {
             format!("query = 'seed.example', node_basename = 'any', nameservers = ['{}']", knot.address());
         let nodes = ["a", "b", "c"].map(|name| format!("{name}@127.0.0.1"));
         let hosts = nodes.each_ref().map(|node| {
-            let config = format!("{DETECTOR}\nnode.name = '{node}'\n{}", seeds_from("dns", &options));
+            let config =
+                format!("{CLUSTER}\n{DETECTOR}\nnode.name = '{node}'\n{}", seeds_from("dns", &options));
             Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() })
         });
         wait_all_up(&hosts, &nodes);
@@ -321,8 +345,7 @@ fn the_frozen_c_plugin_supplies_seeds() {
 #[ignore = "needs namespaces, ip, nft"]
 fn topologies_with_different_names_stay_apart() {
     lab::run(4, |lab| {
-        block_multicast(lab);
-        let named = |name: &str| gossip(lab, &[1]).replace(".lan]", &format!(".{name}]"));
+        let named = |name: &str| listed(lab, &[1]).replace(".lan]", &format!(".{name}]"));
         let seed = start(lab, 1, &format!("{}\n{}", named("blue"), named("green")));
         let [blue, green, red] =
             [(2, "blue"), (3, "green"), (4, "red")].map(|(machine, name)| start(lab, machine, &named(name)));
@@ -339,26 +362,26 @@ fn topologies_with_different_names_stay_apart() {
     });
 }
 
-/// Daemons on one machine hear each other's heartbeats even if the network has no multicast.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn topologies_with_different_names_stay_apart_although_they_hear_each_other() {
-    lab::run(2, |lab| {
-        let start = |machine, name: &str| {
-            let node = format!("{name}@{}", lab.address(machine));
-            let topology = gossip(lab, &[1]).replace(".lan]", &format!(".{name}]"));
-            (start_with(lab, machine, lab.plugins(), Some(&node), &topology), node)
+    lab::run(4, |lab| {
+        let start = |machine, seed, name: &str| {
+            start(lab, machine, &gossip(lab, &[seed]).replace(".lan]", &format!(".{name}]")))
         };
-        let clusters = ["blue", "green"].map(|name| (name, [1, 2].map(|machine| start(machine, name))));
+        let seeds =
+            [(1, "blue"), (2, "green")].map(|(machine, name)| (machine, name, start(machine, machine, name)));
+        for (_, name, seed) in &seeds {
+            seed.wait_for("a heartbeat of the other cluster", || {
+                (seed.counter(name, "datagrams_accepted") > 0).then_some(())
+            });
+        }
 
-        for (name, daemons) in &clusters {
-            let nodes = daemons.each_ref().map(|(_, node)| node.clone());
-            for (host, _) in daemons {
-                host.wait_topology(name, "a heartbeat of the other cluster", |topology| {
-                    topology["counters"]["datagrams_other_cluster"].is_number()
-                });
-                host.wait_up(&nodes);
-            }
+        for (machine, name, seed) in &seeds {
+            let newcomer = start(machine + 2, *machine, name);
+            let nodes = lab.nodes([*machine, machine + 2]);
+            newcomer.wait_up(&nodes);
+            seed.wait_up(&nodes);
         }
     });
 }
@@ -367,15 +390,14 @@ fn topologies_with_different_names_stay_apart_although_they_hear_each_other() {
 #[ignore = "needs namespaces, ip, nft"]
 fn a_daemon_that_drops_the_topology_is_removed_although_it_still_answers() {
     lab::run(3, |lab| {
-        block_multicast(lab);
-        let topology = gossip(lab, &[1]);
+        let topology = listed(lab, &[1]);
         let [seed, dropping] = [1, 2].map(|machine| start(lab, machine, &topology));
         let watcher = start_with(lab, 3, lab.plugins(), None, &topology);
         for host in [&seed, &watcher] {
             host.wait_up(&lab.nodes([1, 2]));
         }
 
-        write_file(&dropping.config_file(), &format!("{DETECTOR}\nnode.name = '{}'", lab.node(2)));
+        write_file(&dropping.config_file(), &format!("{CLUSTER}\n{DETECTOR}\nnode.name = '{}'", lab.node(2)));
         for host in [&seed, &watcher] {
             host.wait("the removal", |view| view.state(&lab.node(2)).is_none());
         }
@@ -387,7 +409,7 @@ fn a_daemon_that_drops_the_topology_is_removed_although_it_still_answers() {
 fn gossip_keeps_its_members_during_a_rollout_of_the_failure_detector() {
     lab::run(3, |lab| {
         let start = |machine| {
-            let config = format!("node.name = '{}'\n{}", lab.node(machine), gossip(lab, &[]));
+            let config = format!("{CLUSTER}\nnode.name = '{}'\n{}", lab.node(machine), gossip(lab, &[]));
             let (plugins, starter) = (lab.plugins().into(), lab.starter(machine));
             Host::start(Launch { config, plugins, starter, ..Launch::default() })
         };
@@ -399,7 +421,8 @@ fn gossip_keeps_its_members_during_a_rollout_of_the_failure_detector() {
         for machine in lab.all().rev() {
             let host = &mut hosts[machine - 1];
             host.terminate();
-            let config = format!("{DETECTOR}\nnode.name = '{}'\n{}", lab.node(machine), gossip(lab, &[1]));
+            let config =
+                format!("{CLUSTER}\n{DETECTOR}\nnode.name = '{}'\n{}", lab.node(machine), gossip(lab, &[1]));
             write_file(&host.config_file(), &config);
             host.restart_with_state();
             wait_all_up(&hosts, &nodes);

@@ -125,6 +125,10 @@ def blue_green_switch_is_as_fast_as_with_a_service(cluster):
 
     with Traffic(cluster.start_client(), HTTP_PORT, SERVICE, name) as traffic:
         for old, new in [("blue", "green"), ("green", "blue")]:
+            # The comparison below needs a last answer from the old color, even if the switch takes effect instantly.
+            for host in traffic.hosts:
+                traffic.wait_for_answers(host, cluster.pods(f"web-{old}"))
+
             selector = {"spec": {"selector": {"color": new}}}
             switched = time.monotonic()
             cluster.plane.request("PATCH", f"{cluster.url}/services/{SERVICE}", selector)

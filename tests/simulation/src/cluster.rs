@@ -10,7 +10,7 @@ use cluster_core::{
     Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
-use cluster_detector::{Endpoint, Message, Transport};
+use cluster_detector::{Endpoint, Message, NameConflict, Transport};
 use cluster_sdk::LocalNode;
 
 use crate::{
@@ -123,6 +123,14 @@ impl Cluster {
         self.hosts.len() - 1
     }
 
+    /// Gives a machine whose daemon doesn't run to another node.
+    ///
+    /// # Panics
+    /// If the name is not valid.
+    pub fn rename(&mut self, host: usize, name: &str) {
+        self.hosts[host].name = NodeName::try_new(name).unwrap_or_else(|err| panic!("{err}"));
+    }
+
     /// Starts a node, and its daemon without saved state.
     pub fn start(&mut self, host: usize) {
         self.hosts[host].saved = Snapshot::default();
@@ -206,6 +214,15 @@ impl Cluster {
         let now = self.hosts[host].clock.at(self.now);
         if let Some(daemon) = &mut self.hosts[host].daemon {
             daemon.reload(&self.options, self.random.u64(..), now);
+            self.follow(host);
+        }
+    }
+
+    /// Gives a running daemon the current seeds, as a reload does that changes nothing else.
+    pub fn reload_seeds(&mut self, host: usize) {
+        let now = self.hosts[host].clock.at(self.now);
+        if let Some(daemon) = &mut self.hosts[host].daemon {
+            daemon.configure_discovery(&self.options, now.instant);
             self.follow(host);
         }
     }
@@ -663,6 +680,13 @@ impl Cluster {
             Some(daemon) => daemon.membership.snapshot(),
             None => panic!("the daemon of host {host} does not run"),
         }
+    }
+
+    /// Returns the names that a daemon knows to be used twice.
+    #[must_use]
+    pub fn name_conflicts(&self, host: usize) -> Vec<NameConflict> {
+        let detectors = self.hosts[host].daemon.iter().flat_map(|daemon| &daemon.detector);
+        detectors.flat_map(|(detector, _)| detector.name_conflicts()).cloned().collect()
     }
 
     /// Returns the state of a host's node at another host.

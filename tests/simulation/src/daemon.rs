@@ -165,21 +165,25 @@ impl Daemon {
         }
     }
 
-    fn configure_discovery(&mut self, options: &Options, now: Instant) {
+    /// Applies the seeds and `allow`.
+    pub(crate) fn configure_discovery(&mut self, options: &Options, now: Instant) {
         if options.omits_gossip {
             return;
         }
 
-        let unicast = &options.config.unicast;
         let gossip = DiscoveryOptions {
-            seeds_id: options.has_seeds().then(|| unicast.join(" ")),
+            has_seeds: options.has_seeds(),
             learns: !options.only_answers,
-            allow: cluster_core::Allow::try_new(options.config.allow.as_deref()).unwrap_or_default(),
+            allow: cluster_core::Allow::try_new(options.allow.as_deref()).unwrap_or_default(),
             ..DiscoveryOptions::default()
         };
         self.discovery.configure([(topology(GOSSIP), gossip)].into(), now);
-        let seeds = unicast.iter().flat_map(|seed| seed.parse()).map(|ip| Seed { ip, port: None });
-        self.discovery.set_seeds(&topology(GOSSIP), seeds.collect(), now);
+        let is_ready = |seed| options.unready_seeds.iter().flatten().all(|unready| unready != seed);
+        let seed = |text| {
+            Some(Seed { ip: String::as_str(text).parse().ok()?, port: None, is_ready: is_ready(text) })
+        };
+        let seeds = options.seeds.iter().filter_map(seed).collect();
+        self.discovery.set_seeds(&topology(GOSSIP), seeds, options.unready_seeds.is_some(), now);
     }
 
     /// Returns the recent peers, as the state directory would hold them.
@@ -188,13 +192,10 @@ impl Daemon {
         self.discovery.saved_peers(detector, now)
     }
 
-    /// Restores the recent peers. If the seeds have changed, it discards the saved members too.
+    /// Restores the recent peers.
     pub(crate) fn restore_peers(&mut self, saved: BTreeMap<TopologyName, SavedPeers>, now: Now) {
         for (name, peers) in saved {
-            if !self.discovery.restore(&name, peers, now.instant) {
-                self.rules.handle_other_seeds();
-                self.membership.clear_topology(&name, now);
-            }
+            self.discovery.restore(&name, peers, now.instant);
         }
     }
 
@@ -315,8 +316,8 @@ impl Daemon {
         let mut probes = self.take_outputs(now);
         if let Some((detector, _)) = &mut self.detector {
             for (name, event) in self.discovery.advance(detector, now.instant) {
-                if matches!(event, SeedEvent::Moved(..)) {
-                    self.rules.handle_other_seeds();
+                if matches!(event, SeedEvent::Excluded(..)) {
+                    self.rules.handle_exclusion();
                 }
                 self.membership.handle_seed_event(&name, event, now);
             }

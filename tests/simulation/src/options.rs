@@ -6,8 +6,14 @@ use strategy_gossip::{Config, protocol::Protection};
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "tests use all combinations")]
 pub struct Options {
-    /// Options of the strategy. With seeds in `unicast`, there are no heartbeats.
+    /// Options of the strategy.
     pub config: Config,
+    /// IP addresses of the seeds. With seeds, there are no heartbeats.
+    pub seeds: Vec<String>,
+    /// If the seeds come from a source, those that it lists as not ready.
+    pub unready_seeds: Option<Vec<String>>,
+    /// Networks to which the members are limited.
+    pub allow: Option<Vec<String>>,
     /// Secrets. `gossip` can do without.
     pub secrets: Vec<String>,
     /// Whether the strategy is `authenticated_gossip`.
@@ -32,7 +38,7 @@ pub struct Options {
 
 impl Options {
     pub(crate) fn has_seeds(&self) -> bool {
-        !self.config.unicast.is_empty()
+        !self.seeds.is_empty()
     }
 
     /// Returns the protection of the datagrams.

@@ -41,7 +41,7 @@ struct Step {
     left: Vec<(&'static str, Node)>,
     answered: Vec<NodeName>,
     has_connector_input: bool,
-    has_other_seeds: bool,
+    has_exclusion: bool,
 }
 
 /// A member that the answers of the source do not contain.
@@ -101,8 +101,8 @@ impl Rules {
         self.step.has_connector_input = true;
     }
 
-    pub(crate) fn handle_other_seeds(&mut self) {
-        self.step.has_other_seeds = true;
+    pub(crate) fn handle_exclusion(&mut self) {
+        self.step.has_exclusion = true;
     }
 
     pub(crate) fn handle_resume(&mut self, now: Instant) {
@@ -183,7 +183,7 @@ impl Rules {
             let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
             let is_dead = answer.is_none_or(|(_, answers)| !answers);
             assert!(
-                has_left || self.step.has_other_seeds || (is_dead && silence >= Duration::from_hours(1)),
+                has_left || self.step.has_exclusion || (is_dead && silence >= Duration::from_hours(1)),
                 "rule 5: {name} was removed from {topology} after {silence:?}"
             );
         }

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use cluster_core::{Liveness, MemberState};
 use simulation::{Cluster, Detectors, Machine, Options, Source};
-use strategy_gossip::Config;
 
 const NODES: usize = 40;
 const DETECTION_MAX: Duration = ms(1_500);
@@ -179,9 +178,8 @@ fn listed() -> Options {
 }
 
 fn seeded() -> Options {
-    let config = Config { unicast: vec!["10.0.0.1".to_owned()], ..Config::default() };
     Options {
-        config,
+        seeds: vec!["10.0.0.1".to_owned()],
         detects: true,
         is_authenticated: true,
         secrets: vec!["s".to_owned()],
@@ -224,7 +222,7 @@ fn a_link_that_is_broken_from_the_start_costs_few_datagrams() {
 #[test]
 #[ignore = "make sim-small"]
 fn sim_nodes_that_join_during_a_partition_are_found_soon_after_it() {
-    let multicast = Options { config: Config::default(), ..seeded() };
+    let multicast = Options { seeds: Vec::new(), ..seeded() };
     for options in [Options { detects: true, ..Options::default() }, multicast, seeded()] {
         let mut cluster = Cluster::new(1, NODES, options);
         cluster.run_for(ms(30_000));

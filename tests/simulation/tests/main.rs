@@ -8,5 +8,6 @@ mod gossip;
 mod guard;
 mod overload;
 mod random;
+mod seed_edits;
 mod seeds;
 mod watcher;

@@ -15,7 +15,6 @@ use cluster_core::NodeName;
 use cluster_sdk::serde_json::json;
 use proptest::{collection::vec, prelude::*, sample::select, test_runner::TestRunner};
 use simulation::{Cluster, Options, Source};
-use strategy_gossip::Config;
 
 /// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out,
 /// and the damping after a flap.
@@ -217,9 +216,9 @@ fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
     let secrets = if is_authenticated { vec!["secret".to_owned()] } else { Vec::new() };
     // The first node is the seed. The list has all addresses to which it may move.
     let moves = if has_seeds { 0..20 } else { 0..0 };
-    let unicast = moves.map(|count| format!("10.{count}.0.1")).collect();
+    let seeds = moves.map(|count| format!("10.{count}.0.1")).collect();
     let options = Options {
-        config: Config { unicast, ..Config::default() },
+        seeds,
         secrets,
         is_authenticated,
         connects,

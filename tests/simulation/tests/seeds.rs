@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use cluster_core::MemberState;
+use cluster_core::{Instances, MemberState, Selected};
 use simulation::{Cluster, Options};
-use strategy_gossip::Config;
 
 fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -12,8 +11,8 @@ fn seconds(seconds: u64) -> Duration {
 
 /// Returns options with which the first hosts are the seeds.
 pub(crate) fn seeded(seeds: usize) -> Options {
-    let unicast = (1..=seeds).map(|host| format!("10.0.0.{host}")).collect();
-    Options { config: Config { unicast, ..Config::default() }, detects: true, ..Options::default() }
+    let seeds = (1..=seeds).map(|host| format!("10.0.0.{host}")).collect();
+    Options { seeds, detects: true, ..Options::default() }
 }
 
 /// Starts all daemons at the same moment. Returns the packets that each has sent until the cluster was complete.
@@ -116,44 +115,233 @@ fn a_cluster_forms_again_from_saved_peers_after_a_month_without_power() {
 }
 
 #[test]
-fn a_machine_with_other_seeds_does_not_return_to_its_saved_peers() {
-    let mut cluster = stopped_without_seeds();
-    (2..5).for_each(|host| cluster.boot(host));
-    cluster.options.config.unicast = vec!["10.9.9.9".to_owned()];
-    cluster.boot(5);
-    cluster.run_for(seconds(30));
-    assert_eq!(cluster.state(2, 3), Some(MemberState::Up));
-    assert_eq!(cluster.members(5).members.len(), 1);
-    assert_eq!(cluster.state(2, 5), None);
+fn a_saved_peer_answers_only_under_its_saved_name() {
+    let mut cluster = Cluster::new(1, 2, seeded(1));
+    cluster.run_for(seconds(10));
+    cluster.stop(0);
+    cluster.run_for(seconds(1));
+    cluster.stop(1);
+
+    // Another node gets the address of the first one. It has never been in this cluster.
+    cluster.rename(0, "stranger@h");
+    cluster.options.seeds = vec!["10.9.9.9".to_owned()];
+    cluster.start(0);
+    cluster.boot(1);
+    cluster.run_for(seconds(60));
+    assert_eq!((cluster.state(0, 1), cluster.state(1, 0)), (None, None));
 }
 
-/// Saving the config file causes a reload, even if the operator means to restart the daemon.
+/// Serf with `-snapshot` has no split either.
 #[test]
-fn a_reload_with_the_seed_of_another_cluster_merges_nothing_and_a_restart_completes_the_move() {
-    for leaves in [false, true] {
-        let mut cluster = Cluster::new(1, 3, seeded(1));
-        let staging = start_with(&mut cluster, "staging@h", &["10.0.0.4"]);
+fn another_member_becomes_the_seed_in_a_rolling_restart() {
+    for has_old_seed_died in [false, true] {
+        let mut cluster = Cluster::new(1, 5, seeded(1));
         cluster.run_for(seconds(10));
-
-        cluster.reload(2);
-        cluster.run_for(seconds(60));
-        if leaves {
-            cluster.stop(2);
-            cluster.run_for(seconds(1));
-            cluster.boot(2);
-        } else {
-            cluster.restart_daemon(2);
+        if has_old_seed_died {
+            cluster.cut_power(0);
         }
-        cluster.run_for(seconds(60));
 
-        assert_eq!(cluster.state(staging, 2), Some(MemberState::Up));
-        for (old, new) in [(0, 2), (1, 2), (0, staging), (1, staging)] {
-            assert_eq!(
-                (cluster.state(old, new), cluster.state(new, old)),
-                (None, None),
-                "{leaves} {old} {new}"
+        cluster.options.seeds = vec!["10.0.0.5".to_owned()];
+        for host in (usize::from(has_old_seed_died)..5).rev() {
+            cluster.stop(host);
+            cluster.run_for(seconds(1));
+            cluster.boot(host);
+            cluster.run_until(seconds(2), Cluster::agrees);
+            cluster.run_for(seconds(14));
+            assert!(cluster.agrees(), "{}", cluster.describe());
+        }
+    }
+}
+
+#[test]
+fn a_watcher_keeps_its_members_when_a_new_machine_becomes_its_seed() {
+    let mut cluster = Cluster::new(1, 4, seeded(1));
+    let watcher = start_with(&mut cluster, "watcher@nohost", &["10.0.0.1"]);
+    cluster.run_for(seconds(15));
+
+    let new = start_with(&mut cluster, "new@h", &["10.0.0.6"]);
+    cluster.reload_seeds(watcher);
+    cluster.run_for(seconds(60));
+    assert_eq!(cluster.losses, []);
+    assert_eq!(cluster.state(watcher, new), Some(MemberState::Up));
+}
+
+#[test]
+fn two_sites_with_a_seed_each_merge_after_a_long_partition() {
+    let mut cluster = Cluster::new(1, 0, seeded(1));
+    for (name, seed) in [("a@h", "10.0.0.1"), ("b@h", "10.0.0.1"), ("c@h", "10.0.0.3"), ("d@h", "10.0.0.3")] {
+        start_with(&mut cluster, name, &[seed, "10.0.0.5"]);
+    }
+    let retired = start_with(&mut cluster, "retired@h", &["10.0.0.5"]);
+    cluster.run_until(seconds(15), Cluster::agrees);
+    cluster.stop(retired);
+
+    cluster.split(2);
+    cluster.run_for(Duration::from_mins(62));
+    assert_eq!((cluster.state(0, 2), cluster.state(2, 0)), (None, None));
+    cluster.heal();
+    cluster.run_until(seconds(15), Cluster::agrees);
+}
+
+/// Returns the packets that two nodes send in a minute, after they have lost and then removed some others.
+fn packets_after_losing(count: usize) -> usize {
+    let mut cluster = Cluster::new(1, 2 + count, seeded(1));
+    cluster.run_for(seconds(10));
+    (2..2 + count).for_each(|host| cluster.cut_power(host));
+    cluster.run_for(Duration::from_mins(62));
+    assert_eq!(cluster.members(0).members.len(), 2);
+
+    cluster.probes = 0;
+    cluster.run_for(seconds(60));
+    cluster.probes
+}
+
+#[test]
+#[ignore = "make sim-small"]
+fn sim_the_search_for_vanished_peers_does_not_grow_with_their_number() {
+    let (few, many) = (packets_after_losing(2), packets_after_losing(40));
+    assert!(many <= few + few / 10, "{few} packets, and then {many}");
+}
+
+#[test]
+fn sixty_dead_entries_do_not_slow_a_join_down() {
+    // The seed is already running, or starts long after the newcomer.
+    for (delay, limit) in [(0, Duration::from_millis(600)), (30, Duration::from_millis(2_600))] {
+        for position in (0..=60).step_by(5) {
+            let mut seeds = Vec::from_iter((1..=60).map(|host| format!("10.9.9.{host}")));
+            seeds.insert(position, "10.0.0.1".to_owned());
+
+            let mut cluster = Cluster::new(1, 0, Options { seeds, ..seeded(1) });
+            let [seed, new] = ["seed@h", "new@h"].map(|name| cluster.add(name));
+            cluster.start(new);
+            cluster.run_for(seconds(delay));
+            cluster.start(seed);
+            cluster.run_until(limit, Cluster::agrees);
+        }
+    }
+}
+
+/// Describes what a daemon makes of its seeds: its warning, whether `require_peer` waits, and whether it claims to know
+/// that a service doesn't exist.
+fn outlook(cluster: &Cluster, host: usize) -> String {
+    let snapshot = cluster.members(host);
+    let warning = snapshot.topologies["lan"].reason.as_ref().map_or("no warning", |reason| reason.message());
+    let readiness = if snapshot.awaits_seeds() { "waits" } else { "ready" };
+    let db = Selected::new(&snapshot, Instances::Service { name: "db", tag: None }, cluster.wall().instant);
+    format!("{warning}, {readiness}, db is {}", if db.is_ok() { "empty" } else { "unknown" })
+}
+
+/// The last two hosts are cut off from the first three, as with a wrong secret.
+#[test]
+fn a_node_that_cannot_join_says_so_and_waits_if_there_is_a_cluster() {
+    let own = "10.0.0.4";
+    for (seeds, unready, expected) in [
+        // Fixed lists.
+        (&[own][..], None, "no warning, ready, db is empty"),
+        (&[own, "10.0.0.1"], None, "no other seed answers, ready, db is unknown"),
+        (&["10.0.0.1"], None, "no seed answers, waits, db is unknown"),
+        // Sources, which know whether a node is ready.
+        (&[own], Some(&[own][..]), "no warning, ready, db is empty"),
+        (&[own, "10.0.0.1"], Some(&[]), "no other seed answers, waits, db is unknown"),
+        (&[own, "10.0.0.1"], Some(&[own, "10.0.0.1"]), "no other seed answers, ready, db is unknown"),
+        (&[own, "10.0.0.5"], Some(&[own, "10.0.0.5"]), "no warning, ready, db is empty"),
+        (
+            &[own, "10.0.0.5", "10.0.0.1"],
+            Some(&[own, "10.0.0.5"]),
+            "no other seed answers, waits, db is unknown",
+        ),
+    ] {
+        let mut cluster = Cluster::new(1, 3, seeded(1));
+        let [new, twin] = ["new@h", "twin@h"].map(|name| cluster.add(name));
+        cluster.split(3);
+        cluster.options.seeds = seeds.iter().map(ToString::to_string).collect();
+        cluster.options.unready_seeds = unready.map(|it| it.iter().map(ToString::to_string).collect());
+        cluster.start(new);
+        if seeds.contains(&"10.0.0.5") {
+            cluster.start(twin);
+        }
+
+        for _ in 0..10 {
+            cluster.run_for(seconds(3));
+            assert_eq!(outlook(&cluster, new), expected, "{seeds:?} {unready:?}");
+        }
+        cluster.heal();
+        cluster.run_until(seconds(3), |it| outlook(it, new) == "no warning, ready, db is empty");
+    }
+}
+
+#[test]
+fn a_node_that_reaches_its_seed_but_none_of_the_members_says_so_and_waits() {
+    let mut cluster = Cluster::new(1, 0, seeded(1));
+    let [_, a, b] =
+        ["watcher@nohost", "a@h", "b@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
+    cluster.run_for(seconds(10));
+
+    let new = cluster.add("new@h");
+    for member in [a, b] {
+        cluster.block(new, member);
+        cluster.block(member, new);
+    }
+    cluster.start(new);
+    for _ in 0..600 {
+        cluster.run_for(Duration::from_millis(100));
+        assert!(cluster.members(new).awaits_seeds(), "after {:?}", cluster.now());
+    }
+    let expected = "a seed answers, but none of the members it lists can be reached, waits, db is unknown";
+    assert_eq!(outlook(&cluster, new), expected);
+
+    cluster.heal();
+    cluster.run_until(seconds(12), |it| outlook(it, new) == "no warning, ready, db is empty");
+}
+
+#[test]
+fn a_seed_with_members_has_no_warning_while_the_other_seed_is_down() {
+    let mut cluster = Cluster::new(1, 3, seeded(2));
+    cluster.run_for(seconds(10));
+    cluster.cut_power(1);
+    for _ in 0..60 {
+        cluster.run_for(seconds(1));
+        assert_eq!(outlook(&cluster, 0), "no warning, ready, db is empty");
+    }
+}
+
+#[test]
+fn a_second_machine_that_takes_a_name_is_reported_while_both_run() {
+    // The name of the seed, and that of another member.
+    for taken in [0, 1] {
+        let mut cluster = Cluster::new(1, 3, seeded(1));
+        cluster.run_for(seconds(10));
+        let earlier = cluster.start_successor(taken);
+        let conflicts =
+            |cluster: &Cluster| Vec::from_iter((0..4).flat_map(|host| cluster.name_conflicts(host)));
+
+        cluster.run_for(seconds(20));
+        for _ in 0..20 {
+            cluster.run_for(seconds(5));
+            let addresses = [format!("10.0.0.{}:7950", taken + 1), "10.0.0.4:7950".to_owned()];
+            let messages = Vec::from_iter(conflicts(&cluster).iter().map(ToString::to_string));
+            assert!(
+                messages.iter().any(|it| addresses.iter().all(|address| it.contains(address))),
+                "{messages:?}"
             );
         }
+
+        cluster.stop(earlier);
+        cluster.run_for(seconds(30));
+        assert_eq!(conflicts(&cluster), []);
+    }
+}
+
+#[test]
+fn a_replacement_that_overlaps_briefly_is_no_name_conflict() {
+    let mut cluster = Cluster::new(1, 3, seeded(1));
+    cluster.run_for(seconds(10));
+    let earlier = cluster.start_successor(1);
+    cluster.run_for(seconds(3));
+    cluster.stop(earlier);
+    for _ in 0..30 {
+        cluster.run_for(seconds(1));
+        assert!((0..3).all(|host| cluster.name_conflicts(host).is_empty()));
     }
 }
 
@@ -161,7 +349,7 @@ fn a_reload_with_the_seed_of_another_cluster_merges_nothing_and_a_restart_comple
 fn a_running_cluster_replaces_its_seed_without_losing_a_member() {
     let mut cluster = Cluster::new(1, 4, seeded(1));
     cluster.run_for(seconds(10));
-    cluster.options.config.unicast = vec!["10.0.0.2".to_owned()];
+    cluster.options.seeds = vec!["10.0.0.2".to_owned()];
     for host in 0..4 {
         cluster.reload(host);
         cluster.run_for(seconds(40));
@@ -175,7 +363,7 @@ fn a_running_cluster_replaces_its_seed_without_losing_a_member() {
 
 /// Starts a further host with these seeds.
 fn start_with(cluster: &mut Cluster, name: &str, seeds: &[&str]) -> usize {
-    cluster.options.config.unicast = seeds.iter().map(ToString::to_string).collect();
+    cluster.options.seeds = seeds.iter().map(ToString::to_string).collect();
     let host = cluster.add(name);
     cluster.start(host);
     host
@@ -189,43 +377,6 @@ fn a_watcher_learns_of_a_newcomer_immediately() {
         cluster.run_for(seconds(7));
         let new = start_with(&mut cluster, &format!("new{number}@h"), &["10.0.0.1"]);
         cluster.run_until(Duration::from_millis(200), |it| it.state(watcher, new) == Some(MemberState::Up));
-    }
-}
-
-/// Both clusters have the same secret and the same topology name, so the machine keeps answering its old peers.
-#[test]
-fn a_machine_that_moves_without_a_leave_message_is_removed_from_its_old_cluster() {
-    for (seed, keeps_state) in [("10.0.0.1", true), ("10.0.0.1", false), ("10.0.0.4", false)] {
-        let mut cluster = Cluster::new(1, 0, seeded(1));
-        let [a, b, moved, watcher] =
-            ["a@h", "b@h", "moved@h", "watcher@nohost"].map(|name| start_with(&mut cluster, name, &[seed]));
-        let staging = start_with(&mut cluster, "staging@h", &["10.0.0.5"]);
-        cluster.run_for(seconds(15));
-        assert_eq!(cluster.state(watcher, moved), Some(MemberState::Up));
-
-        // One of the old peers misses the whole move.
-        cluster.crash(b);
-        cluster.crash(moved);
-        if keeps_state {
-            cluster.boot(moved);
-        } else {
-            cluster.start(moved);
-        }
-        cluster.run_for(seconds(1));
-        cluster.options.config.unicast = vec![seed.to_owned()];
-        cluster.boot(b);
-
-        for time in [8, 60] {
-            cluster.run_for(seconds(time));
-            for old in [a, b, watcher] {
-                assert_eq!(
-                    (cluster.state(old, moved), cluster.state(old, staging)),
-                    (None, None),
-                    "{seed} {old}"
-                );
-            }
-            assert_eq!(cluster.members(moved).members.len(), 2);
-        }
     }
 }
 
@@ -243,7 +394,7 @@ fn a_watcher_keeps_the_nodes_that_replace_their_seeds() {
                 ["a@h", "b@h", "c@h", "watcher@nohost"].map(|name| start_with(&mut cluster, name, &[old]));
             cluster.run_for(seconds(15));
 
-            cluster.options.config.unicast = new.map(str::to_owned).into();
+            cluster.options.seeds = new.map(str::to_owned).into();
             for host in 0..3 {
                 if restarts {
                     cluster.restart_daemon(host);
@@ -287,7 +438,7 @@ fn a_daemon_that_is_its_own_seed_and_has_lost_its_state_is_found_by_its_old_memb
     cluster.stop(retired);
 
     cluster.crash(b);
-    cluster.options.config.unicast = vec!["10.0.0.2".to_owned(), "10.0.0.3".to_owned()];
+    cluster.options.seeds = vec!["10.0.0.2".to_owned(), "10.0.0.3".to_owned()];
     cluster.start(b);
     cluster.run_until(seconds(5), |cluster| cluster.state(b, a) == Some(MemberState::Up));
 }
@@ -299,7 +450,7 @@ fn a_learned_member_is_removed_when_allow_excludes_it() {
         [1, 2, 3].map(|host| start_with(&mut cluster, &format!("n@10.0.0.{host}"), &["10.0.0.1"]));
     cluster.run_until(seconds(1), Cluster::agrees);
 
-    cluster.options.config.allow = Some(vec!["10.0.0.1".to_owned()]);
+    cluster.options.allow = Some(vec!["10.0.0.1".to_owned()]);
     cluster.reload(b);
     cluster.run_for(seconds(30));
     assert_eq!((cluster.state(b, a), cluster.state(b, c)), (Some(MemberState::Up), None));

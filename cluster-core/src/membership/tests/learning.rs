@@ -108,10 +108,13 @@ fn a_topology_has_not_answered_until_its_seeds_have() {
 }
 
 #[test]
-fn other_seeds_discard_the_learned_members() {
-    let mut scenario = learned("a/1 b/1");
-    scenario.replace_seeds();
-    assert_eq!(members(&scenario), "");
+fn with_seeds_the_heartbeats_of_a_topology_with_another_name_are_ignored() {
+    let mut scenario = learned("");
+    let own_name = scenario.membership.snapshot().topologies.keys().next().unwrap().to_string();
+    let sender = "10.0.0.1:7950".parse().unwrap();
+    let upserts = [node("a/1").with_daemon(sender, &own_name), node("b/1").with_daemon(sender, "green")];
+    scenario.report(Report::Apply(Changes::default().with_upserts(upserts)));
+    assert_eq!(scenario.membership.snapshot().members.keys().map(short).collect::<Vec<_>>(), ["a", "me"]);
 }
 
 #[test]

@@ -17,6 +17,7 @@ use super::{
 use crate::{
     allow::Allow,
     backoff::Backoff,
+    discovery::{SeedEvent, SeedStatus},
     event::{Event, EventKind},
     health::Health,
     member::MemberState,
@@ -185,14 +186,10 @@ impl Scenario {
 
     /// A seed answers, or none does.
     pub(super) fn set_seeds(&mut self, result: Result<(), &str>) {
-        let event = crate::discovery::SeedEvent::Status(result.map_err(Into::into));
+        let problem = result.err().map(Into::into);
+        let status = SeedStatus { problem, has_joined: result.is_ok(), awaits_peer: result.is_err() };
+        let event = SeedEvent::Status(status);
         self.membership.handle_seed_event(&topology(), event, self.now());
-        self.follow();
-    }
-
-    /// A reload replaces the seeds.
-    pub(super) fn replace_seeds(&mut self) {
-        self.membership.clear_topology(&topology(), self.now());
         self.follow();
     }
 

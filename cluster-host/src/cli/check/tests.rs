@@ -100,6 +100,28 @@ fn prints_a_summary_of_a_valid_configuration() {
 }
 
 #[test]
+fn a_list_of_seeds_needs_no_plugin_and_rules_out_a_strategy_that_only_lists() {
+    let seeds = "
+        cluster = 'shop'
+        secret = 'the secret of the tests'
+        node.name = 'a@h'
+        [topologies.one]
+        connect = 'none'
+        seeds = ['10.0.0.2']
+    ";
+    assert_eq!(run(seeds).0, ExitCode::SUCCESS);
+
+    let listing = format!("{seeds}strategy = 'picky'\nconfig.hosts = []");
+    check_text(
+        &listing,
+        ExitCode::FAILURE,
+        &expect![[r#"
+        DIR/host.toml:7: topologies.one.seeds: a list can't be combined with picky, which only lists nodes; write `seeds = true` in the topology to use its nodes as seeds, or remove `strategy` and `config`
+    "#]],
+    );
+}
+
+#[test]
 fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
     let text = "
         api.allow_writes = true
@@ -134,7 +156,7 @@ fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
             DIR/host.toml:7: topologies.one.connect.tcp.prot: unknown key; did you mean `port`? possible: `connect_timeout`, `dead_after`, `hold`, `interval`, `port`
             DIR/host.toml:9: topologies.two.strategy: no plugin has the strategy "pickey": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); did you mean `picky`? possible: `picky`
             DIR/host.toml:10: topologies.two.connect: no plugin has the connector "tpc": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `exec`, `stdio`, `tcp`
-            DIR/host.toml:13: topologies.three.conect: unknown key; did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
+            DIR/host.toml:13: topologies.three.conect: unknown key; did you mean `connect`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
             DIR/host.toml:16: topologies.four.config: needs the name of the node: set [node].name
             DIR/host.toml:18: topologies.four.config.hosts[1]: has no dot
             DIR/host.toml:20: topologies.four.connect.exec.connect: must begin with the name of a program
@@ -170,7 +192,7 @@ fn no_plugin_is_loaded_if_the_plugins_section_has_an_error() {
     for (section, line) in [
         (
             "[plugin]",
-            "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `state`, `topologies`",
+            "2: plugin: unknown key; did you mean `plugins`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `state`, `topologies`",
         ),
         (
             "[plugins.desks]\nsha256 = 'x'",
@@ -283,7 +305,7 @@ fn json_of_an_invalid_configuration_has_each_error_with_its_line_and_key() {
                   "line": 2,
                   "path": "topologies.two.stratgy",
                   "message": "unknown key",
-                  "help": "did you mean `strategy`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`"
+                  "help": "did you mean `strategy`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`"
                 },
                 {
                   "file": "DIR/host.toml",

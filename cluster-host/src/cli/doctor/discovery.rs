@@ -17,7 +17,7 @@ pub(super) struct Discovery<'a> {
     pub(super) result: &'a DryRunResult,
     /// The local node.
     pub(super) own: Option<&'a NodeName>,
-    /// Whether members are learned from seeds. If so, the daemon's own topology check shows whether the seeds answer.
+    /// Whether members are learned from seeds. If so, the `seeds` check shows whether they answer.
     pub(super) has_seeds: bool,
     /// Whether one of the strategy's own checks failed or warned.
     pub(super) has_findings: bool,
@@ -84,7 +84,7 @@ impl Discovery<'_> {
     fn only_this_node(&self) -> Option<Check> {
         let details = format!("{} finds only this node", self.strategy);
         let fix = if self.strategy.ends_with("gossip") {
-            "start another node; if one runs, compare the secrets, and allow the UDP port of gossip; without multicast, list some seeds in `unicast`"
+            "start another node; if one runs, compare the secrets, and allow the UDP port of gossip; without multicast, use `seeds` instead of gossip"
         } else {
             "start another node with the same options of this topology"
         };

@@ -5,14 +5,19 @@ use std::{collections::BTreeMap, net::SocketAddr};
 use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_detector::{Paths, Transport};
 use cluster_sdk::Check;
+use futures_util::future::join_all;
 
+use super::resolve::resolve;
 use crate::{
     cli::output::few,
-    config::{FailureDetectorConfig, advertised_address},
+    config::{Config, FailureDetectorConfig, advertised_address},
     controller::{UNSUPPORTED_HELP, test_paths},
+    net::host_and_port,
 };
 
 const NAME: &str = "failure detector";
+/// The maximum number of seeds to test.
+const SEEDS_MAX: usize = 256;
 
 /// Members that share a check.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -111,6 +116,49 @@ pub(super) async fn check(
         if is_warning { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
     };
     groups.into_iter().map(check).collect()
+}
+
+/// Pings the seeds, which needs no running daemon. Those that fail for the same reason share a check.
+pub(super) async fn check_seeds(config: &Config, seeds: &[String]) -> Vec<Check> {
+    let Some(detector) = &config.failure_detector else { return Vec::new() };
+    let first_port = detector.port.get();
+    let seeds = Vec::from_iter(seeds.iter().take(SEEDS_MAX).map(|seed| host_and_port(seed)));
+    let lookups = join_all(seeds.iter().map(|(host, _)| resolve(host))).await;
+
+    let mut failures: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut peers = BTreeMap::new();
+    for ((host, port), lookup) in seeds.into_iter().zip(lookups) {
+        if let Err(error) = &lookup {
+            failures.entry(error.clone()).or_default().push(host);
+        }
+        for ip in lookup.unwrap_or_default() {
+            let address = SocketAddr::new(ip, port.unwrap_or(first_port));
+            // A seed's name is unknown, so whoever answers is "another node".
+            peers.extend(NodeName::try_new(&format!("seed@{address}")).map(|name| (name, address)));
+        }
+    }
+
+    // The config check has already reported a secret that can't be read.
+    let results = test_paths((detector, &config.cluster), None, &peers).await.unwrap_or_default();
+    let mut answering = Vec::new();
+    for (name, (paths, port)) in &results {
+        match cause(paths, *port, None) {
+            None | Some(Cause::OtherNode(_)) => answering.push(name.host()),
+            Some(cause) => {
+                let reason = cause.reason(detector, first_port).to_string();
+                failures.entry(reason).or_default().push(name.host());
+            }
+        }
+    }
+
+    // A silent seed is only a warning, because one seed is enough, and the first daemon to start has none.
+    let fix = "start the seed or stop listing it; if it's running, compare `secret` and `cluster`, and allow its port for UDP and TCP";
+    let warn = |(reason, seeds): (String, Vec<&str>)| {
+        Check::warn("seeds", format!("{}: {reason}", few(&seeds)), fix)
+    };
+    let pass = (!answering.is_empty())
+        .then(|| Check::pass("seeds", format!("a daemon answers at {}", few(&answering))));
+    pass.into_iter().chain(failures.into_iter().map(warn)).collect()
 }
 
 fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> Option<Cause> {

@@ -14,6 +14,7 @@ use futures_util::future::{join, join_all};
 use super::{
     daemon::Daemon,
     discovery::Discovery,
+    failure_detector::check_seeds,
     member::unknown_node,
     report::{Phase, Report, Subject},
     resolve::resolve,
@@ -21,6 +22,8 @@ use super::{
 use crate::{
     clock,
     config::{ConnectorConfig, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig, load_reason},
+    controller::seed_addresses,
+    text::few,
 };
 
 /// The maximum number of nodes to check a connection to. Nodes that are up are skipped; `--node` picks one.
@@ -68,15 +71,41 @@ impl TopologyCheck<'_> {
         let subject = Subject::topology(name.as_str());
         let report = &mut result.report;
         let TopologyConfig { strategy, config, opts, connect, .. } = topology;
-        let strategy = self.component(ExportKind::Strategy, strategy, config, &opts.isolation);
+        let strategy =
+            strategy.as_ref().map(|name| self.component(ExportKind::Strategy, name, config, &opts.isolation));
         let connector = connect.connector().map(|connector| {
             let ConnectorConfig { name, config, isolation, .. } = connector;
             self.component(ExportKind::Connector, name, config, isolation)
         });
-        let strategy = usable(strategy, &subject, report);
+        let strategy = strategy.map(|strategy| usable(strategy, &subject, report));
         let connector = connector.and_then(|connector| usable(connector, &subject, report));
-        let Some(strategy) = strategy else { return result };
-        let nodes = self.discover(&strategy, topology.has_seeds(), &subject, report).await;
+        let mut nodes = match strategy {
+            Some(Some(strategy)) => self.discover(&strategy, topology.has_seeds(), &subject, report).await,
+            Some(None) => return result,
+            None => Nodes::new(),
+        };
+
+        let mut seeds = topology.seed_list().to_vec();
+        if topology.reports_seeds() {
+            // Seeds aren't members, and their names may be made up.
+            seeds.extend(std::mem::take(&mut nodes).values().flat_map(seed_addresses).map(str::to_owned));
+        }
+        for check in check_seeds(&self.loaded.config, &seeds).await {
+            report.add(Phase::Discovery, &subject, check);
+        }
+
+        let allow = topology.allow();
+        let excluded =
+            few(nodes.extract_if(.., |name, _| !allow.contains(name.host())).map(|(name, _)| name));
+        if !excluded.is_empty() {
+            let fix = "if they belong here, add their networks to `allow`";
+            report.add(
+                Phase::Discovery,
+                &subject,
+                Check::warn("allow", format!("it excludes {excluded}"), fix),
+            );
+        }
+
         let nodes = self.with_members(name, nodes);
         result.nodes = nodes.keys().cloned().collect();
         if let Some(connector) = connector {
@@ -181,11 +210,7 @@ impl TopologyCheck<'_> {
             time_limit,
         };
         report.add(Phase::Discovery, subject, discovery.check());
-        // Seeds aren't members, and their names may be made up.
-        let nodes = match result.discovered {
-            Some(view) if !has_seeds => view.nodes,
-            _ => Nodes::new(),
-        };
+        let nodes = result.discovered.map(|view| view.nodes).unwrap_or_default();
         if let Some(node) = self.node.filter(|node| own != Some(*node)) {
             let subject = subject.node(node.as_str());
             if nodes.contains_key(node) {

@@ -39,7 +39,6 @@ use cluster_detector::{
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};
 
-pub(crate) use self::paths::test_paths;
 use self::{
     address_tests::AddressTests,
     guard::GuardRuntime,
@@ -49,14 +48,21 @@ use self::{
     socket::Sockets,
     streams::test_port,
 };
+pub(crate) use self::{paths::test_paths, seeds::seed_addresses};
 use super::desired::DesiredTopology;
 use crate::{
-    clock, config::FailureDetectorConfig, net::neighbor_table_warning, state::PeersFile, status::Counters,
+    clock,
+    config::FailureDetectorConfig,
+    net::{local_hosts, neighbor_table_warning},
+    state::PeersFile,
+    status::Counters,
 };
 
 /// Advice for a member that is up, but doesn't answer the detector.
 pub(crate) const UNWATCHED_HELP: &str =
     "if this node dies, it will take longer to notice; run `cluster-host doctor` to find the cause";
+/// Advice for two running daemons with the same node name.
+pub(crate) const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own name in [node]";
 /// Advice for a member that only answers over TCP.
 pub(crate) const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
 /// Advice for a daemon that shares no protocol version with this one.
@@ -182,7 +188,7 @@ impl FailureDetector {
         let options = topologies.iter().map(|(name, topology)| (name.clone(), topology.discovery()));
         self.discovery.configure(options.collect(), clock::now().instant);
         self.seeds.configure(topologies.iter().map(|(name, topology)| (name, &topology.config)));
-        self.update_seeds();
+        self.seeds.update(&mut self.discovery);
 
         self.config.clone_from(config);
         self.read_secrets();
@@ -194,7 +200,7 @@ impl FailureDetector {
     /// Extracts what discovery needs from a strategy's report: seeds, and the addresses in heartbeats.
     pub(super) fn handle_report(&mut self, topology: &TopologyName, report: &mut Report) {
         if self.seeds.take_nodes(topology, report) {
-            self.update_seeds();
+            self.seeds.update(&mut self.discovery);
         } else if let (Report::Apply(changes), Some(detector)) = (report, &mut self.detector) {
             for node in changes.upserts.iter().flat_map(|record| record.to_node()) {
                 self.discovery.handle_heartbeat(detector, topology, &node, clock::now().instant);
@@ -202,23 +208,12 @@ impl FailureDetector {
         }
     }
 
-    fn update_seeds(&mut self) {
-        for (topology, seeds) in self.seeds.addresses() {
-            self.discovery.set_seeds(&topology, seeds, clock::now().instant);
-        }
-    }
-
-    /// Reads the saved peers from the state directory, and returns the topologies whose seeds have changed
-    /// since.
-    pub(super) fn restore_peers(&mut self, directory: &Path) -> Vec<TopologyName> {
+    /// Reads the saved peers from the state directory.
+    pub(super) fn restore_peers(&mut self, directory: &Path) {
         let file = self.peers_file.insert(PeersFile::open(directory));
-        let mut changed = Vec::new();
         for (topology, saved) in file.content.clone() {
-            if !self.discovery.restore(&topology, saved, clock::now().instant) {
-                changed.push(topology);
-            }
+            self.discovery.restore(&topology, saved, clock::now().instant);
         }
-        changed
     }
 
     fn write_peers(&mut self, now: Instant) {
@@ -263,7 +258,8 @@ impl FailureDetector {
             port: self.config.port.get(),
             seed: fastrand::u64(..),
         };
-        self.detector = Some(Detector::new(options, local, clock::now().instant));
+        let detector = self.detector.insert(Detector::new(options, local, clock::now().instant));
+        detector.set_local_hosts(local_ips());
 
         // The new detector doesn't know any members yet.
         for name in &Vec::from_iter(self.hosts.names().cloned()) {
@@ -403,8 +399,7 @@ impl FailureDetector {
             let now = clock::now().instant;
             let seeds = self.detector.as_mut().map(|it| self.discovery.advance(it, now)).unwrap_or_default();
             if !seeds.is_empty() {
-                // Save now instead of at the next refresh. The file also records the seeds, and without it,
-                // the next daemon couldn't tell that the saved members came from different ones.
+                // Save now instead of at the next refresh, so that a crash right after joining loses no peer.
                 self.write_peers(now);
             }
 
@@ -434,7 +429,7 @@ impl FailureDetector {
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
                 Some(hosts) = self.address_tests.next() => return Results { unreachable_hosts: Some(hosts), ..Results::default() },
                 name = self.hosts.next() => self.locate(&name),
-                () = self.seeds.next() => self.update_seeds(),
+                () = self.seeds.next() => self.seeds.update(&mut self.discovery),
                 Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
             }
 
@@ -576,8 +571,16 @@ impl FailureDetector {
         }
 
         self.write_peers(now);
-        let Some(detector) = &self.detector else { return };
+        let Some(detector) = &mut self.detector else { return };
+        detector.set_local_hosts(local_ips());
         self.seeds.refresh();
+
+        let conflicts = Vec::from_iter(detector.name_conflicts().map(ToString::to_string));
+        let logged = self.counters.replace_name_conflicts(conflicts.clone());
+        for conflict in conflicts.iter().filter(|conflict| !logged.contains(conflict)) {
+            warn!(conflict, help = NAME_CONFLICT_HELP, "node name is used twice");
+        }
+
         if let Some(runtime) = &mut self.guard {
             runtime.log_obstacles(detector, now);
         }
@@ -631,4 +634,9 @@ impl FailureDetector {
         }
         self.has_secret_error = secrets.is_err();
     }
+}
+
+/// Returns this machine's IP addresses.
+fn local_ips() -> BTreeSet<IpAddr> {
+    local_hosts().iter().filter_map(|host| host.parse().ok()).collect()
 }

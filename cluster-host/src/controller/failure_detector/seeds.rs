@@ -1,6 +1,6 @@
 //! Finds the addresses of the *seeds*, the daemons that this one asks for the members.
 //!
-//! Seeds come from gossip's `unicast` option, or from any strategy whose topology has `seeds = true`. Such a
+//! Seeds come from a list in the config file, or from any strategy whose topology has `seeds = true`. Such a
 //! strategy's nodes only say whom to ask, and don't become members directly. See `docs/strategies/seeds.md`.
 
 use std::{
@@ -9,11 +9,11 @@ use std::{
 };
 
 use cluster_core::{Completeness, Node, NodeList, NodeName, Report, TopologyName, View};
-use cluster_detector::{ADVERTISE_ATTRIBUTE, Seed};
+use cluster_detector::{ADVERTISE_ATTRIBUTE, Discovery, Seed};
 use tracing::warn;
 
 use super::hosts::ResolvedHosts;
-use crate::{config::TopologyConfig, net::host_and_port};
+use crate::{clock, config::TopologyConfig, net::host_and_port};
 
 /// How many of a source's nodes are kept as seeds. A single running one is enough.
 const NODES_MAX: usize = 256;
@@ -35,8 +35,8 @@ pub(super) struct Seeds {
 #[derive(Debug)]
 struct Source {
     config: TopologyConfig,
-    /// The seeds for each node that the strategy has reported.
-    reported: BTreeMap<(Part, NodeName), Vec<NodeName>>,
+    /// The nodes that the strategy has reported. `None` until it has answered.
+    reported: Option<BTreeMap<(Part, NodeName), Node>>,
 }
 
 impl Seeds {
@@ -47,57 +47,63 @@ impl Seeds {
     ) {
         let mut previous = std::mem::take(&mut self.topologies);
         for (name, config) in topologies.filter(|(_, config)| config.has_seeds()) {
-            let kept = previous.remove(name).filter(|it| config.seeds && it.config.config == config.config);
-            let reported = kept.map(|it| it.reported).unwrap_or_default();
+            let is_same = |old: &TopologyConfig| {
+                config.reports_seeds() && old.strategy == config.strategy && old.config == config.config
+            };
+            let reported = previous.remove(name).filter(|it| is_same(&it.config)).and_then(|it| it.reported);
             self.topologies.insert(name.clone(), Source { config: config.clone(), reported });
         }
     }
 
     /// If a topology's nodes are seeds rather than members, takes them out of the report and returns `true`.
     pub(super) fn take_nodes(&mut self, topology: &TopologyName, report: &mut Report) -> bool {
-        let Some(source) = self.topologies.get_mut(topology).filter(|it| it.config.seeds) else {
+        let Some(source) = self.topologies.get_mut(topology).filter(|it| it.config.reports_seeds()) else {
             return false;
         };
 
         // The membership still gets a report, but one that neither adds nor removes anyone.
         match std::mem::replace(report, Report::Reset(View::partial([]))) {
+            // This only announces a part of the source. With heartbeats, it's all the answer that there will be.
+            Report::Reset(View { completeness: Completeness::Partial, ttl: None, nodes, .. })
+                if nodes.is_empty() => {}
             Report::Reset(view) => {
-                if view.completeness == Completeness::Complete {
-                    source.reported.retain(|(part, _), _| *part != view.part);
-                }
-                source.add(&view.part, &view.nodes);
+                let is_complete = view.completeness == Completeness::Complete;
+                source.update(&view.part, &view.nodes, |(part, _)| is_complete && *part == view.part);
             }
             Report::Apply(changes) => {
-                for name in changes.removals.iter().chain(changes.silent.iter()).flat_map(|it| it.to_name()) {
-                    source.reported.retain(|(_, other), _| *other != name);
-                }
-                source.add(&changes.part, &changes.upserts);
+                let gone = changes.removals.iter().chain(changes.silent.iter());
+                let gone = BTreeSet::from_iter(gone.flat_map(|it| it.to_name()));
+                source.update(&changes.part, &changes.upserts, |(_, name)| gone.contains(name));
             }
         }
         true
     }
 
-    /// Returns the current addresses of each topology's seeds, and starts looking up any new host names.
-    pub(super) fn addresses(&mut self) -> Vec<(TopologyName, Vec<Seed>)> {
+    /// Passes the current addresses of each topology's seeds on, and starts looking up any new host names.
+    pub(super) fn update(&mut self, discovery: &mut Discovery) {
         let mut unused = BTreeSet::from_iter(self.hosts.names().cloned());
-        let mut all = Vec::new();
         for (topology, source) in &self.topologies {
             let mut seeds = Vec::new();
-            for name in source.names() {
+            let mut is_reported = source.reported.is_some();
+            for (name, is_ready) in source.names() {
                 unused.remove(&name);
                 self.hosts.set_unlisted(&name);
                 let port = host_and_port(name.host()).1;
-                let location = self.hosts.location(&name).unwrap_or_default();
-                seeds.extend(location.hosts.into_iter().map(|ip| Seed { ip, port }));
+                match self.hosts.location(&name) {
+                    Some(location) => {
+                        seeds.extend(location.hosts.into_iter().map(|ip| Seed { ip, port, is_ready }));
+                    }
+                    // Its first lookup is still running.
+                    None => is_reported = false,
+                }
             }
-            all.push((topology.clone(), seeds));
+            discovery.set_seeds(topology, seeds, is_reported, clock::now().instant);
         }
 
         for name in &unused {
             self.hosts.remove(name);
             self.unresolved.remove(name);
         }
-        all
     }
 
     /// Looks up all host names again.
@@ -119,35 +125,44 @@ impl Seeds {
 }
 
 impl Source {
-    fn add(&mut self, part: &Part, nodes: &NodeList) {
+    /// Drops the nodes that are gone, and adds those that a part reports.
+    fn update(&mut self, part: &Part, nodes: &NodeList, is_gone: impl Fn(&(Part, NodeName)) -> bool) {
+        let reported = self.reported.get_or_insert_default();
+        reported.retain(|key, _| !is_gone(key));
         for node in nodes.iter().flat_map(|record| record.to_node()) {
-            if self.reported.len() >= NODES_MAX {
-                self.reported.pop_first();
+            if reported.len() >= NODES_MAX {
+                reported.pop_first();
             }
-            self.reported.insert((part.clone(), node.name().clone()), seeds_of(&node));
+            reported.insert((part.clone(), node.name().clone()), node);
         }
     }
 
-    fn names(&self) -> BTreeSet<NodeName> {
-        let mut names = BTreeSet::from_iter(self.reported.values().flatten().cloned());
-        names.extend(self.config.unicast().iter().filter_map(|seed| seed_name(seed)));
+    /// Returns the seeds, each with whether any node at its address is ready.
+    fn names(&self) -> BTreeMap<NodeName, bool> {
+        let mut addresses = Vec::from_iter(self.config.seed_list().iter().map(|seed| (seed.as_str(), true)));
+        for node in self.reported.iter().flat_map(BTreeMap::values) {
+            addresses.extend(seed_addresses(node).into_iter().map(|address| (address, node.is_ready())));
+        }
+
+        let mut names = BTreeMap::new();
+        for (address, is_ready) in addresses {
+            if let Ok(name) = format!("seed@{address}").parse() {
+                *names.entry(name).or_default() |= is_ready;
+            }
+        }
         names
     }
 }
 
 /// Returns where a node's daemon may be listening. The ports in its addresses belong to the application, so
 /// they are dropped.
-fn seeds_of(node: &Node) -> Vec<NodeName> {
-    if let Some(advertised) = node.attribute_map().get(ADVERTISE_ATTRIBUTE) {
-        return Vec::from_iter(seed_name(advertised));
+pub(crate) fn seed_addresses(node: &Node) -> Vec<&str> {
+    if let Some((_, advertised)) = node.attributes().find(|(key, _)| *key == ADVERTISE_ATTRIBUTE) {
+        return vec![advertised];
     }
     let mut addresses = Vec::from_iter(node.addresses());
     if addresses.is_empty() {
         addresses.push(node.name().host());
     }
-    addresses.into_iter().filter_map(|address| seed_name(host_and_port(address).0)).collect()
-}
-
-fn seed_name(address: &str) -> Option<NodeName> {
-    format!("seed@{address}").parse().ok()
+    addresses.into_iter().map(|address| host_and_port(address).0).collect()
 }

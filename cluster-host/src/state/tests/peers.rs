@@ -8,8 +8,8 @@ use cluster_detector::SavedPeers;
 use crate::state::PeersFile;
 
 fn content(peer: &str) -> BTreeMap<TopologyName, SavedPeers> {
-    let peers = serde_json::json!([[peer, {"address": "10.0.0.4:7950", "seeds": 7}, 24]]);
-    serde_json::from_value(serde_json::json!({"lan": {"seeds": "10.0.0.2", "peers": peers}})).unwrap()
+    let peers = serde_json::json!([[peer, {"address": "10.0.0.4:7950", "has_left": true}, 24]]);
+    serde_json::from_value(serde_json::json!({"lan": {"peers": peers}})).unwrap()
 }
 
 #[tokio::test]
@@ -25,7 +25,7 @@ async fn the_last_peers_survive_a_restart_even_during_a_write() {
 #[tokio::test]
 async fn a_damaged_file_has_no_peers_and_is_replaced() {
     let directory = tempfile::tempdir().unwrap();
-    fs::write(directory.path().join("peers.json"), r#"{"lan": {"se"#).unwrap();
+    fs::write(directory.path().join("peers.json"), r#"{"lan": {"pe"#).unwrap();
     let file = PeersFile::open(directory.path());
     assert!(file.content.is_empty());
     file.close(content("a@h")).await;

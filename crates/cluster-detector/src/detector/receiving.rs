@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use tracing::debug;
 
-use super::Detector;
+use super::{Detector, namesakes::NameConflict};
 use crate::{
     budget::Priority,
-    datagram::Endpoint,
+    datagram::{Endpoint, Transport},
     message::{Ack, Alert, Body, Description, Message, Nack, NodeId, Opinion, Ping, PingRequest, Target},
     output::{Output, SuspicionEvent},
     peer::{GRACE_PERIOD, Peer, Subscription},
@@ -25,6 +25,7 @@ impl Detector {
     pub fn handle_message(&mut self, from: Endpoint, mut message: Message, now: Instant) {
         let sender = message.sender;
         let Some(body) = message.body.take() else { return };
+        self.notice_namesake(from, &message, now);
         if sender == self.id {
             return;
         }
@@ -93,6 +94,23 @@ impl Detector {
         if self.peers.get(sender).is_some_and(|peer| !peer.is_described()) {
             self.combine_last_messages();
         }
+    }
+
+    /// Records a message's sender if another daemon holds its name.
+    fn notice_namesake(&mut self, from: Endpoint, header: &Message, now: Instant) {
+        let (name, member) = match self.peers.get(header.sender) {
+            // The source of a TCP connection is not the address of a daemon.
+            _ if from.transport == Transport::Tcp => return,
+            Some(peer) if peer.supersedes(header.incarnation) => (&peer.name, peer.route.address()),
+            // All watchers share an id.
+            None if header.sender == self.id && !self.is_own(header) && !self.is_watcher => {
+                (self.name(), None)
+            }
+            _ => return,
+        };
+
+        let conflict = NameConflict { name: name.clone(), member, other: from.address };
+        self.namesakes.record(header.sender, conflict, now);
     }
 
     /// Pings a sender if we're missing its current description, or if it has a new address.

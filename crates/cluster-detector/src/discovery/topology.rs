@@ -1,8 +1,7 @@
-//! Discovery for one topology: asks for members, vets the candidates, and notices members that have moved away.
+//! Discovery for one topology: asks for members, vets the candidates, and tells whether the daemon has joined.
 //!
 //! Each *round* asks the seeds for their members. A node that they name is a *candidate* until its own daemon answers.
-//! A member that still answers, but now has other seeds, is a *stray*: it may have moved to another cluster, and is
-//! removed unless something ties it to ours in time. The [parent module](super) has the protocol and its rules.
+//! The [parent module](super) has the protocol and its rules.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,24 +9,27 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Allow, Node, NodeName, Observation, Reason, membership::SeedEvent};
+use cluster_core::{
+    Allow, Node, NodeName, Observation, Reason,
+    membership::{SeedEvent, SeedStatus},
+};
 use tracing::debug;
 
 use super::{
     exchange::{paginate, send_request},
-    saved::{Recent, SAVED_PER_ROUND, SavedPeers, recall},
-    seeds::{Seed, Seeds, take_turn},
+    saved::{Recent, SavedPeers},
+    seeds::{Rank, Seed, Seeds, take_turn},
 };
 use crate::{
     Detector,
-    datagram::Endpoint,
-    message::{Body, Group, Members, MembersRequest, Message, NodeId, TopologyTag},
+    datagram::{Endpoint, Transport},
+    message::{Body, Group, Members, MembersRequest, Message, NodeId, ServiceId, TopologyTag},
     peer::{Peer, Subscription},
     peers::around,
     route::as_seen_from,
 };
 
-/// Wait for the first answer of a seed. It doubles with each miss, up to [`JOIN_TIME`].
+/// Wait for the first answer of a seed. It doubles with each pass through the seeds, up to [`JOIN_TIME`].
 const RETRY_FIRST: Duration = Duration::from_millis(100);
 /// Time without an answer after which the seeds count as dead. A daemon that is a seed itself waits this long for the
 /// others to find it.
@@ -41,38 +43,24 @@ const MISSES_BEFORE_SEARCH: u32 = 3;
 /// How long a candidate that has answered waits to become a member. The topology may be at `members_max`.
 const CANDIDATE_TIME: Duration = Duration::from_secs(5);
 const CANDIDATES_MAX: usize = 10_000;
-/// Time between two searches for members that may have moved to another cluster.
+/// How many saved peers a round tries while the daemon depends on them. Any more take turns.
+const SAVED_PER_ROUND: usize = 16;
+/// Time between two searches for members that have dropped the topology.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
-/// Time that such a member gets to join again, or to be named by a seed.
-const STRAY_TIME: Duration = Duration::from_secs(4);
 /// Number of watchers that are told about newcomers. Further ones find them with their next request.
 const WATCHERS_MAX: usize = 1_024;
 
 /// Settings of one topology in a [`Discovery`](super::Discovery).
 #[derive(Debug, Clone, Default)]
 pub struct DiscoveryOptions {
-    /// Text that changes whenever the configuration names other seeds. `None` without seeds.
-    pub seeds_id: Option<String>,
+    /// Whether the topology has seeds. If so, its name has to be the same on all daemons.
+    pub has_seeds: bool,
     /// Whether the topology accepts members that other daemons name. If not, it only passes on its own.
     pub learns: bool,
     /// Whether the topology is meant for this machine, and so is hidden from all others.
     pub is_loopback_only: bool,
     /// Networks to which the names and the addresses of candidates are limited.
     pub allow: Allow,
-}
-
-/// Whether a living peer belongs to the cluster that the local seeds lead to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Standing {
-    /// The peer belongs here, so it is saved and passed on to other daemons.
-    Confirmed,
-    /// It lists the local node, but is a member from before a reload changed the local seeds. Passing it on could merge
-    /// two clusters.
-    Inherited,
-    /// It has other seeds than before, and nothing has tied it to this cluster since.
-    Stray,
-    /// It can't be a member, for this reason.
-    Excluded(&'static str),
 }
 
 /// How a candidate became known.
@@ -95,16 +83,13 @@ pub(super) struct Topology {
     pub(super) name: String,
     pub(super) options: DiscoveryOptions,
     pub(super) tag: TopologyTag,
-    members: BTreeSet<NodeId>,
-    /// Whether a reload has changed the seeds. The members from before then stay until the daemon restarts.
-    has_replaced_seeds: bool,
-    /// Members that may have moved to another cluster, each with the time of its removal.
-    strays: BTreeMap<NodeId, Instant>,
+    /// The members, each with its service if it's up.
+    pub(super) members: BTreeMap<NodeId, Option<ServiceId>>,
     scan_at: Instant,
     /// Watchers that have asked for the members, each with its name for the topology and the end of its lease.
     watchers: BTreeMap<Endpoint, (String, Instant)>,
     pub(super) candidates: BTreeMap<NodeId, Candidate>,
-    saved: Recent,
+    pub(super) saved: Recent,
     seeds: Seeds,
     /// Sender of the last heartbeat, and its name for the topology.
     heard: Option<(SocketAddr, String)>,
@@ -116,19 +101,21 @@ pub(super) struct Topology {
     silent_since: Option<Instant>,
     /// Whether any daemon has sent its list.
     has_list: bool,
+    /// Until when a list that named members is current, if we have reached none of them.
+    unreached_members: Option<Instant>,
+    /// The same for a list with a serving instance of the local node's service.
+    unreached_instance: Option<Instant>,
     /// Last reported status, and whether there were members then.
-    reported: Option<(Result<(), Reason>, bool)>,
+    reported: Option<(SeedStatus, bool)>,
 }
 
 impl Topology {
     pub(super) fn new(name: String, options: DiscoveryOptions, now: Instant) -> Self {
         Self {
-            tag: TopologyTag::new(&name, options.seeds_id.as_deref().unwrap_or_default()),
+            tag: TopologyTag::of(&name),
             name,
             options,
-            members: BTreeSet::new(),
-            has_replaced_seeds: false,
-            strays: BTreeMap::new(),
+            members: BTreeMap::new(),
             scan_at: now,
             watchers: BTreeMap::new(),
             candidates: BTreeMap::new(),
@@ -140,43 +127,46 @@ impl Topology {
             misses: 0,
             silent_since: None,
             has_list: false,
+            unreached_members: None,
+            unreached_instance: None,
             reported: None,
         }
     }
 
-    /// Applies a reload. With other seeds, the topology starts afresh, except that it keeps its members.
+    /// Applies a reload. A topology that gains or loses its seeds keeps only its members.
     pub(super) fn with_options(self, options: DiscoveryOptions, now: Instant) -> Self {
-        if self.options.seeds_id == options.seeds_id {
+        if self.options.has_seeds == options.has_seeds {
             Self { options, ..self }
         } else {
-            Self { members: self.members, has_replaced_seeds: true, ..Self::new(self.name, options, now) }
+            Self { members: self.members, ..Self::new(self.name, options, now) }
         }
     }
 
-    pub(super) fn set_seeds(&mut self, seeds: Vec<Seed>, now: Instant) {
-        // While the old seeds are silent, the new ones shouldn't have to wait for the backoff.
-        if seeds != self.seeds.all && self.misses > 0 {
-            self.round_at = now;
-        }
+    pub(super) fn set_seeds(&mut self, seeds: Vec<Seed>, is_reported: bool, now: Instant) {
+        let has_changed = seeds != self.seeds.all;
         self.seeds.all = seeds;
-    }
+        self.seeds.is_reported = is_reported;
 
-    pub(super) fn set_member(&mut self, id: NodeId, is_member: bool) {
-        if is_member {
-            self.members.insert(id);
-        } else {
-            self.members.remove(&id);
+        // Unless one of the new seeds is known to answer, they shouldn't have to wait for the next round.
+        let has_working_seed =
+            self.misses == 0 && self.seeds.last.is_some_and(|(at, _)| self.seeds.contains(at));
+        if has_changed && !has_working_seed {
+            self.round_at = now;
         }
     }
 
     pub(super) fn handle_heartbeat(&mut self, detector: &mut Detector, node: &Node, now: Instant) {
         let Some((address, topology)) = node.daemon() else { return };
+        if self.options.has_seeds && topology != self.name {
+            return;
+        }
+
         // A fresh heartbeat makes its node a member by itself, and only gives us the daemon's port. One whose timestamp
         // is off may be a replay, so the failure detector has to verify it, even in a topology that doesn't use the
         // detector otherwise.
         let id = NodeId::of(node.name());
         let known_address = detector.peers.get(id).and_then(|peer| peer.route.address());
-        let is_news = known_address != Some(address) || self.strays.contains_key(&id);
+        let is_news = known_address != Some(address);
         if node.is_candidate() || (self.options.learns && is_news) {
             self.add_candidate(detector, node.name(), address, Origin::Hearsay(topology), now);
         }
@@ -189,24 +179,6 @@ impl Topology {
             }
             self.heard = Some((address, topology.to_owned()));
         }
-    }
-
-    /// Whether to answer a request. One that was sent to a saved peer may have reached the wrong daemon, or one that
-    /// has moved to another cluster. See [`Recall`](crate::message::Recall).
-    pub(super) fn accepts(
-        &self,
-        detector: &Detector,
-        from: SocketAddr,
-        header: &Message,
-        request: &MembersRequest,
-    ) -> bool {
-        let Some(recall) = request.recall else { return true };
-        recall.peer == detector.id
-            && (recall.seeds == self.tag.seeds || self.seeds.contains(from) || self.has_saved_sender(header))
-    }
-
-    fn has_saved_sender(&self, header: &Message) -> bool {
-        header.join.as_ref().is_some_and(|join| self.saved.seeds_of(&join.name).is_some())
     }
 
     /// Tells a watcher about newcomers until it has missed a few of its requests.
@@ -227,7 +199,8 @@ impl Topology {
     ) {
         // The request has come back to us, which is how a daemon finds out that it is one of its own seeds.
         if detector.is_own(header) {
-            if self.seeds.contains(from.address) {
+            // The source port of a TCP connection is not that of the daemon.
+            if from.transport == Transport::Udp {
                 self.seeds.own_address = Some(from.address);
             }
             return;
@@ -236,11 +209,17 @@ impl Topology {
         let living = self.living(detector);
         let differs = Group::of(living.iter().copied()) != request.digest;
         let listed = if differs { &living } else { &BTreeSet::new() };
+        let has_instance = self.has_instance(request.service, header.sender);
         // Each newcomer gets a different order, so that it isn't always the same members that get lost with the last
         // datagrams.
         for members in paginate(detector, around(listed, header.sender)) {
             let topology = request.reply_topology.clone();
-            let page = Members { topology: topology.clone(), source: Some(self.name.clone()), members };
+            let page = Members {
+                topology: topology.clone(),
+                source: Some(self.name.clone()),
+                members,
+                has_instance,
+            };
             detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
         }
 
@@ -267,28 +246,42 @@ impl Topology {
             return;
         };
 
-        let is_from_seed = self.seeds.contains(from) || self.options.seeds_id.is_none();
-        // A watcher that has moved to another cluster may still get news from its old seed.
-        let is_known = detector.peers.get(header.sender).is_some() || self.has_saved_sender(header);
-        if !self.options.learns || !(is_from_seed || is_known) {
+        if !self.options.learns {
             return;
         }
-
         self.has_list = true;
+
         // Only the reply to a request postpones the next one. Otherwise, steady news would let a watcher's lease expire.
-        if is_from_seed && self.misses > 0 {
+        let sync_at = now + self.interval(SYNC_INTERVAL_MIN);
+        if self.misses > 0 && self.ends_search(detector, from) {
             self.seeds.last = Some((from, header.sender));
             self.seeds.stranger = None;
             self.misses = 0;
             self.silent_since = None;
-            self.round_at = now + self.interval(SYNC_INTERVAL_MIN);
+            self.round_at = sync_at;
         }
 
+        let current_until = Some(sync_at + JOIN_TIME);
+        if page.has_instance {
+            self.unreached_instance = current_until;
+        }
         for (name, address) in &page.members {
             let Ok(name) = name.parse() else { continue };
             let address = as_seen_from(*address, from);
             self.add_candidate(detector, &name, address, Origin::Hearsay(source), now);
+
+            if self.candidates.contains_key(&NodeId::of(&name)) && self.seeds.counts(detector, address) {
+                self.unreached_members = current_until;
+            }
         }
+    }
+
+    /// Whether a reply from this address is the one that a round was waiting for. A seed that doesn't
+    /// [count](Seeds::counts) is good enough once it has led us to a member that does.
+    fn ends_search(&self, detector: &Detector, from: SocketAddr) -> bool {
+        !self.options.has_seeds
+            || (self.seeds.contains(from)
+                && (self.seeds.counts(detector, from) || self.reaches_member(detector)))
     }
 
     /// Lets the detector probe a node, unless it is a living member that lists the local node already.
@@ -307,11 +300,11 @@ impl Topology {
             return;
         }
 
-        let is_complete = self.members.contains(&id)
+        let is_complete = self.members.contains_key(&id)
             && detector
                 .peers
                 .get(id)
-                .is_some_and(|peer| self.is_confirmed(detector, peer) && is_mutual(detector, peer));
+                .is_some_and(|peer| self.is_passed_on(detector, peer) && is_mutual(detector, peer));
         if id == detector.id
             || is_complete
             || !self.allows(name, address)
@@ -343,6 +336,13 @@ impl Topology {
         now: Instant,
     ) -> bool {
         let Some(peer) = detector.peers.get(id) else { return false };
+        let is_candidate = self.candidates.contains_key(&id) && self.exclusion(peer).is_none();
+        let is_member = self.members.contains_key(&id);
+        // This also saves that a member has left.
+        if self.options.has_seeds && peer.is_alive() && (is_candidate || is_member) {
+            self.saved.remember(peer, now);
+        }
+
         if !matches!(observation, Observation::Alive(node) if !node.has_left()) {
             // Our seed has gone. It may come back without its state, and then can't find us, so start asking again
             // right away.
@@ -352,20 +352,17 @@ impl Topology {
             return false;
         }
 
-        let is_candidate = self.candidates.contains_key(&id)
-            && !matches!(self.standing(detector, peer), Standing::Excluded(_));
-        if is_candidate {
-            // Whatever seeds it had before, it belongs here with its current ones.
-            self.saved.forget(&peer.name);
-            self.remember(peer, now);
-        }
-
-        let is_passed_on = is_candidate || (self.members.contains(&id) && self.is_confirmed(detector, peer));
+        let is_passed_on = is_candidate || (is_member && self.is_passed_on(detector, peer));
         if is_passed_on && let Some(address) = peer.route.address() {
             let members = vec![(peer.name.to_string(), address)];
             for (watcher, (topology, _)) in &self.watchers {
                 let source = Some(self.name.clone());
-                let page = Members { topology: topology.clone(), source, members: members.clone() };
+                let page = Members {
+                    topology: topology.clone(),
+                    source,
+                    members: members.clone(),
+                    has_instance: false,
+                };
                 detector.send(vec![*watcher], Body::Members(page));
             }
         }
@@ -374,8 +371,10 @@ impl Topology {
 
     /// Asks the seeds for their members. If they don't answer, it widens the search.
     pub(super) fn run_round(&mut self, detector: &mut Detector, now: Instant) {
+        let is_retry = self.misses > 0;
         let is_searching = self.misses >= MISSES_BEFORE_SEARCH;
-        self.round_at = now + (RETRY_FIRST * (1 << self.misses.min(16))).min(self.interval(JOIN_TIME));
+        let is_alone = !self.reaches_member(detector);
+        self.round_at = now + self.retry_time(is_alone);
         self.misses = self.misses.saturating_add(1);
         self.rounds = self.rounds.wrapping_add(1);
         self.silent_since.get_or_insert(now);
@@ -385,24 +384,33 @@ impl Topology {
         if let Some((address, topology)) = self.heard.take() {
             send_request(detector, vec![Endpoint::udp(address)], self.request(detector, &topology));
         }
-        if self.options.seeds_id.is_none() {
+        if !self.options.has_seeds {
             return;
         }
 
         let request = self.request(detector, &self.name);
-        send_request(
-            detector,
-            self.seeds.destinations(detector.options.port, self.rounds, is_searching),
-            request.clone(),
-        );
-
-        let living = Vec::from_iter(self.living(detector));
-        // Fall back on the saved peers, unless we are a seed ourselves, in which case the others can always find us.
-        if is_searching && !self.seeds.includes_local() {
-            self.saved.ask(detector, &living, &request, self.rounds);
+        let mut to = self.seeds.destinations(detector.options.port, self.rounds, is_retry);
+        if is_searching {
+            to.extend(self.seeds.search(detector.options.port, self.rounds));
         }
-        if detector.is_watcher && !self.strays.is_empty() {
-            self.ask_about_strays(detector, &living, &request);
+        send_request(detector, Vec::from_iter(to), request.clone());
+
+        let living = self.living(detector);
+        // A seed that has members doesn't depend on the others, because they can always find it.
+        let is_stranded = is_searching && (is_alone || !self.seeds.includes_local(detector));
+        let (present, missing): (Vec<_>, Vec<_>) =
+            self.saved.addresses(is_stranded).partition(|(id, _)| living.contains(id));
+
+        // Each daemon starts at its own place, so that together they get through a long list sooner.
+        let turn = self.rounds.wrapping_add(usize::try_from(detector.id.0 >> 48).unwrap_or_default());
+        let mut peers = take_turn(&missing, if is_stranded { SAVED_PER_ROUND } else { 1 }, turn);
+        if is_searching {
+            // A member stands in for the seeds, and tells us about newcomers.
+            peers.extend(take_turn(&present, 1, turn));
+        }
+        for (id, address) in peers {
+            let request = MembersRequest { saved_peer: Some(*id), ..request.clone() };
+            send_request(detector, detector.endpoints_at(*address).collect(), request);
         }
 
         // A member that has lost its state, or was switched off when we joined, may have no other way to find us.
@@ -416,42 +424,37 @@ impl Topology {
         }
     }
 
-    /// Finds out whether a watcher's strays are still in the cluster. A node can tell from whether they list it, but
-    /// nobody lists a watcher. So it asks a confirmed member for its list, and also the strays themselves, which answer
-    /// if the watcher is one of their new seeds.
-    fn ask_about_strays(&self, detector: &mut Detector, living: &[NodeId], request: &MembersRequest) {
-        let strays = Vec::from_iter(self.strays.keys().copied());
-        let member = take_turn(living, 1, self.rounds);
-        for id in member.into_iter().chain(take_turn(&strays, SAVED_PER_ROUND, self.rounds)) {
-            let Some(peer) = detector.peers.get(*id) else { continue };
-            // Send a stray our hash of the seeds. If we sent its own, it would answer even from another cluster.
-            let seeds =
-                if self.strays.contains_key(id) { Some(self.tag.seeds) } else { peer.seeds(self.tag) };
-            if let (Some(address), Some(seeds)) = (peer.route.address(), seeds) {
-                recall(detector, *id, address, seeds, request);
-            }
-        }
+    /// Returns how long a round waits for an answer.
+    ///
+    /// The backoff only grows once every seed has been tried. While the daemon `is_alone`, its limit is for a whole
+    /// pass too, so dead entries never hold up a join.
+    fn retry_time(&self, is_alone: bool) -> Duration {
+        let rounds_per_pass = self.seeds.rounds_per_pass();
+        let passes = self.misses / rounds_per_pass;
+        let limit = self.interval(JOIN_TIME) / if is_alone { rounds_per_pass } else { 1 };
+        (RETRY_FIRST * (1 << passes.min(16))).min(limit).max(RETRY_FIRST)
     }
 
     /// Returns a request for the members of another daemon's `topology`.
     fn request(&self, detector: &Detector, topology: &str) -> MembersRequest {
         let living = self.living(detector);
-        // A watcher may watch several clusters with one topology, and must not merge them.
-        let count = if detector.is_watcher { 0 } else { living.len() };
+        // Without seeds, a watcher may hear several clusters in one topology, and must not merge them.
+        let count = if detector.is_watcher && !self.options.has_seeds { 0 } else { living.len() };
         MembersRequest {
             topology: topology.to_owned(),
             reply_topology: self.name.clone(),
             digest: Group::of(living.into_iter()),
             count: u32::try_from(count).unwrap_or(u32::MAX),
-            recall: None,
+            saved_peer: None,
+            service: detector.service(),
         }
     }
 
     /// Returns the nodes that are passed on to other daemons, including the local one.
     fn living(&self, detector: &Detector) -> BTreeSet<NodeId> {
         let is_living =
-            |id: &&NodeId| detector.peers.get(**id).is_some_and(|peer| self.is_confirmed(detector, peer));
-        let mut living = BTreeSet::from_iter(self.members.iter().filter(is_living).copied());
+            |id: &&NodeId| detector.peers.get(**id).is_some_and(|peer| self.is_passed_on(detector, peer));
+        let mut living = BTreeSet::from_iter(self.members.keys().filter(is_living).copied());
         living.extend(self.candidates.iter().filter(|(_, it)| it.has_joined).map(|(id, _)| *id));
         if !detector.is_watcher {
             living.insert(detector.id);
@@ -459,66 +462,50 @@ impl Topology {
         living
     }
 
-    fn is_confirmed(&self, detector: &Detector, peer: &Peer) -> bool {
-        peer.is_alive() && !peer.has_left && self.standing(detector, peer) == Standing::Confirmed
+    fn is_passed_on(&self, detector: &Detector, peer: &Peer) -> bool {
+        // With multicast or a list, only the two strategies know whether we belong together.
+        let belongs = self.options.has_seeds || is_mutual(detector, peer);
+        peer.is_alive() && !peer.has_left && belongs && self.exclusion(peer).is_none()
     }
 
-    fn standing(&self, detector: &Detector, peer: &Peer) -> Standing {
-        // With multicast or a list, the strategy decides who belongs, and the topology names may differ.
-        if self.options.seeds_id.is_none() {
-            return if is_mutual(detector, peer) { Standing::Confirmed } else { Standing::Inherited };
-        }
-
-        let is_allowed = peer.route.address().is_none_or(|address| self.allows(&peer.name, address));
-        let lists_us = !detector.is_watcher && is_mutual(detector, peer);
-        let saved = self.saved.seeds_of(peer.name.as_str());
-        match peer.seeds(self.tag) {
-            None => Standing::Excluded("the node has no topology with this name"),
-            Some(_) if !is_allowed => Standing::Excluded("the option `allow` excludes the node"),
-            Some(seeds) if seeds == self.tag.seeds || saved == Some(seeds) => Standing::Confirmed,
-            Some(_) if !lists_us => Standing::Stray,
-            // The peer has reloaded its config file with other seeds, and has kept its members.
-            Some(_) if saved.is_some() => Standing::Confirmed,
-            Some(_) if self.has_replaced_seeds => Standing::Inherited,
-            Some(_) => Standing::Stray,
+    /// Returns why a peer can't be a member of a topology with seeds.
+    fn exclusion(&self, peer: &Peer) -> Option<&'static str> {
+        if !self.options.has_seeds {
+            None
+        } else if !peer.has_topology(self.tag) {
+            Some("the node has no topology with this name")
+        } else if peer.route.address().is_some_and(|address| !self.allows(&peer.name, address)) {
+            Some("the option `allow` excludes the node")
+        } else {
+            None
         }
     }
 
-    /// Returns the members that still answer, but have stopped belonging to the cluster.
-    pub(super) fn take_moved_members(&mut self, detector: &Detector, now: Instant) -> Vec<SeedEvent> {
-        if self.options.seeds_id.is_none() || now < self.scan_at {
+    /// Returns the members that still answer, but can't be members any more.
+    pub(super) fn take_excluded_members(&mut self, detector: &Detector, now: Instant) -> Vec<SeedEvent> {
+        if now < self.scan_at {
             return Vec::new();
         }
         self.scan_at = now + SCAN_INTERVAL;
 
-        // If all members have new seeds, the watcher is probably just the last to get them, so it keeps the members.
-        let is_informed =
-            !detector.is_watcher || (!self.strays.is_empty() && !self.living(detector).is_empty());
-        let previous = std::mem::take(&mut self.strays);
-        let mut moved = Vec::new();
-        for id in &self.members {
-            let Some(peer) = detector.peers.get(*id).filter(|peer| peer.is_alive()) else { continue };
-            match (self.standing(detector, peer), previous.get(id)) {
-                (Standing::Confirmed | Standing::Inherited, _) => {}
-                (Standing::Excluded(reason), _) => {
-                    moved.push(SeedEvent::Moved(peer.name.clone(), reason.into()));
-                }
-                (Standing::Stray, Some(due)) if *due <= now && is_informed => {
-                    let reason = "the node's seeds or ours have changed to another cluster".into();
-                    moved.push(SeedEvent::Moved(peer.name.clone(), reason));
-                }
-                (Standing::Stray, Some(due)) if is_informed => {
-                    self.strays.insert(*id, *due);
-                    // By now, the seed has noticed the change too, so its list is up to date.
-                    self.round_at = now;
-                }
-                // The grace period starts now, or starts over while a watcher has nobody to ask.
-                (Standing::Stray, _) => {
-                    self.strays.insert(*id, now + STRAY_TIME);
-                }
-            }
-        }
-        moved
+        let excluded =
+            |peer: &Peer| Some(SeedEvent::Excluded(peer.name.clone(), self.exclusion(peer)?.into()));
+        self.answering_members(detector).filter_map(excluded).collect()
+    }
+
+    fn answering_members<'a>(&self, detector: &'a Detector) -> impl Iterator<Item = &'a Peer> {
+        self.members.keys().filter_map(|id| detector.peers.get(*id)).filter(|peer| peer.is_alive())
+    }
+
+    /// Whether a member answers that [counts](Seeds::counts) as contact with the cluster.
+    fn reaches_member(&self, detector: &Detector) -> bool {
+        let mut addresses = self.answering_members(detector).filter_map(|peer| peer.route.address());
+        addresses.any(|address| self.seeds.counts(detector, address))
+    }
+
+    /// Whether an instance of a service is up, apart from the one that asks.
+    fn has_instance(&self, service: ServiceId, asking: NodeId) -> bool {
+        self.members.iter().any(|(id, serves)| *serves == Some(service) && *id != asking)
     }
 
     /// Removes and returns the candidates that have become members, haven't answered, or have waited too long to be
@@ -526,51 +513,75 @@ impl Topology {
     pub(super) fn take_ended_candidates(&mut self, detector: &Detector, now: Instant) -> Vec<NodeId> {
         let ended = self.candidates.extract_if(.., |id, candidate| {
             let awaits_membership = detector.peers.alive().contains(id)
-                && !self.members.contains(id)
+                && !self.members.contains_key(id)
                 && now < candidate.since + CANDIDATE_TIME;
             !detector.is_probing(*id) && !awaits_membership
         });
         ended.map(|(id, _)| id).collect()
     }
 
-    /// Returns the seeds' status if it has changed: `Ok` if a seed answers, or else why none does.
+    /// Returns the seeds' status if it has changed.
     ///
     /// It returns `None` while candidates are pending, because the first status tells the membership that its list is
     /// complete.
-    pub(super) fn take_status(&mut self, now: Instant) -> Option<Result<(), Reason>> {
-        if self.options.seeds_id.is_none() || !self.candidates.is_empty() {
+    pub(super) fn take_status(&mut self, detector: &Detector, now: Instant) -> Option<SeedStatus> {
+        if !self.options.has_seeds || !self.candidates.is_empty() {
             return None;
         }
 
-        let is_overdue = self.silent_since.is_some_and(|since| since + JOIN_TIME <= now);
-        let result = if self.silent_since.is_none()
-            || (self.seeds.includes_local() && (is_overdue || self.has_list))
-        {
-            Ok(())
-        } else if is_overdue {
-            Err(self.problem())
-        } else {
+        // Once we have reached what a list named, losing it again is the failure detector's business.
+        let reaches_member = self.reaches_member(detector);
+        self.unreached_members.take_if(|until| reaches_member || *until <= now);
+        let is_shut_out = self.unreached_members.is_some();
+        if self.unreached_instance.is_some_and(|until| {
+            until <= now || (!is_shut_out && self.has_instance(detector.service(), detector.id))
+        }) {
+            self.unreached_instance = None;
+        }
+
+        // A seed is its own answer if it has members to pass on, or if there is nobody else to ask.
+        let is_working_seed = self.seeds.includes_local(detector)
+            && (reaches_member || self.seeds.best_rank(detector) == Rank::Own);
+        let is_awaited = self.silent_since.is_some_and(|since| now < since + JOIN_TIME);
+        if is_awaited && !(is_working_seed && self.has_list) {
             return None;
+        }
+
+        let has_seed = self.silent_since.is_none() || is_working_seed;
+        let has_answer = has_seed || reaches_member;
+        let problem = if is_shut_out {
+            Some(shut_out())
+        } else {
+            (!has_seed).then(|| self.silence(detector, reaches_member))
+        };
+        let status = SeedStatus {
+            problem,
+            has_joined: has_answer && !is_shut_out,
+            awaits_peer: self.unreached_instance.is_some()
+                || (!has_answer && self.seeds.must_be_joined(detector)),
         };
 
         // The membership needs the status again when the first member arrives, which completes a watcher's list.
-        let status = Some((result.clone(), self.members.is_empty()));
-        if status == self.reported {
+        let reported = Some((status.clone(), self.members.is_empty()));
+        if reported == self.reported {
             return None;
         }
-        self.reported = status;
-        Some(result)
+        self.reported = reported;
+        Some(status)
     }
 
-    fn problem(&self) -> Reason {
+    /// Explains that no seed has sent its list.
+    fn silence(&self, detector: &Detector, reaches_member: bool) -> Reason {
         if let Some(seed) = self.seeds.stranger {
             return Reason::new(format!("the seed {seed} has no topology named {}", self.name))
                 .with_help("give the topology the same name on all daemons, or choose another seed");
         }
-        let message = if self.saved.is_empty() {
-            "no seed answers"
+        let message = if reaches_member {
+            "no seed answers, so the daemon relies on the members it knows, and new nodes can't join"
+        } else if self.seeds.includes_local(detector) {
+            "no other seed answers"
         } else {
-            "no seed answers, so the daemon relies on its saved peers, and new nodes can't join"
+            "no seed answers"
         };
         Reason::new(message).with_help(
             "start a seed, or list some running daemons as seeds; if a seed is running, compare `secret` and \
@@ -579,31 +590,25 @@ impl Topology {
     }
 
     pub(super) fn saved_peers(&mut self, detector: &Detector, now: Instant) -> Option<SavedPeers> {
-        let seeds = self.options.seeds_id.clone()?;
-        for peer in self.living(detector).into_iter().filter_map(|id| detector.peers.get(id)) {
-            self.remember(peer, now);
+        if !self.options.has_seeds {
+            return None;
         }
-        Some(self.saved.save(seeds, &self.members, now))
-    }
-
-    pub(super) fn restore(&mut self, saved: SavedPeers, now: Instant) -> bool {
-        if self.options.seeds_id.as_ref().is_some_and(|seeds| *seeds != saved.seeds) {
-            return false;
+        let living = self.living(detector);
+        for peer in living.iter().filter_map(|id| detector.peers.get(*id)).filter(|peer| peer.is_alive()) {
+            self.saved.remember(peer, now);
         }
-        self.saved.restore(saved, now);
-        true
-    }
-
-    fn remember(&mut self, peer: &Peer, now: Instant) {
-        if self.options.seeds_id.is_some() {
-            self.saved.remember(peer, self.tag, now);
-        }
+        Some(self.saved.save(&living, now))
     }
 
     /// Returns the time between two rounds, which grows with the cluster.
     fn interval(&self, least: Duration) -> Duration {
         least.max(INTERVAL_PER_MEMBER * u32::try_from(self.members.len()).unwrap_or(u32::MAX))
     }
+}
+
+fn shut_out() -> Reason {
+    Reason::new("a seed answers, but none of the members it lists can be reached")
+        .with_help("allow the failure detector's port between all machines, and not just to the seeds")
 }
 
 /// Whether a peer lists the local node, or has no reason to.

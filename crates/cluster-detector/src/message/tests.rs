@@ -43,7 +43,7 @@ fn the_largest_messages_fit_in_a_datagram() {
     let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
     let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
     let node = node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX));
-    let topologies = Some(vec![TopologyTag { name: u16::MAX, seeds: u32::MAX }; TAGS_MAX]);
+    let topologies = Some(vec![TopologyTag(u16::MAX); TAGS_MAX]);
     let description =
         Description { revision, observer: Some(id), topologies, ..Description::new(node, true) };
     let mut digest = Digest::default();
@@ -75,7 +75,7 @@ fn messages_have_the_bytes_of_the_last_release() {
     let (sender, id) = (NodeId::of(node.name()), NodeId::of(&"b@h".parse().unwrap()));
     let (number, revision, incarnation) = (PingNumber(9), Revision { run: 1, number: 2 }, Some(7));
     let description = Description { revision, observer: Some(id), ..Description::new(node.clone(), true) };
-    let topologies = Some(vec![TopologyTag::new("lan", "10.0.0.2")]);
+    let topologies = Some(vec![TopologyTag::of("lan")]);
     let tagged = Description { topologies, ..Description::new(node.clone(), false) };
     let frozen = Description { is_frozen: true, ..Description::new(node, false) };
     let mut digest = Digest::default();
@@ -95,10 +95,11 @@ fn messages_have_the_bytes_of_the_last_release() {
         reply_topology: "app".into(),
         digest: group,
         count: 2,
-        recall: Some(Recall { peer: id, seeds: 3 }),
+        saved_peer: Some(id),
+        service: ServiceId::of(Some("web")),
     };
     let members = vec![("b@h".to_owned(), from.address)];
-    let members = Members { topology: "app".into(), source: Some("lan".into()), members };
+    let members = Members { topology: "app".into(), source: Some("lan".into()), members, has_instance: true };
     let bodies = [
         ("ping", Body::Ping(ping)),
         ("ack", Body::Ack(ack.clone())),

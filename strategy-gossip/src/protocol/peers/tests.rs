@@ -205,19 +205,12 @@ fn libcluster_next_to_a_daemon_does_not_hide_its_attributes() {
     assert_eq!(script.alive("a@h", Some(0), ""), Err(Received::Late));
 }
 
-/// The incarnation is taken from the message. Only addresses that `allow` accepts are kept.
 #[test]
-fn unexpected_parts_of_a_record_are_removed() {
-    let allow = Some(vec!["10.0.0.0/8".to_owned()]);
-    let script = Script::with(&Config { allow, ..Config::default() });
-    let node = Node::try_new("a@10.0.0.1")
-        .unwrap()
-        .address("10.0.0.1:1")
-        .address("8.8.8.8:1")
-        .with_incarnation(9)
-        .attribute("zone", "eu");
+fn the_incarnation_is_taken_from_the_message_and_not_from_the_record() {
+    let script = Script::with(&Config::default());
+    let node = Node::try_new("a@10.0.0.1").unwrap().with_incarnation(9).attribute("zone", "eu");
     let node = script.peers.describe(&node, Some(2), HOST, Some(Sender::default()));
-    assert_eq!((node.incarnation(), node.addresses().collect()), (Some(2), vec!["10.0.0.1:1"]));
+    assert_eq!(node.incarnation(), Some(2));
     assert_eq!(node.attribute_map()["zone"], "eu");
 }
 

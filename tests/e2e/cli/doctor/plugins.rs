@@ -55,7 +55,7 @@ fn reports_errors_of_the_configuration_first() {
     "#]]);
     Setup::new(&CONFIG.replace("connect", "conect"), plugins.path()).diagnose().check(&expect![[r#"
         fail config [] DIR/host.toml:3: topologies.t.conect: unknown key
-          fix: did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
-        check failed: config: DIR/host.toml:3: topologies.t.conect: unknown key; to fix it: did you mean `connect`? possible: `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`.
+          fix: did you mean `connect`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
+        check failed: config: DIR/host.toml:3: topologies.t.conect: unknown key; to fix it: did you mean `connect`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`.
     "#]]);
 }

@@ -389,8 +389,8 @@ impl Site<'_> {
         let seeds = SEEDS.map(|machine| self.address(machine));
         let config = recipe::blocks(page, "toml").remove(0);
 
-        let line = config.lines().find(|line| line.contains("unicast = ")).expect("the guide lists seeds");
-        config.replace(line, &format!("config = {{ unicast = {seeds:?} }}"))
+        let line = config.lines().find(|line| line.starts_with("seeds = ")).expect("the guide lists seeds");
+        config.replace(line, &format!("seeds = {seeds:?}"))
     }
 
     /// Returns the command that runs a program on a machine, where it reads that machine's boot ID.

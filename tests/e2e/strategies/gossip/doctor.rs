@@ -119,8 +119,8 @@ fn reports_a_wrong_interface_address() {
     let interface = "multicast_if = \"127.0.0.1\"";
     with(interface, "multicast_if = \"192.0.2.9\"").check(&expect![[r#"
         fail multicast [lan] cannot use multicast on 192.0.2.9: Cannot assign requested address (os error 99)
-          fix: set multicast_if to the address of an interface that carries multicast, or list some seeds in unicast
-        check failed: multicast (lan): cannot use multicast on 192.0.2.9: Cannot assign requested address (os error 99); to fix it: set multicast_if to the address of an interface that carries multicast, or list some seeds in unicast.
+          fix: set multicast_if to the address of an interface that carries multicast, or use seeds instead of gossip
+        check failed: multicast (lan): cannot use multicast on 192.0.2.9: Cannot assign requested address (os error 99); to fix it: set multicast_if to the address of an interface that carries multicast, or use seeds instead of gossip.
     "#]]);
     with(interface, "if_addr = \"192.0.2.9\"").check(&expect![[r#"
         fail socket [lan] cannot bind 192.0.2.9:PORT: Cannot assign requested address (os error 99)

@@ -27,8 +27,8 @@ fn reports_that_a_firewall_blocks_multicast() {
         lab.filter(1, &format!("udp dport {GOSSIP_PORT} counter drop"));
         setup.diagnose().check(&expect![[r#"
             fail multicast [lan] multicast is blocked: no datagram to 233.252.1.32, 230.1.1.251 returns, not even to this machine
-              fix: allow UDP port 45892 to 233.252.1.32, 230.1.1.251 in the firewall of this machine ('nft list ruleset' shows it), set multicast_if to the address of an interface that carries multicast, or list some seeds in unicast
-            check failed: multicast (lan): multicast is blocked: no datagram to 233.252.1.32, 230.1.1.251 returns, not even to this machine; to fix it: allow UDP port 45892 to 233.252.1.32, 230.1.1.251 in the firewall of this machine ('nft list ruleset' shows it), set multicast_if to the address of an interface that carries multicast, or list some seeds in unicast.
+              fix: allow UDP port 45892 to 233.252.1.32, 230.1.1.251 in the firewall of this machine ('nft list ruleset' shows it), set multicast_if to the address of an interface that carries multicast, or use seeds instead of gossip
+            check failed: multicast (lan): multicast is blocked: no datagram to 233.252.1.32, 230.1.1.251 returns, not even to this machine; to fix it: allow UDP port 45892 to 233.252.1.32, 230.1.1.251 in the firewall of this machine ('nft list ruleset' shows it), set multicast_if to the address of an interface that carries multicast, or use seeds instead of gossip.
         "#]]);
         assert!(lab.dropped(1) > 0);
     });

@@ -1,0 +1,76 @@
+//! Notices two running daemons that use the same node name.
+//!
+//! The later incarnation is the member, and the earlier one changes nothing. That is right for a node that restarts,
+//! but if the earlier one keeps sending, a second machine has taken its name and its traffic, and somebody has to be
+//! told.
+
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::SocketAddr,
+    time::{Duration, Instant},
+};
+
+use cluster_core::NodeName;
+
+use crate::message::NodeId;
+
+/// How long an earlier incarnation may go on sending. Its last datagrams may be late, and a replacement may start
+/// a moment before it stops.
+const OVERLAP_MAX: Duration = Duration::from_secs(5);
+/// How long it has to be quiet to count as gone. A seed only hears from it every 10 s.
+const QUIET_TIME: Duration = Duration::from_secs(25);
+
+/// Two running daemons with the same node name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NameConflict {
+    /// The name.
+    pub name: NodeName,
+    /// The address of the daemon that we take for the member. `None` if that is the local daemon.
+    pub member: Option<SocketAddr>,
+    /// The other daemon's address.
+    pub other: SocketAddr,
+}
+
+/// Second daemons that use the name of a living peer, or of the local node.
+#[derive(Debug, Default)]
+pub(super) struct Namesakes(BTreeMap<NodeId, Namesake>);
+
+#[derive(Debug)]
+struct Namesake {
+    conflict: NameConflict,
+    first_heard: Instant,
+    last_heard: Instant,
+}
+
+impl Namesakes {
+    /// Records a message from a daemon whose name belongs to another one.
+    pub(super) fn record(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
+        let first_heard = self.0.get(&id).map_or(now, |known| known.first_heard);
+        self.0.insert(id, Namesake { conflict, first_heard, last_heard: now });
+    }
+
+    /// Returns the conflicts that have lasted too long to be a restart.
+    pub(super) fn conflicts(&self) -> impl Iterator<Item = &NameConflict> {
+        let lasting = self.0.values().filter(|it| it.last_heard >= it.first_heard + OVERLAP_MAX);
+        lasting.map(|namesake| &namesake.conflict)
+    }
+
+    /// Forgets the daemons that have gone quiet.
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.retain(|_, namesake| now < namesake.last_heard + QUIET_TIME);
+    }
+}
+
+impl fmt::Display for NameConflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { name, member, other } = self;
+        match member {
+            Some(member) => write!(
+                f,
+                "{name} runs at both {other} and {member}, and only the latter counts as the member"
+            ),
+            None => write!(f, "{name} runs both on this machine and at {other}"),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Mistakes that would go unnoticed if the daemon didn't report them.
+
+use test_support::write_file;
+
+use super::{CLUSTER, wait_status};
+use crate::harness::{
+    dns::ask,
+    host::{BASIC, Host, Launch, Plugins, outcome},
+    lab::{self, Lab},
+};
+
+const SECRET: &str = "secret = 'the secret of the tests'";
+const WEB: &str = "node = { service = 'web', port = 8080 }";
+
+fn start(lab: &Lab, machine: usize, plugins: &Plugins, lines: &[&str]) -> Host {
+    let config = format!("{CLUSTER}\nfailure_detector.timeout = '5s'\n{}", lines.join("\n"));
+    let (plugins, starter) = (plugins.path().into(), lab.starter(machine));
+    Host::start(Launch { config, plugins, starter, ..Launch::default() })
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_node_that_cannot_join_is_not_ready_and_says_so() {
+    lab::run(5, |lab| {
+        const SOURCE: &str =
+            "topologies.default = { strategy = 'file', config.path = '/run/list', seeds = true }";
+        const STRICT: &str = "ready.require_peer = true\ndns.listen = '127.0.0.1:8600'";
+        let plugins = Plugins::with(&[BASIC]);
+        write_file("/run/list".as_ref(), "web@10.77.0.1\nweb@10.77.0.3");
+        let _serving = start(lab, 1, &plugins, &[SECRET, WEB, SOURCE]);
+        let watcher = start(lab, 2, &plugins, &[SECRET, "seeds = ['10.77.0.1']"]);
+        watcher.wait_up(&["web@10.77.0.1"]);
+
+        lab.filter(1, "ip saddr 10.77.0.5 drop");
+        lab.filter(5, "ip saddr 10.77.0.1 drop");
+        let newcomers = [
+            // It has a wrong secret, and its source lists the node itself too.
+            (3, "secret = 'another secret, by mistake'", SOURCE, "no other seed answers"),
+            // Its only seed has a typo.
+            (4, SECRET, "seeds = ['10.77.0.101']", "no seed answers"),
+            // It reaches its seed, but a firewall blocks the member.
+            (5, SECRET, "seeds = ['10.77.0.2']", "none of the members"),
+        ]
+        .map(|(machine, secret, seeds, warning)| {
+            (machine, start(lab, machine, &plugins, &[secret, WEB, STRICT, seeds]), warning)
+        });
+
+        // Readiness only blames the seeds once the startup period is over, which is when a node could slip through.
+        for (machine, host, warning) in &newcomers {
+            wait_status(host, &[warning, "hasn't joined through its seeds"]);
+            assert_eq!(outcome(&host.cli("ready")).0, Some(1), "machine {machine}");
+            assert_eq!(lab.within(*machine, || ask(8600, "db")), "ServFail", "machine {machine}");
+        }
+
+        lab.filter(1, "");
+        lab.filter(5, "");
+        let (_, blocked, _) = &newcomers[2];
+        blocked.wait_for("readiness", || blocked.cli("ready").status.success().then_some(()));
+        blocked.wait_for("a definite answer", || {
+            (lab.within(5, || ask(8600, "db")) == "NXDomain").then_some(())
+        });
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn status_gives_both_addresses_when_a_second_machine_takes_a_name() {
+    lab::run(3, |lab| {
+        const SEEDS: &str = "seeds = ['10.77.0.1']";
+        const DB: &str = "node = { name = 'db@main', service = 'db', port = 5432 }";
+        let plugins = Plugins::with(&[]);
+        let seed = start(lab, 1, &plugins, &[SECRET, SEEDS, WEB]);
+        let _original = start(lab, 2, &plugins, &[SECRET, SEEDS, DB]);
+        seed.wait_up(&["web@10.77.0.1", "db@main"]);
+        wait_status(&seed, &["no warnings"]);
+
+        let _copy = start(lab, 3, &plugins, &[SECRET, SEEDS, DB]);
+        wait_status(&seed, &["same name", "db@main", "10.77.0.2:7950", "10.77.0.3:7950"]);
+    });
+}
