@@ -174,6 +174,14 @@ pub enum ConnectionState {
     Unknown,
 }
 
+impl ConnectionState {
+    /// Whether the connection leaves no doubt about the member: it is up, or the topology has no connector.
+    #[must_use]
+    pub fn is_certain(self) -> bool {
+        matches!(self, Self::Up | Self::None)
+    }
+}
+
 impl Member {
     /// Whether the member is up.
     #[must_use]

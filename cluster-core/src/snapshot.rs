@@ -44,6 +44,12 @@ impl Snapshot {
         self.members.values().filter(|member| member.is_up())
     }
 
+    /// Returns the local node, if the daemon has one.
+    #[must_use]
+    pub fn local(&self) -> Option<&Arc<Member>> {
+        self.members.values().find(|member| member.is_self)
+    }
+
     /// Returns the members that are up and not [`unconfirmed`](Self::unconfirmed).
     pub fn confirmed_up(&self) -> impl Iterator<Item = &Arc<Member>> {
         self.up().filter(|member| !self.unconfirmed.contains(&member.name))
@@ -74,7 +80,7 @@ impl Snapshot {
     /// the same basename, or if it's in a list together with the local node.
     #[must_use]
     pub fn serving_peers(&self) -> Vec<&Member> {
-        let Some(local) = self.members.values().find(|member| member.is_self) else { return Vec::new() };
+        let Some(local) = self.local() else { return Vec::new() };
         let lists_local =
             |name: &TopologyName| self.topologies.get(name).is_some_and(|status| status.includes_self);
         let is_peer = |member: &Member| match member.attributes.get(SERVICE_ATTRIBUTE) {

@@ -24,6 +24,11 @@ pub(crate) fn this_program() -> io::Result<PathBuf> {
     if IS_LINUX { Ok("/proc/self/exe".into()) } else { env::current_exe()?.canonicalize() }
 }
 
+/// Reads a variable from the environment of this process. A value that isn't UTF-8 counts as unset.
+pub(crate) fn variable(name: &str) -> Option<String> {
+    env::var(name).ok()
+}
+
 /// Hides this process's memory from the same user's other processes. macOS does that by default.
 pub(crate) fn protect_memory() -> io::Result<()> {
     #[cfg(target_os = "linux")]

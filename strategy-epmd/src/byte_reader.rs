@@ -24,9 +24,7 @@ impl<'a> ByteReader<'a> {
     }
 
     pub(crate) fn take(&mut self, length: usize) -> Result<&'a [u8], Truncated> {
-        let (taken, rest) = self.0.split_at_checked(length).ok_or(Truncated)?;
-        self.0 = rest;
-        Ok(taken)
+        self.0.split_off(..length).ok_or(Truncated)
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Truncated> {

@@ -7,6 +7,7 @@ mod dist;
 mod epmd;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod small_file;
 mod strategies;
 
 pub use connector::{DisconnectLive, Erlang, ErlangConfig};

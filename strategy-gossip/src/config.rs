@@ -25,8 +25,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Options of `gossip` and `authenticated_gossip`. Names and defaults are libcluster's unless noted, so you
 /// can copy a config.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(default, deny_unknown_fields)]
 pub struct Config {
     /// UDP port to send to and listen on. All nodes use the same one, even on one machine.
     pub port: NonZeroU16,

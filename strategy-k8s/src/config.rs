@@ -1,9 +1,6 @@
 //! Options of the `kubernetes` strategy.
 
-use std::{
-    net::IpAddr,
-    path::{Path, PathBuf},
-};
+use std::{net::IpAddr, path::PathBuf};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError,
@@ -23,8 +20,7 @@ const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 /// watches instead of polling, so changes arrive within milliseconds. `kubernetes_…`, `mode` and
 /// `polling_interval` are libcluster's options, and produce the same node names.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(deny_unknown_fields)]
 pub struct KubernetesConfig {
     /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to `[node].service` if
     /// that is set.
@@ -107,8 +103,7 @@ pub struct KubernetesConfig {
 
 /// Source of the addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "snake_case")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "snake_case")]
 pub enum LookupMode {
     /// Endpoints of Services.
     #[default]
@@ -121,8 +116,7 @@ pub enum LookupMode {
 
 /// Form of the host part of node names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "lowercase")]
 pub enum Mode {
     /// IP address.
     #[default]
@@ -135,8 +129,7 @@ pub enum Mode {
 
 /// Pods to include.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "lowercase")]
 pub enum Include {
     /// Pods that their Service publishes as ready.
     Ready,
@@ -148,8 +141,7 @@ pub enum Include {
 
 /// IP family of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "lowercase")]
 pub enum IpFamily {
     /// IPv4.
     Ipv4,
@@ -287,7 +279,7 @@ impl KubernetesConfig {
 
     /// Returns the path of a file of the service account.
     pub(crate) fn service_account(&self, file: &str) -> PathBuf {
-        Path::new(&self.kubernetes_service_account_path).join(file)
+        self.kubernetes_service_account_path.join(file)
     }
 }
 

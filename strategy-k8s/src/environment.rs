@@ -2,7 +2,7 @@
 
 use std::{env, net::IpAddr};
 
-use crate::config::{IpFamily, KubernetesConfig};
+use crate::config::IpFamily;
 
 /// Environment variables that the strategy uses.
 #[derive(Debug, Clone, Default)]
@@ -37,13 +37,5 @@ impl PodEnvironment {
             pod_name: set("POD_NAME").or_else(|| set("HOSTNAME")),
             pod_ip: set("POD_IP").and_then(|address| address.parse().ok()),
         }
-    }
-
-    pub(crate) fn pod_name(&self, config: &KubernetesConfig) -> Option<String> {
-        config.pod_name.clone().or_else(|| self.pod_name.clone())
-    }
-
-    pub(crate) fn pod_ip(&self, config: &KubernetesConfig) -> Option<IpAddr> {
-        config.pod_ip.or(self.pod_ip)
     }
 }

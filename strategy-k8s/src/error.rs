@@ -95,13 +95,7 @@ impl ApiError {
             _ => ErrorKind::Failed,
         };
         // The body may be a proxy's whole HTML page, so keep just the start.
-        let message: String = status
-            .message
-            .chars()
-            .map(|c| if c.is_control() { ' ' } else { c })
-            .take(MESSAGE_CHARS_MAX)
-            .collect();
-        Self { kind, verb, message: format!("{} ({})", message.trim(), status.code) }
+        Self { kind, verb, message: format!("{} ({})", one_line(&status.message).trim(), status.code) }
     }
 }
 
@@ -123,5 +117,10 @@ pub(crate) fn chain(err: &dyn Error) -> String {
         }
         cause = err.source();
     }
-    texts.join(": ").chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX).collect()
+    one_line(&texts.join(": "))
+}
+
+/// Makes a text from elsewhere fit for a message: it has no control characters, and a limited length.
+fn one_line(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MESSAGE_CHARS_MAX).collect()
 }

@@ -76,8 +76,8 @@ impl Strategy for Kubernetes {
         let own = OwnPod {
             node: ctx.local().name,
             namespace: client_config.namespace.clone(),
-            pod: environment.pod_name(&config),
-            address: environment.pod_ip(&config),
+            pod: config.pod_name.clone().or_else(|| environment.pod_name.clone()),
+            address: config.pod_ip.or(environment.pod_ip),
         };
         let table = PodTable::new(Policy::new(&config, &environment, own));
         let scopes = clients.iter().map(|client| Scope::of(client.namespace.as_deref()));

@@ -55,7 +55,7 @@ impl Policy {
 impl OwnPod {
     /// Returns the IP family of the local node. Erlang nodes connect only within one family.
     fn family(&self) -> Option<IpFamily> {
-        let named = self.node.as_ref().and_then(|node| IpFamily::of(node.as_str().split_once('@')?.1));
+        let named = self.node.as_ref().and_then(|node| IpFamily::of(node.host()));
         named.or_else(|| IpFamily::of(&self.address?.to_string()))
     }
 

@@ -170,7 +170,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     /// Follows one kind of object. Returns the error if this kind is refused or can't stand in for the
     /// preferred one, and `None` when it's time to start over with the preferred kind and a watch.
     async fn follow<O: Object>(&mut self) -> Option<ApiError> {
-        let mut polls = self.query.poll;
+        let mut polls = self.query.config.poll;
         // A fallback is temporary: at the deadline, we check whether the permission has been granted.
         let mut deadline = self.fallback.is_some().then(|| Instant::now() + PERMISSION_RETRY_INTERVAL);
         while deadline.is_none_or(|deadline| Instant::now() < deadline) {
@@ -195,14 +195,14 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                 }
                 Ok(objects) if self.is_suddenly_empty(&objects) => self.wait_before_retry().await,
                 // We have just recovered from a failure, so watching may work again too.
-                Ok(objects) if polls && !self.query.poll && self.retry.is_failing() => {
+                Ok(objects) if polls && !self.query.config.poll && self.retry.is_failing() => {
                     self.handle_list(objects);
                     return None;
                 }
                 Ok(objects) if polls => {
                     self.handle_list(objects);
                     tokio::select! {
-                        () = sleep(poll_delay(self.query.polling_interval)) => {}
+                        () = sleep(poll_delay(self.query.config.polling_interval.get())) => {}
                         () = until(deadline) => {}
                     }
                 }
@@ -271,7 +271,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         // second one.
         if self.fallback.is_none() {
             let why = reason::polling(error, O::KIND.resource(), self.namespace.as_deref());
-            let interval = self.query.polling_interval;
+            let interval = self.query.config.polling_interval.get();
             self.no_watch = Some(why.map_message(|why| format!("polling every {interval:?}, because {why}")));
         }
         self.retry.give_up_watching();
@@ -290,14 +290,14 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     }
 
     fn watcher_config<O: Object>(&self) -> watcher::Config {
-        let semantic =
-            if self.query.use_cached_resources { ListSemantic::Any } else { ListSemantic::MostRecent };
+        let is_cached = self.query.config.kubernetes_use_cached_resources;
+        let semantic = if is_cached { ListSemantic::Any } else { ListSemantic::MostRecent };
         let (label_selector, field_selector) = self.query.selectors(O::KIND);
         watcher::Config {
             label_selector,
             field_selector,
             // The API server does not paginate lists from its cache.
-            page_size: (!self.query.use_cached_resources).then_some(O::PAGE),
+            page_size: (!is_cached).then_some(O::PAGE),
             ..watcher::Config::default()
         }
         .timeout(WATCH_SECS)

@@ -14,7 +14,7 @@ use axum::{
         header::{AUTHORIZATION, HOST, HeaderName, ORIGIN},
     },
     middleware::Next,
-    response::{IntoResponse, Response},
+    response::Response,
 };
 
 use super::problem::{Problem, ProblemKind};
@@ -33,19 +33,19 @@ pub(super) async fn check_host_and_origin(
     State(guard): State<Guard>,
     request: Request,
     next: Next,
-) -> Response {
-    match guard.check_site(request.uri(), request.headers()) {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
-    }
+) -> Result<Response, Problem> {
+    guard.check_site(request.uri(), request.headers())?;
+    Ok(next.run(request).await)
 }
 
 /// Rejects requests that lack a valid token, and writes if the port is read-only.
-pub(super) async fn authorize(State(guard): State<Guard>, request: Request, next: Next) -> Response {
-    match guard.check_permission(request.method(), request.headers()) {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
-    }
+pub(super) async fn authorize(
+    State(guard): State<Guard>,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    guard.check_permission(request.method(), request.headers())?;
+    Ok(next.run(request).await)
 }
 
 impl Guard {

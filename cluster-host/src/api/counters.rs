@@ -1,14 +1,12 @@
 //! Counts API requests and subscribers.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicU64, Ordering},
 };
 
 use axum::http::StatusCode;
+use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The API's request and subscriber counters.
@@ -40,7 +38,8 @@ use tokio::sync::OwnedSemaphorePermit;
 /// ```
 #[derive(Debug, Default)]
 pub struct ApiCounters {
-    subscribers: Mutex<Subscribers>,
+    /// Revision of the last event that each subscriber received. The subscriber owns it, so it expires when that ends.
+    subscribers: Mutex<Vec<Weak<AtomicU64>>>,
     requests: [AtomicU64; Outcome::ALL.len()],
 }
 
@@ -65,18 +64,9 @@ pub enum Outcome {
     Failed,
 }
 
-#[derive(Debug, Default)]
-struct Subscribers {
-    /// Revision of the last event that each subscriber received.
-    revisions: BTreeMap<u64, Arc<AtomicU64>>,
-    next_id: u64,
-}
-
 /// Keeps a subscriber registered until dropped.
 #[derive(Debug)]
 pub(super) struct SubscriberGuard {
-    counters: Arc<ApiCounters>,
-    id: u64,
     revision: Arc<AtomicU64>,
     _permit: OwnedSemaphorePermit,
 }
@@ -85,13 +75,19 @@ impl ApiCounters {
     /// Returns the number of event subscribers.
     #[must_use]
     pub fn subscribers(&self) -> usize {
-        self.lock().revisions.len()
+        self.subscribers.lock().iter().filter_map(Weak::upgrade).count()
     }
 
     /// Returns how many events the slowest subscriber lags behind `revision`.
     #[must_use]
     pub fn lag_max(&self, revision: u64) -> u64 {
-        let slowest = self.lock().revisions.values().map(|sent| sent.load(Ordering::Relaxed)).min();
+        let slowest = self
+            .subscribers
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .map(|sent| sent.load(Ordering::Relaxed))
+            .min();
         slowest.map_or(0, |slowest| revision.saturating_sub(slowest))
     }
 
@@ -102,18 +98,12 @@ impl ApiCounters {
     }
 
     /// Registers a subscriber that has received all events up to `revision`.
-    pub(super) fn subscribe(
-        self: &Arc<Self>,
-        revision: u64,
-        permit: OwnedSemaphorePermit,
-    ) -> SubscriberGuard {
+    pub(super) fn subscribe(&self, revision: u64, permit: OwnedSemaphorePermit) -> SubscriberGuard {
         let revision = Arc::new(AtomicU64::new(revision));
-        let mut subscribers = self.lock();
-        let id = subscribers.next_id;
-        subscribers.next_id = id.wrapping_add(1);
-        subscribers.revisions.insert(id, Arc::clone(&revision));
-        drop(subscribers);
-        SubscriberGuard { counters: Arc::clone(self), id, revision, _permit: permit }
+        let mut subscribers = self.subscribers.lock();
+        subscribers.retain(|subscriber| subscriber.strong_count() > 0);
+        subscribers.push(Arc::downgrade(&revision));
+        SubscriberGuard { revision, _permit: permit }
     }
 
     pub(super) fn count(&self, status: StatusCode) {
@@ -128,10 +118,6 @@ impl ApiCounters {
             Outcome::Denied => denied,
             Outcome::Failed => failed,
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Subscribers> {
-        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -164,11 +150,5 @@ impl SubscriberGuard {
     /// Records that the subscriber has received all events up to `revision`.
     pub(super) fn sent(&self, revision: u64) {
         self.revision.store(revision, Ordering::Relaxed);
-    }
-}
-
-impl Drop for SubscriberGuard {
-    fn drop(&mut self) {
-        self.counters.lock().revisions.remove(&self.id);
     }
 }

@@ -85,7 +85,7 @@ async fn healthz(State(backend): State<Arc<dyn Backend>>) -> Result<Response, Pr
 
 async fn ready(State(backend): State<Arc<dyn Backend>>) -> Result<Response, Problem> {
     check_controller(&*backend, CONTROLLER_RESPONSE_MAX).await?;
-    let ready = backend.ready().map_err(|error| Problem::of(ProblemKind::NotReady, error.to_string()))?;
+    let ready = backend.ready().map_err(|error| Problem::of(ProblemKind::NotReady, error))?;
     Ok(respond(TEXT, format!("{ready}\n")))
 }
 
@@ -94,20 +94,19 @@ async fn exposition(State(backend): State<Arc<dyn Backend>>) -> Result<Response,
     use super::metrics;
 
     let text = metrics::exposition(&*backend);
-    let text = text.map_err(|error| Problem::of(ProblemKind::InternalError, error.to_string()))?;
+    let text = text.map_err(|error| Problem::of(ProblemKind::InternalError, error))?;
     Ok(respond(metrics::CONTENT_TYPE, text))
 }
 
 async fn check_controller(backend: &dyn Backend, limit: Duration) -> Result<(), Problem> {
-    let unavailable = |detail: String| {
-        Problem::of(ProblemKind::Unavailable, detail).with_help("see the log of cluster-host")
-    };
+    let unavailable =
+        |detail: &str| Problem::of(ProblemKind::Unavailable, detail).with_help("see the log of cluster-host");
     match tokio::time::timeout(limit, backend.alive()).await {
         Ok(true) => Ok(()),
-        Ok(false) => Err(unavailable("cluster-host is stopping, or its controller has failed".to_owned())),
+        Ok(false) => Err(unavailable("cluster-host is stopping, or its controller has failed")),
         Err(_elapsed) => {
             let seconds = limit.as_secs();
-            Err(unavailable(format!("the controller of cluster-host does not respond within {seconds} s")))
+            Err(unavailable(&format!("the controller of cluster-host does not respond within {seconds} s")))
         }
     }
 }

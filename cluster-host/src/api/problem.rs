@@ -1,5 +1,7 @@
 //! API errors as `application/problem+json` (RFC 9457).
 
+use std::fmt::Display;
+
 use axum::{
     http::{
         HeaderValue, Method, StatusCode, Uri,
@@ -68,8 +70,8 @@ kinds! {
 }
 
 impl Problem {
-    pub(super) fn of(kind: ProblemKind, detail: impl Into<String>) -> Self {
-        Self { kind, detail: detail.into(), help: None }
+    pub(super) fn of(kind: ProblemKind, detail: impl Display) -> Self {
+        Self { kind, detail: detail.to_string(), help: None }
     }
 
     pub(super) fn with_help(self, help: &'static str) -> Self {
@@ -118,7 +120,7 @@ impl IntoResponse for Problem {
     }
 }
 
-pub(super) fn bad_request(detail: impl Into<String>) -> Problem {
+pub(super) fn bad_request(detail: impl Display) -> Problem {
     Problem::of(ProblemKind::BadRequest, detail)
 }
 

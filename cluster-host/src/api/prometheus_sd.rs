@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use cluster_client::{MemberFilter, Target};
 use cluster_core::{Member, MemberState, Snapshot, TopologyName};
 
-use crate::net::host_and_port;
+use crate::{net::host_and_port, text::prefixed};
 
 /// The label prefix. Prometheus drops `__meta_` labels after relabelling.
 const PREFIX: &str = "__meta_cluster_";
@@ -50,7 +50,7 @@ impl TargetsQuery {
     fn target(&self, member: &Member) -> Target {
         let address = match member.addresses.first() {
             Some(address) => address.as_str(),
-            None => member.name.as_str().split_once('@').map_or("", |(_, host)| host),
+            None => member.name.host(),
         };
         let mut labels: BTreeMap<_, _> = [
             ("node", member.name.to_string()),
@@ -81,7 +81,7 @@ fn label(key: &str) -> String {
 /// Returns `HOST:PORT`, falling back to the address's own port if `port` is `None`.
 fn with_port(address: &str, port: Option<u16>) -> String {
     let (host, own) = host_and_port(address);
-    let port = port.or(own).map(|port| format!(":{port}")).unwrap_or_default();
+    let port = prefixed(":", port.or(own));
     if host.contains(':') { format!("[{host}]{port}") } else { format!("{host}{port}") }
 }
 

@@ -29,7 +29,6 @@ pub(super) fn respond(content_type: &'static str, body: impl Into<Body>) -> Resp
 
 /// Creates a JSON response.
 pub(super) fn respond_json(value: &impl Serialize) -> Result<Response, Problem> {
-    let body = serde_json::to_vec(value)
-        .map_err(|error| Problem::of(ProblemKind::InternalError, error.to_string()))?;
+    let body = serde_json::to_vec(value).map_err(|error| Problem::of(ProblemKind::InternalError, error))?;
     Ok(respond(JSON, body))
 }

@@ -15,7 +15,7 @@ use axum::{
     routing::{MethodRouter, get, patch, post},
 };
 use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
-use cluster_core::{Cursor, NodeName, Scope, Snapshot, TopologyName};
+use cluster_core::{Cursor, NodeName, Scope, Snapshot};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -37,6 +37,7 @@ use crate::{
     controller::{ReloadError, UpdateError},
     endpoints,
     status::plugin_list,
+    text::joined,
 };
 
 /// The API description, which a test generates from the types.
@@ -57,6 +58,9 @@ pub(super) struct AppState {
     pub(super) shutdown: Shutdown,
     pub(super) keep_alive_interval: Duration,
 }
+
+/// The extractor through which a handler gets the [`AppState`].
+type SharedState = State<Arc<AppState>>;
 
 /// Returns the paths with their methods. A test compares them with the API description.
 pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
@@ -125,7 +129,7 @@ enum MembersFormat {
 }
 
 async fn members(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     Parameters(parameters): Parameters<Vec<(String, String)>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -137,7 +141,7 @@ async fn members(
             ("format", _) => {
                 return Err(bad_request(format!("format {value:?} is not valid; write json or text")));
             }
-            _ => filter.add(name, value).map_err(|error| bad_request(error.to_string()))?,
+            _ => filter.add(name, value).map_err(bad_request)?,
         }
     }
     let (cursor, mut snapshot) = state.backend.log().latest();
@@ -205,7 +209,7 @@ impl MembersFormat {
 }
 
 async fn explain(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     name: Result<Path<String>, PathRejection>,
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
@@ -214,32 +218,23 @@ async fn explain(
     respond_json(&explanation.ok_or_else(|| unknown_node(&name))?)
 }
 
-async fn status(
-    State(state): State<Arc<AppState>>,
-    _: Parameters<NoParameters>,
-) -> Result<Response, Problem> {
+async fn status(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     match super::status::status(&state.backend).await {
         Ok(status) => respond_json(&status),
-        Err(error) => Err(Problem::of(ProblemKind::InternalError, error.to_string())),
+        Err(error) => Err(Problem::of(ProblemKind::InternalError, error)),
     }
 }
 
-async fn daemon(
-    State(state): State<Arc<AppState>>,
-    _: Parameters<NoParameters>,
-) -> Result<Response, Problem> {
+async fn daemon(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     respond_json(&state.backend.daemon().await)
 }
 
-async fn secrets(
-    State(state): State<Arc<AppState>>,
-    _: Parameters<NoParameters>,
-) -> Result<Response, Problem> {
+async fn secrets(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     respond_json(&state.backend.secrets().await)
 }
 
 async fn forget(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     name: Result<Path<String>, PathRejection>,
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
@@ -253,15 +248,15 @@ async fn forget(
     } else if forgotten.reported_by.is_empty() {
         Err(unknown_node(&name))
     } else {
-        let topologies: Vec<_> = forgotten.reported_by.iter().map(TopologyName::as_str).collect();
-        let detail = format!("{name} cannot be removed: still reported by {}", topologies.join(", "));
+        let detail =
+            format!("{name} cannot be removed: still reported by {}", joined(&forgotten.reported_by, ", "));
         Err(Problem::of(ProblemKind::StillReported, detail)
             .with_help("stop its daemon, or remove it from the source of the strategy"))
     }
 }
 
 async fn update_node(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     _: Parameters<NoParameters>,
     body: Body,
 ) -> Result<Response, Problem> {
@@ -282,37 +277,31 @@ async fn update_node(
             UpdateError::Invalid(_) => ProblemKind::BadRequest,
             UpdateError::Stopping => ProblemKind::Stopping,
         };
-        Problem::of(kind, error.to_string())
+        Problem::of(kind, error)
     })?;
     respond_json(&updated)
 }
 
 fn node_name(name: Result<Path<String>, PathRejection>) -> Result<NodeName, Problem> {
     let Path(name) = name.map_err(|error| bad_request(error.body_text()))?;
-    name.parse().map_err(|error: cluster_core::NameError| bad_request(error.to_string()))
+    NodeName::try_new(&name).map_err(bad_request)
 }
 
 fn unknown_node(name: &NodeName) -> Problem {
     Problem::of(ProblemKind::UnknownNode, format!("node {name} is unknown"))
 }
 
-async fn plugins(
-    State(state): State<Arc<AppState>>,
-    _: Parameters<NoParameters>,
-) -> Result<Response, Problem> {
+async fn plugins(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     let (registry, uses) = state.backend.plugins().await;
     respond_json(&plugin_list(&registry, Some(&uses)))
 }
 
-async fn topologies(
-    State(state): State<Arc<AppState>>,
-    _: Parameters<NoParameters>,
-) -> Result<Response, Problem> {
+async fn topologies(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     let Cursor { epoch, revision } = state.backend.log().cursor();
     respond_json(&Topologies { epoch, revision, topologies: state.backend.topologies() })
 }
 
-async fn hooks(State(state): State<Arc<AppState>>, _: Parameters<NoParameters>) -> Result<Response, Problem> {
+async fn hooks(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     let Cursor { epoch, revision } = state.backend.log().cursor();
     respond_json(&Hooks { epoch, revision, hooks: state.backend.hooks() })
 }
@@ -325,7 +314,7 @@ struct ReloadQuery {
 }
 
 async fn reload(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     Parameters(ReloadQuery { dry_run }): Parameters<ReloadQuery>,
 ) -> Result<Response, Problem> {
     match state.backend.reload(dry_run).await {
@@ -338,13 +327,13 @@ async fn reload(
                 ReloadError::Stopping => ProblemKind::Stopping,
                 ReloadError::Check(_) => ProblemKind::InternalError,
             };
-            Err(Problem::of(kind, error.to_string()))
+            Err(Problem::of(kind, error))
         }
     }
 }
 
 async fn events(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     Parameters(parameters): Parameters<Vec<(String, String)>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -357,7 +346,7 @@ async fn events(
                 let invalid = |_| bad_request(format!("follow {value:?} is not valid; write true or false"));
                 follow = value.parse().map_err(invalid)?;
             }
-            _ => filter.add(name, value).map_err(|error| bad_request(error.to_string()))?,
+            _ => filter.add(name, value).map_err(bad_request)?,
         }
     }
     require_topologies(&log.latest().1, &filter)?;
@@ -367,7 +356,7 @@ async fn events(
         last_event.map_err(|_error| bad_request(format!("{LAST_EVENT_ID} is not a valid cursor")))?;
     let since = last_event.filter(|id| !id.is_empty()).or(since);
     let since = since.map(|text| Cursor::parse(text, log.epoch())).transpose();
-    let since = since.map_err(|error| bad_request(error.to_string()))?;
+    let since = since.map_err(bad_request)?;
     let permit = subscriber_permit(&state)?;
     let revision = since.map_or(u64::MAX, |since| since.revision).min(log.revision());
     let subscriber = state.backend.api_counters().subscribe(revision, permit);
@@ -394,7 +383,7 @@ struct EndpointsQuery {
 }
 
 async fn service_endpoints(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     service: Result<Path<String>, PathRejection>,
     Parameters(EndpointsQuery { tag, peers, follow }): Parameters<EndpointsQuery>,
 ) -> Result<Response, Problem> {
@@ -437,7 +426,7 @@ fn complete_list(state: &AppState) -> BoxFuture<'static, ()> {
 }
 
 async fn targets(
-    State(state): State<Arc<AppState>>,
+    state: SharedState,
     Parameters(parameters): Parameters<Vec<(String, String)>>,
 ) -> Result<Response, Problem> {
     let query = TargetsQuery::parse(&parameters).map_err(bad_request)?;

@@ -6,7 +6,7 @@
 use std::{
     convert::Infallible,
     io::Write as _,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -15,6 +15,7 @@ use axum::body::{Body, Bytes};
 use cluster_client::{EventMessage, Resync};
 use cluster_core::{Batch, Cursor, Delivery, Epoch, Event, EventLog, Snapshot, Start, Subscription};
 use futures_util::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 use super::{
@@ -194,7 +195,7 @@ impl Unsent {
 impl EventEncoder {
     /// Returns a chunk of events after the cursor, up to revision `last` at most, and advances the cursor.
     fn encode(&self, batch: &Batch<Event>, after: &mut Cursor, last: u64) -> Bytes {
-        let mut latest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = self.0.lock();
         latest.take_if(|encoded| encoded.after != *after || encoded.last > last);
         let encoded = latest.get_or_insert_with(|| {
             let mut end = *after;

@@ -17,7 +17,7 @@ use crate::{
     clock,
     controller::{NAME_CONFLICT_HELP, UNWATCHED_HELP},
     status::{by_service, plugin_list},
-    text::{count, few},
+    text::{count, few, prefixed},
 };
 
 /// The checks so far.
@@ -30,7 +30,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinErr
     let (_, snapshot) = backend.log().snapshot();
     let mut checks = Checks::default();
 
-    if let Some(node) = snapshot.members.values().find(|member| member.is_self) {
+    if let Some(node) = snapshot.local() {
         checks.add(check_local_node(node));
         let explanation = backend.explain(node.name.clone()).await;
         if let Some(obstacles) = explanation.and_then(|it| it.disconnect_obstacles) {
@@ -207,7 +207,7 @@ impl Checks {
 }
 
 fn check_local_node(node: &Member) -> Check {
-    if node.state == MemberState::Up {
+    if node.is_up() {
         return Check::pass("local node", format!("{} is up", node.name));
     }
     if node.reason_code() == Some(ReasonCode::Terminating) {
@@ -248,7 +248,7 @@ fn check_health(topology: &Topology) -> Check {
         return Check::warn("health", format!("the daemon reports {health}: {}", note.message()), fix);
     }
     if matches!(health, Health::Running | Health::Starting) {
-        let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let reason = prefixed(": ", reason);
         return Check::pass("health", format!("the daemon reports {health}{reason}"));
     }
     let details =

@@ -17,10 +17,14 @@ use serde::Serialize;
 
 use super::{
     Exit,
-    output::Colour,
+    output::{self, Colour},
     plugins::{self, DaemonArgs},
 };
-use crate::config::{self, Config, Diagnostic, LoadedConfig};
+use crate::{
+    config::{self, Config, Diagnostic, LoadedConfig},
+    platform,
+    text::{count, joined},
+};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -105,7 +109,7 @@ fn report(
     format: Format,
     out: &mut dyn Write,
 ) -> Result<ExitCode> {
-    let checked = config::check(path, &|name| std::env::var(name).ok(), registry);
+    let checked = config::check(path, &platform::variable, registry);
     match format {
         Format::Json => print_json(&checked, out)?,
         Format::Lines => print_text(&checked, &Diagnostic::to_string, out)?,
@@ -114,7 +118,7 @@ fn report(
             print_text(&checked, &|diagnostic| snippet::render(diagnostic, &text, colour) + "\n", out)?;
         }
     }
-    Ok(if checked.is_ok() { Exit::Success } else { Exit::Negative }.into())
+    Ok(Exit::success_if(checked.is_ok()).into())
 }
 
 fn print_json(checked: &Result<LoadedConfig, Vec<Diagnostic>>, out: &mut dyn Write) -> Result<()> {
@@ -125,8 +129,7 @@ fn print_json(checked: &Result<LoadedConfig, Vec<Diagnostic>>, out: &mut dyn Wri
         warnings: warnings.iter().map(DiagnosticJson::from).collect(),
         summary: checked.as_ref().ok().map(|loaded| Summary::of(&loaded.config)),
     };
-    serde_json::to_writer_pretty(&mut *out, &checked)?;
-    Ok(writeln!(out)?)
+    output::print_json(out, &checked)
 }
 
 fn print_text(
@@ -175,15 +178,11 @@ impl<'a> Summary<'a> {
 impl fmt::Display for Summary<'_> {
     /// Writes `2 topologies, strategies: gossip, kubernetes, connectors: tcp`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.topologies.len() {
-            1 => f.write_str("1 topology")?,
-            many => write!(f, "{many} topologies")?,
-        }
+        f.write_str(&count(self.topologies.len(), "topology"))?;
         let Self { strategies, connectors, hooks, .. } = self;
         for (what, names) in [("strategies", strategies), ("connectors", connectors), ("hooks", hooks)] {
-            let names: Vec<_> = names.iter().copied().collect();
             if !names.is_empty() {
-                write!(f, ", {what}: {}", names.join(", "))?;
+                write!(f, ", {what}: {}", joined(names, ", "))?;
             }
         }
         Ok(())

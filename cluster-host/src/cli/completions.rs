@@ -37,11 +37,12 @@ pub(super) fn run(args: &CompletionsArgs, mut command: Command, out: &mut dyn Wr
     // ways, and bash then fails to complete any options.
     let (wrong, right) = ("cluster__subcmd__host", "cluster__host");
     let name = command.get_name().to_owned();
-    match args.shell {
-        Shell::Bash => aot::generate(aot::Bash, &mut command, name, &mut script),
-        Shell::Zsh => aot::generate(aot::Zsh, &mut command, name, &mut script),
-        Shell::Fish => aot::generate(aot::Fish, &mut command, name, &mut script),
-    }
+    let shell = match args.shell {
+        Shell::Bash => aot::Shell::Bash,
+        Shell::Zsh => aot::Shell::Zsh,
+        Shell::Fish => aot::Shell::Fish,
+    };
+    aot::generate(shell, &mut command, name, &mut script);
     out.write_all(String::from_utf8(script)?.replace(wrong, right).as_bytes())?;
     Ok(Exit::Success.into())
 }

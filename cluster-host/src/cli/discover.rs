@@ -8,6 +8,7 @@ use anyhow::{Result, anyhow};
 use cluster_plugin::{DryRun, DryRunResult, Plugin, open_plugin};
 use cluster_sdk::{ConfigDuration, ExportKind, LocalNode, host::PluginError};
 use serde_json::{Map, Value};
+use tokio::runtime::Runtime;
 
 use super::{
     Exit,
@@ -15,7 +16,11 @@ use super::{
     plugins::DaemonArgs,
     print_error,
 };
-use crate::config::{self, CLUSTER_DEFAULT, IsolationConfig};
+use crate::{
+    clock,
+    config::{self, CLUSTER_DEFAULT, IsolationConfig},
+    platform,
+};
 
 const EXAMPLES: &str = "\
 The strategy announces nothing, and no node is connected. CONFIG has the same options as 'config' in a configuration file.
@@ -59,9 +64,7 @@ pub(super) struct DiscoverArgs {
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
     logging::init(LogFormat::default(), args.log_level.clone())?;
     let config = match &args.config {
-        Some(text) => {
-            config::inline(text, &|name| std::env::var(name).ok()).map_err(|reason| anyhow!(reason))?
-        }
+        Some(text) => config::inline(text, &platform::variable).map_err(|reason| anyhow!(reason))?,
         None => Value::Object(Map::new()),
     };
     let registry = args.daemon.registry(None)?;
@@ -73,31 +76,32 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
         }
     };
     let plugin = open_plugin(&registry, source, &IsolationConfig::ByPlugin, &config)?;
-    match dry_run(args, &*plugin, config) {
+    match dry_run(args, &*plugin, config, &clock::runtime()?) {
         Ok(result) => show(args, &result, out),
-        Err(error) => match error.downcast::<PluginError>() {
-            Ok(PluginError::Config(errors)) => {
-                for error in errors {
-                    print_error(&format!("config: {error}"));
-                }
-                Ok(Exit::Usage.into())
+        Err(PluginError::Config(errors)) => {
+            for error in errors {
+                print_error(&format!("config: {error}"));
             }
-            Ok(error) => Err(anyhow!(error).context(format!("starting {}", args.name))),
-            Err(error) => Err(error),
-        },
+            Ok(Exit::Usage.into())
+        }
+        Err(error) => Err(anyhow!(error).context(format!("starting {}", args.name))),
     }
 }
 
-fn dry_run(args: &DiscoverArgs, plugin: &dyn Plugin, config: Value) -> Result<DryRunResult> {
+fn dry_run(
+    args: &DiscoverArgs,
+    plugin: &dyn Plugin,
+    config: Value,
+    runtime: &Runtime,
+) -> Result<DryRunResult, PluginError> {
     // Starting a plugin process reports invalid options only as a single string, but `validate` returns every error.
     let local = LocalNode::default().with_cluster(args.cluster.clone());
     let errors = plugin.validate(ExportKind::Strategy, &args.name, &config, &local)?;
     if !errors.is_empty() {
-        return Err(PluginError::Config(errors).into());
+        return Err(PluginError::Config(errors));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let dry_run = DryRun::new(ExportKind::Strategy, &args.name, config, &args.name, local);
-    Ok(runtime.block_on(dry_run.run(plugin, args.timeout.get()))?)
+    runtime.block_on(dry_run.run(plugin, args.timeout.get()))
 }
 
 fn show(args: &DiscoverArgs, result: &DryRunResult, out: &mut dyn Write) -> Result<ExitCode> {

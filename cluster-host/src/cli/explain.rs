@@ -6,6 +6,7 @@ use std::{
     time::SystemTime,
 };
 
+use anyhow::anyhow;
 use clap::Args;
 use cluster_client::{Client, Topology, encode};
 use cluster_core::{
@@ -15,13 +16,14 @@ use cluster_core::{
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Colour, age, count, headline, missing_text, pairs, plain, until},
+    output::{Colour, age, cause, count, missing_text, pairs, plain, until},
     print_error,
 };
 use crate::{
     clock,
     controller::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP},
     host::HostHandle,
+    text::{joined, prefixed},
 };
 
 /// The maximum number of names that a hint suggests.
@@ -51,10 +53,7 @@ pub(super) struct ExplainArgs {
 
 pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client()?;
-    if let Err(error) = NodeName::check(&args.node) {
-        print_error(&format!("{error}{}", hint(&client, &args.node).await?));
-        return Ok(Exit::Usage);
-    }
+    check_name(&client, &args.node).await?;
     let response = match client.get(&format!("/v1/members/{}", encode(&args.node))).await {
         Err(error) if error.status() == Some(404) => {
             let mut around = Vec::new();
@@ -79,7 +78,6 @@ pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, 
             writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
         }
     }
-    out.flush()?;
     Ok(Exit::Success)
 }
 
@@ -129,11 +127,7 @@ pub(super) fn print_around(
             None => "no report yet".to_owned(),
         };
         let names = count(usize::try_from(topology.members).unwrap_or(usize::MAX), "member");
-        write!(out, "  {name}  {strategy}, {}; {last}; {names}", status.health)?;
-        match &status.reason {
-            Some(reason) => writeln!(out, ": {}", headline(reason.message()))?,
-            None => writeln!(out)?,
-        }
+        writeln!(out, "  {name}  {strategy}, {}; {last}; {names}{}", status.health, cause(status))?;
     }
     let host = node.rsplit('@').next().unwrap_or_default();
     let there = members.iter().filter(|member| member.name.host() == host);
@@ -149,6 +143,14 @@ pub(super) async fn hint(client: &Client, name: &str) -> Result<String, CommandE
     let members = client.members().await?.members;
     let nearest = nearest(name, members.iter().map(|member| member.name.as_str()));
     Ok(if nearest.is_empty() { String::new() } else { format!("; did you mean {}?", nearest.join(" or ")) })
+}
+
+/// Refuses an invalid node name as wrong usage, and suggests the members that it resembles.
+pub(super) async fn check_name(client: &Client, name: &str) -> Result<(), CommandError> {
+    match NodeName::check(name) {
+        Ok(()) => Ok(()),
+        Err(error) => Err(anyhow!("{error}{}", hint(client, name).await?).into()),
+    }
 }
 
 /// Returns the most similar names, best match first.
@@ -178,9 +180,8 @@ pub(super) fn print(
     for Topology { name, status, .. } in topologies {
         if status.health != Health::Running && known.reported_by.iter().any(|report| report.topology == *name)
         {
-            let reason = status.reason.as_ref().map(|reason| format!(": {}", headline(reason.message())));
-            let (health, long, reason) = (status.health, age(status.since, now), reason.unwrap_or_default());
-            writeln!(out, "Its topology {name} has been {health} for {long}{}", plain(&reason))?;
+            let long = age(status.since, now);
+            writeln!(out, "Its topology {name} has been {} for {long}{}", status.health, cause(status))?;
         }
     }
     if let Some(member) = &known.member {
@@ -224,8 +225,7 @@ pub(super) fn print(
 
 fn print_failure_detector(out: &mut dyn Write, known: &Explanation, now: SystemTime) -> io::Result<()> {
     let Some(liveness) = known.failure_detector else { return Ok(()) };
-    let address = known.failure_detector_address.map(|address| format!(" at {address}"));
-    writeln!(out, "\nfailure detector\n  {liveness}{}", address.unwrap_or_default())?;
+    writeln!(out, "\nfailure detector\n  {liveness}{}", prefixed(" at ", known.failure_detector_address))?;
     if known.answers_only_by_tcp {
         writeln!(out, "    it answers only by TCP: {ONLY_TCP_HELP}")?;
     }
@@ -262,7 +262,7 @@ fn summary(known: &Explanation, now: SystemTime) -> String {
         _ => (String::new(), next_attempt(&known.connections, now)),
     };
     let failure = if member.is_up() { None } else { known.connections.iter().find_map(last_failure) };
-    let reason = member.reason.as_ref().or(failure).map(|reason| format!(": {reason}")).unwrap_or_default();
+    let reason = prefixed(": ", member.reason.as_ref().or(failure));
     format!("{}{this} has been {} for {long}{never}{source}{reason}{next}.", known.name, member.state)
 }
 
@@ -322,8 +322,8 @@ fn print_report(out: &mut dyn Write, report: &ReportDetails, now: SystemTime) ->
     )?;
     let node = &report.node;
     let details = [
-        node.addresses().collect::<Vec<_>>().join(" "),
-        node.incarnation().map(|number| format!("incarnation {number}")).unwrap_or_default(),
+        joined(node.addresses(), " "),
+        prefixed("incarnation ", node.incarnation()),
         pairs(node.attribute_map()),
     ];
     let details: Vec<String> = details.into_iter().filter(|text| !text.is_empty()).collect();

@@ -4,9 +4,13 @@ use std::io::{self, Write};
 
 use clap::Args;
 use cluster_client::{Forgotten, encode};
-use cluster_core::{NodeName, TopologyName};
 
-use super::{ApiArgs, CommandError, Exit, explain::hint, print_error, show};
+use super::{
+    ApiArgs, CommandError, Exit,
+    explain::{check_name, hint},
+    print_error, show,
+};
+use crate::text::joined;
 
 const EXAMPLES: &str = "\
 Use this command for a machine that you have retired, as soon as it is down. One call is enough for all daemons
@@ -33,10 +37,7 @@ pub(super) struct ForgetArgs {
 
 pub(super) async fn run(args: ForgetArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client()?;
-    if let Err(error) = NodeName::check(&args.node) {
-        print_error(&format!("{error}{}", hint(&client, &args.node).await?));
-        return Ok(Exit::Usage);
-    }
+    check_name(&client, &args.node).await?;
     let response = match client.post(&format!("/v1/members/{}/forget", encode(&args.node))).await {
         Err(error) if error.status() == Some(404) => {
             print_error(&format!("{error}{}", hint(&client, &args.node).await?));
@@ -54,12 +55,11 @@ pub(super) async fn run(args: ForgetArgs, out: &mut dyn Write) -> Result<Exit, C
 /// Prints the topologies that removed the node, and those that still report it.
 pub(super) fn print(out: &mut dyn Write, forgotten: &Forgotten) -> io::Result<()> {
     let name = &forgotten.name;
-    let list = |names: &[TopologyName]| names.iter().map(TopologyName::as_str).collect::<Vec<_>>().join(", ");
     if !forgotten.removed_from.is_empty() {
-        writeln!(out, "{name} was removed from {}", list(&forgotten.removed_from))?;
+        writeln!(out, "{name} was removed from {}", joined(&forgotten.removed_from, ", "))?;
     }
     if !forgotten.reported_by.is_empty() {
-        writeln!(out, "{name} stays a member: still reported by {}", list(&forgotten.reported_by))?;
+        writeln!(out, "{name} stays a member: still reported by {}", joined(&forgotten.reported_by, ", "))?;
     }
     Ok(())
 }

@@ -9,7 +9,6 @@ use std::{
     env,
     ffi::OsString,
     fs::{DirBuilder, File, TryLockError},
-    future::pending,
     os::unix::{
         fs::DirBuilderExt as _,
         process::{CommandExt as _, parent_id},
@@ -31,7 +30,7 @@ use tokio::{
 };
 
 use super::{ApiArgs, CommandError, Exit, print_error};
-use crate::clock;
+use crate::{clock, text::joined};
 
 /// How often to poll the member list.
 const POLL_INTERVAL: Duration = Duration::from_millis(150);
@@ -151,19 +150,13 @@ impl Formation {
         // As PID 1 in a container, we would ignore these signals unless we install handlers.
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
-        let limit = self.args.timeout.map(ConfigDuration::get);
-        let expiry = async {
-            match limit {
-                Some(limit) => sleep(limit).await,
-                None => pending().await,
-            }
-        };
+        let limit = self.args.timeout.map_or(Duration::MAX, ConfigDuration::get);
 
         let cause = tokio::select! {
             biased;
             _ = terminate.recv() => "received SIGTERM",
             _ = interrupt.recv() => "received SIGINT",
-            () = expiry => "timed out",
+            () = sleep(limit) => "timed out",
             kind = self.decide() => return Err(self.exec(kind?).into()),
         };
 
@@ -292,7 +285,7 @@ impl Formation {
         let Record { address, peers, .. } = &self.record;
         let first = peers.first().unwrap_or(address);
         let entry = |address: &String| expand(&self.args.format, address);
-        let peers = Vec::from_iter(peers.iter().map(entry)).join(",");
+        let peers = joined(peers.iter().map(entry), ",");
         print_error(&format!("starting with CLUSTER_START={kind} CLUSTER_PEERS={peers}"));
 
         let mut words = self.args.command.iter();

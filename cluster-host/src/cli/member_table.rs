@@ -10,6 +10,7 @@ use std::{
 use cluster_core::{ConnectionState, Member, MemberTopology, NodeName};
 
 use super::output::{Cell, Colour, Table, age, plain, removal};
+use crate::text::joined;
 
 const TITLES: [&str; 6] = ["NAME", "STATE", "SINCE", "TOPOLOGIES", "ADDRESSES", "REASON"];
 
@@ -56,7 +57,7 @@ fn topologies(topologies: &[MemberTopology]) -> String {
         ConnectionState::None => topology.name.to_string(),
         connection => format!("{}={connection}", topology.name),
     });
-    shown.collect::<Vec<_>>().join(" ")
+    joined(shown, " ")
 }
 
 /// Returns the member's own reason, falling back to its topologies' reasons.
@@ -69,5 +70,5 @@ fn reason(member: &Member, now: SystemTime) -> String {
         let reason = topology.reason.as_ref()?;
         Some(format!("{}: {reason}{}", topology.name, removal(topology.removed_at, now)))
     });
-    of_topologies.collect::<Vec<_>>().join("; ")
+    joined(of_topologies, "; ")
 }

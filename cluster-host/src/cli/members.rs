@@ -10,7 +10,7 @@ use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
     member_table,
-    output::{Colour, few, headline, plain},
+    output::{Colour, cause, few, plain},
     print_error, show,
 };
 use crate::{
@@ -85,8 +85,7 @@ fn warn_about_unanswered(topologies: &[Topology]) {
     // Gossip finds its nodes right away, but only counts as answered after a full interval.
     let has_found_nodes = |it: &Topology| it.members > 0 && it.status.health == Health::Running;
     for topology in topologies.iter().filter(|it| !it.status.answered && !has_found_nodes(it)) {
-        let reason = topology.status.reason.as_ref().map(|it| format!(": {}", headline(it.message())));
-        let (name, reason) = (&topology.name, reason.unwrap_or_default());
+        let (name, reason) = (&topology.name, cause(&topology.status));
         print_error(&format!(
             "warning: members may be missing, because topology {name} has not answered yet{reason}"
         ));

@@ -44,6 +44,7 @@ use cluster_sdk::abi::PluginEntry;
 
 use crate::{
     cli::logging::{LogFormat, LogLevel},
+    clock,
     net::{CredentialFileError, CredentialFiles, ListenAddress},
 };
 
@@ -175,14 +176,15 @@ struct ApiArgs {
 
 impl ApiArgs {
     /// Creates a client for the selected daemon.
-    fn client(self) -> Result<Client, CommandError> {
-        let (address, instance, files) = self.parts();
-        Ok(files.client(address, instance.as_ref())?)
+    fn client(&self) -> Result<Client, CommandError> {
+        Ok(self.client_or(None)?)
     }
 
-    fn parts(self) -> (Option<Address>, Option<Instance>, CredentialFiles) {
-        let Self { address, instance, token_file, ca, cert, key } = self;
-        (address, instance, CredentialFiles { token: token_file, ca, certificate: cert.zip(key) })
+    /// Creates a client for `--api`, or else for `fallback`, or else for the default socket.
+    fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
+        let Self { address, instance, token_file, ca, cert, key } = self.clone();
+        let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
+        files.client(address.or(fallback), instance.as_ref())
     }
 }
 
@@ -247,29 +249,29 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Plugins(args) => print(|out| plugins::plugins(&args, out)),
         CliCommand::Strategies(args) => print(|out| strategies::strategies(&args, out)),
         CliCommand::Discover(args) => print(|out| discover::discover(&args, out)),
-        CliCommand::Doctor(args) => print(|out| doctor::doctor(args, out)),
+        CliCommand::Doctor(args) => print(|out| doctor::doctor(&args, out)),
         CliCommand::Completions(args) => print(|out| completions::run(&args, Cli::command(), out)),
-        CliCommand::Status(args) => request(async |out| status::run(args, out).await).into(),
-        CliCommand::Members(args) => request(async |out| members::run(args, out).await).into(),
-        CliCommand::Services(args) => request(async |out| services::run(args, out).await).into(),
-        CliCommand::Events(args) => request(async |out| events::run(args, out).await).into(),
-        CliCommand::Explain(args) => request(async |out| explain::run(args, out).await).into(),
-        CliCommand::Topologies(args) => request(async |out| topologies::run(args, out).await).into(),
-        CliCommand::Forget(args) => request(async |out| forget::run(args, out).await).into(),
-        CliCommand::Drain(args) => request(async |out| node::drain(args, out).await).into(),
-        CliCommand::Attributes(args) => request(async |out| node::attributes(args, out).await).into(),
-        CliCommand::Secrets(args) => request(async |out| secrets::run(args, out).await).into(),
-        CliCommand::Hooks(args) => request(async |out| hooks::run(args, out).await).into(),
-        CliCommand::Reload(args) => request(async |out| reload::run(args, out).await).into(),
-        CliCommand::Wait(args) => request(async |out| wait::run(args, out).await).into(),
-        CliCommand::Form(args) => request(async |_| form::run(args).await).into(),
-        CliCommand::Ready(args) => request(async |out| ready::run(args, out).await).into(),
+        CliCommand::Status(args) => request(status::run, args),
+        CliCommand::Members(args) => request(members::run, args),
+        CliCommand::Services(args) => request(services::run, args),
+        CliCommand::Events(args) => request(events::run, args),
+        CliCommand::Explain(args) => request(explain::run, args),
+        CliCommand::Topologies(args) => request(topologies::run, args),
+        CliCommand::Forget(args) => request(forget::run, args),
+        CliCommand::Drain(args) => request(node::drain, args),
+        CliCommand::Attributes(args) => request(node::attributes, args),
+        CliCommand::Secrets(args) => request(secrets::run, args),
+        CliCommand::Hooks(args) => request(hooks::run, args),
+        CliCommand::Reload(args) => request(reload::run, args),
+        CliCommand::Wait(args) => request(wait::run, args),
+        CliCommand::Form(args) => request(async |args, _| form::run(args).await, args),
+        CliCommand::Ready(args) => request(ready::run, args),
     }
 }
 
 /// Runs a command that does not need the daemon.
 fn print(command: impl FnOnce(&mut dyn Write) -> anyhow::Result<ExitCode>) -> ExitCode {
-    let mut out = output::stdout();
+    let mut out = io::stdout().lock();
     let printed = command(&mut out).and_then(|code| Ok(out.flush().map(|()| code)?));
     printed.unwrap_or_else(|error| {
         let closed = |cause: &(dyn std::error::Error + 'static)| {
@@ -286,20 +288,24 @@ fn print(command: impl FnOnce(&mut dyn Write) -> anyhow::Result<ExitCode>) -> Ex
 }
 
 /// Runs a command that sends requests to the daemon.
-fn request(command: impl AsyncFnOnce(&mut dyn Write) -> Result<Exit, CommandError>) -> Exit {
-    let mut out = output::stdout();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let result = match runtime {
-        Ok(runtime) => runtime.block_on(command(&mut out)),
-        Err(error) => Err(CommandError::Output(error)),
+fn request<A>(
+    command: impl AsyncFnOnce(A, &mut dyn Write) -> Result<Exit, CommandError>,
+    args: A,
+) -> ExitCode {
+    let run = || -> Result<Exit, CommandError> {
+        let mut out = io::stdout().lock();
+        let exit = clock::runtime()?.block_on(command(args, &mut out))?;
+        out.flush()?;
+        Ok(exit)
     };
-    result.unwrap_or_else(|failure| {
+    let exit = run().unwrap_or_else(|failure| {
         let exit = failure.exit();
         if exit != Exit::Success {
             print_error(&failure);
         }
         exit
-    })
+    });
+    exit.into()
 }
 
 /// Prints the daemon's response, as JSON or as text.
@@ -315,7 +321,6 @@ fn show(
     } else {
         print(out)?;
     }
-    out.flush()?;
     Ok(Exit::Success)
 }
 
@@ -357,6 +362,13 @@ impl CommandError {
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => Exit::Success,
             Self::Output(_) => Exit::Negative,
         }
+    }
+}
+
+impl Exit {
+    /// Returns the exit code of a command that answers yes or no.
+    fn success_if(holds: bool) -> Self {
+        if holds { Self::Success } else { Self::Negative }
     }
 }
 

@@ -7,7 +7,10 @@ use cluster_client::{Client, NodeUpdate, UpdatedNode};
 use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
 
 use super::{ApiArgs, CommandError, Exit, output::plain, print_error};
-use crate::config::{ROLE_HELP, role_like_tag};
+use crate::{
+    config::{ROLE_HELP, role_like_tag},
+    text::prefixed,
+};
 
 /// Take the local node out of service
 #[derive(Debug, Args)]
@@ -74,9 +77,8 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
         ));
     }
 
-    let reason = member.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    let reason = prefixed(": ", member.reason.as_ref());
     writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))?;
-    out.flush()?;
     Ok(Exit::Success)
 }
 
@@ -105,7 +107,6 @@ pub(super) async fn attributes(args: AttributesArgs, out: &mut dyn Write) -> Res
     for (key, value) in update(&client, &NodeUpdate::attributes(changes)).await?.member.attributes.iter() {
         writeln!(out, "{}={}", plain(key), plain(value))?;
     }
-    out.flush()?;
     Ok(Exit::Success)
 }
 

@@ -9,6 +9,7 @@ use cluster_sdk::host::SchemaNode;
 use serde_json::Value;
 
 use super::output::{Cell, Colour, Table};
+use crate::text::joined;
 
 /// How deep to descend into nested tables.
 const NESTING_MAX: usize = 4;
@@ -118,12 +119,12 @@ fn description(option: SchemaNode<'_>) -> String {
     };
     let choices: Vec<_> = option.expanded().into_iter().skip(1).filter_map(meaning).collect();
     let choices = (!choices.is_empty()).then(|| format!("({})", choices.join(". ")));
-    [own, choices].into_iter().flatten().collect::<Vec<_>>().join(" ")
+    joined(own.into_iter().chain(choices), " ")
 }
 
 fn paragraph(node: SchemaNode<'_>) -> Option<String> {
     let paragraph = node.get("description")?.as_str()?.split("\n\n").next()?;
-    Some(paragraph.split_whitespace().collect::<Vec<_>>().join(" "))
+    Some(joined(paragraph.split_whitespace(), " "))
 }
 
 fn type_name(option: SchemaNode<'_>) -> String {

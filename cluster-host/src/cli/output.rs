@@ -1,32 +1,36 @@
 //! Text output: tables, durations, colours and config errors.
 
 use std::{
-    fmt::{Display, Write as _},
-    io::{self, IsTerminal as _, StdoutLock, Write},
+    fmt::Display,
+    io::{self, IsTerminal as _, Write},
     sync::Arc,
     time::{Duration, SystemTime},
 };
 
-use cluster_core::{Member, MemberState, MissingNode};
+use cluster_core::{Member, MemberState, MissingNode, TopologyStatus};
 use comfy_table::{Row, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
+use serde::Serialize;
 
-use crate::config::Diagnostic;
 pub(super) use crate::text::{count, few};
+use crate::{
+    config::Diagnostic,
+    text::{joined, prefixed},
+};
 
 /// The order in which summaries list the states.
 const STATES: [MemberState; 4] =
     [MemberState::Up, MemberState::Discovered, MemberState::Down, MemberState::Leaving];
 
-/// Locks standard output.
-pub(super) fn stdout() -> StdoutLock<'static> {
-    io::stdout().lock()
-}
-
 /// Combines the errors into one, with a line for each.
 pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
-    let lines: Vec<_> = errors.iter().map(ToString::to_string).collect();
-    anyhow::anyhow!("the configuration cannot be used:\n{}", lines.join("\n"))
+    anyhow::anyhow!("the configuration cannot be used:\n{}", joined(errors, "\n"))
+}
+
+/// Prints a value as indented JSON.
+pub(super) fn print_json(out: &mut dyn Write, value: &impl Serialize) -> anyhow::Result<()> {
+    serde_json::to_writer_pretty(&mut *out, value)?;
+    Ok(writeln!(out)?)
 }
 
 /// Whether to colour the output.
@@ -183,14 +187,8 @@ pub(super) fn members_summary(members: &[Arc<Member>]) -> String {
 }
 
 /// Returns the pairs as `a=1 b=2`.
-pub(super) fn pairs<V: Display>(pairs: impl IntoIterator<Item = (impl AsRef<str>, V)>) -> String {
-    let mut text = String::new();
-    for (key, value) in pairs {
-        let space = if text.is_empty() { "" } else { " " };
-        // Writing to a string cannot fail.
-        let _infallible = write!(text, "{space}{}={value}", key.as_ref());
-    }
-    text
+pub(super) fn pairs(pairs: impl IntoIterator<Item = (impl Display, impl Display)>) -> String {
+    joined(pairs.into_iter().map(|(key, value)| format!("{key}={value}")), " ")
 }
 
 /// Replaces control characters, which could manipulate the terminal. Reasons can contain text from the network.
@@ -203,6 +201,11 @@ pub(super) fn headline(text: &str) -> String {
     let mut lines = text.trim_end().lines();
     let first = plain(lines.next().unwrap_or_default());
     if lines.next().is_some() { format!("{first} …") } else { first }
+}
+
+/// Returns `: ` and the headline of the reason for a topology's health, or nothing if it has no reason.
+pub(super) fn cause(status: &TopologyStatus) -> String {
+    prefixed(": ", status.reason.as_ref().map(|reason| headline(reason.message())))
 }
 
 #[cfg(test)]

@@ -20,7 +20,11 @@ pub(super) use self::{
     daemons::DaemonArgs,
     directory::{BUILTINS, DirectoryArgs, registry},
 };
-use crate::status::plugin_list;
+use super::output::print_json;
+use crate::{
+    status::plugin_list,
+    text::{joined, prefixed},
+};
 
 /// List the plugin files, with their strategies and connectors, or the reason if a file is rejected
 #[derive(Debug, Clone, clap::Args)]
@@ -104,8 +108,7 @@ pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
 fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let registry = args.daemon.registry(args.config.as_deref())?;
     if args.json {
-        serde_json::to_writer_pretty(&mut *out, &plugin_list(&registry, None))?;
-        writeln!(out)?;
+        print_json(out, &plugin_list(&registry, None))?;
         return Ok(ExitCode::SUCCESS);
     }
     for builtin in registry.builtins() {
@@ -152,12 +155,9 @@ fn exports(manifest: &PluginManifest) -> String {
         part(ExportKind::Strategy, "strategy", "strategies"),
         part(ExportKind::Connector, "connector", "connectors"),
     ];
-    parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
+    joined(parts.into_iter().flatten(), "; ")
 }
 
 fn without_path(rejected: &RejectedPlugin) -> String {
-    match rejected.help() {
-        Some(help) => format!("{}; {help}", rejected.reason),
-        None => rejected.reason.to_string(),
-    }
+    format!("{}{}", rejected.reason, prefixed("; ", rejected.help()))
 }

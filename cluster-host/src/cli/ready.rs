@@ -29,6 +29,5 @@ pub(super) async fn run(args: ReadyArgs, out: &mut dyn Write) -> Result<Exit, Co
         Err(error) => return Err(error.into()),
     };
     writeln!(out, "{line}")?;
-    out.flush()?;
     Ok(exit)
 }

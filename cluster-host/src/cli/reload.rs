@@ -6,7 +6,11 @@ use clap::Args;
 use cluster_client::{Preview, Reload};
 use cluster_core::NodeName;
 
-use super::{ApiArgs, CommandError, Exit, output::plain, show};
+use super::{
+    ApiArgs, CommandError, Exit,
+    output::{count, plain},
+    show,
+};
 
 const EXAMPLES: &str = "\
 Unchanged topologies keep running. If the configuration has errors, the command prints them and nothing changes.
@@ -44,11 +48,12 @@ fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
     for change in &reload.plugin_files {
         writeln!(out, "{}", plain(change))?;
     }
+    let verb = |word| if reload.dry_run { would(word) } else { word };
     let mut is_empty = reload.plugin_files.is_empty();
     for word in ["added", "changed", "restarted", "adjusted", "removed"] {
         for name in reload.topologies.get(word).into_iter().flatten() {
             is_empty = false;
-            writeln!(out, "{:<11}{name}", if reload.dry_run { would(word) } else { word })?;
+            writeln!(out, "{:<11}{name}", verb(word))?;
             if let Some(preview) = reload.previews.get(name) {
                 print_preview(out, preview)?;
             }
@@ -57,19 +62,18 @@ fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
     for word in ["added", "changed", "removed"] {
         for name in reload.hooks.get(word).into_iter().flatten() {
             is_empty = false;
-            writeln!(out, "{:<11}hook {name}", if reload.dry_run { would(word) } else { word })?;
+            writeln!(out, "{:<11}hook {name}", verb(word))?;
         }
     }
     for table in &reload.tables {
         is_empty = false;
-        writeln!(out, "{:<11}[{}]", if reload.dry_run { "change" } else { "changed" }, plain(table))?;
+        writeln!(out, "{:<11}[{}]", verb("changed"), plain(table))?;
     }
-    let unchanged = reload.topologies.get("unchanged").map_or(0, Vec::len);
-    let noun = if unchanged == 1 { "topology" } else { "topologies" };
+    let unchanged = count(reload.topologies.get("unchanged").map_or(0, Vec::len), "topology");
     match (is_empty, reload.dry_run) {
         (true, _) => writeln!(out, "no changes"),
-        (false, true) => writeln!(out, "{unchanged} {noun} unchanged; this was a dry run"),
-        (false, false) => writeln!(out, "{unchanged} {noun} unchanged"),
+        (false, true) => writeln!(out, "{unchanged} unchanged; this was a dry run"),
+        (false, false) => writeln!(out, "{unchanged} unchanged"),
     }
 }
 

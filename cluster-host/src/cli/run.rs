@@ -72,7 +72,7 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
             }
             start => prepare(args, start, registry)?,
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let runtime = clock::runtime()?;
         runtime.block_on(serve(args, prepared))
     });
     match ended {
@@ -135,7 +135,7 @@ fn prepare(
     // With `--stdio`, it's the parent process that remembers the members.
     let state = args.config.as_ref().and_then(|file| {
         let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
-        default_state_directory(&|name| std::env::var(name).ok(), &config.cluster, &node)
+        default_state_directory(&platform::variable, &config.cluster, &node)
     });
     let mut builder = Host::builder(config, registry);
     if let Some(state) = state {
@@ -188,7 +188,7 @@ async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) ->
         }
 
         // An unplugged cable must not move the node to a VPN, so a fallback doesn't count.
-        if let Ok(loaded) = Config::load(file, &|name| std::env::var(name).ok())
+        if let Ok(loaded) = Config::load(file, &platform::variable)
             && let Some(DerivedAddress { address: new, is_fallback: false, .. }) = loaded.derived_address
             && new.address.addr() != old
             && (is_fallback || !companions.contains(&new))
@@ -205,7 +205,7 @@ fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<Loade
     let fallback_at = clock::now().instant + INTERFACE_WAIT_MAX;
     let mut has_logged = false;
     loop {
-        let loaded = config::check(file, &|name| std::env::var(name).ok(), registry);
+        let loaded = config::check(file, &platform::variable, registry);
         let details = match loaded.as_ref().map(|it| &it.derived_address).map_err(Vec::as_slice) {
             Err([error]) if error.origin == DiagnosticOrigin::Network => error.to_string(),
             Ok(Some(derived)) if derived.is_fallback && clock::now().instant < fallback_at => {

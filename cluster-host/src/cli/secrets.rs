@@ -46,8 +46,7 @@ pub(super) async fn run(args: SecretsArgs, out: &mut dyn Write) -> Result<Exit, 
         }
         table.print(out, Colour::of_stdout())?;
     }
-    out.flush()?;
 
     let agree = holders.iter().all(|holder| holder.secrets == local.secrets);
-    Ok(if agree { Exit::Success } else { Exit::Negative })
+    Ok(Exit::success_if(agree))
 }

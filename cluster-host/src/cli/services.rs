@@ -85,7 +85,7 @@ async fn show_endpoints(
     } else {
         print_endpoints(out, &selected)?;
     }
-    Ok(if selected.endpoints.is_empty() { Exit::Negative } else { Exit::Success })
+    Ok(Exit::success_if(!selected.endpoints.is_empty()))
 }
 
 /// Whether the daemon doesn't know the endpoints yet. DNS then answers SERVFAIL, and proxies keep their servers.

@@ -52,7 +52,7 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
     }
 
     let has_failure = checks.iter().any(|check| check.result == Verdict::Fail);
-    Ok(if has_failure { Exit::Negative } else { Exit::Success })
+    Ok(Exit::success_if(!has_failure))
 }
 
 fn print_members(out: &mut dyn Write, members: &Members) -> io::Result<()> {

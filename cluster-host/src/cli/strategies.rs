@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{
     Exit,
     options::OptionTable,
-    output::{Cell, Colour, Table},
+    output::{Cell, Colour, Table, print_json},
     plugins::DaemonArgs,
     print_error,
 };
@@ -83,8 +83,7 @@ fn list(registry: &PluginRegistry, json: bool, out: &mut dyn Write) -> Result<Ex
         connectors: rows(registry, ExportKind::Connector),
     };
     if json {
-        serde_json::to_writer_pretty(&mut *out, &listing)?;
-        writeln!(out)?;
+        print_json(out, &listing)?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut table = Table::new([]);
@@ -128,8 +127,7 @@ fn describe(registry: &PluginRegistry, name: &str, json: bool, out: &mut dyn Wri
     }
     if json {
         let described: Vec<_> = described.iter().map(|(_, offer)| offer).collect();
-        serde_json::to_writer_pretty(&mut *out, &described)?;
-        writeln!(out)?;
+        print_json(out, &described)?;
         return Ok(ExitCode::SUCCESS);
     }
     for (index, (source, offer)) in described.iter().enumerate() {

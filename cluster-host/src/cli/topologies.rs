@@ -7,14 +7,14 @@ use std::{
 
 use clap::Args;
 use cluster_client::{Isolation, Topologies, Topology};
-use cluster_core::{NodeName, Reason};
+use cluster_core::Reason;
 
 use super::{
     ApiArgs, CommandError, Exit,
     output::{Cell, Colour, Table, age, headline, missing_text, pairs, plain},
     show,
 };
-use crate::clock;
+use crate::{clock, text::joined};
 
 /// Show each topology's health and counters
 #[derive(Debug, Args)]
@@ -68,17 +68,14 @@ pub(super) fn print(
             topology.last_report.map(|at| age(at, now)).unwrap_or_default().into(),
             topology.restarts.to_string().into(),
             isolation(topology).into(),
-            Cell::from(
-                Vec::from_iter(topology.plugin.iter().chain(&topology.plugin_version).cloned()).join(" "),
-            ),
+            joined(topology.plugin.iter().chain(&topology.plugin_version), " ").into(),
             headline(status.reason.as_ref().map_or("", Reason::message)).into(),
         ]);
     }
     table.print(out, colour)?;
     for topology in topologies {
-        let names = |names: &[NodeName]| names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
         let details = [
-            ("unmanaged connections", names(&topology.status.unmanaged)),
+            ("unmanaged connections", joined(&topology.status.unmanaged, " ")),
             ("counters", pairs(topology.counters.iter())),
         ];
         let details: Vec<_> = details.into_iter().filter(|(_, text)| !text.is_empty()).collect();

@@ -4,9 +4,7 @@ use std::{collections::BTreeMap, fmt::Write as _, io::Write, sync::Arc, time::Du
 
 use clap::Args;
 use cluster_client::{Client, Error as ClientError, MemberFilter, Members, Update};
-use cluster_core::{
-    ConnectionState, Health, Member, MemberState, MemberTopology, NodeName, Reason, TopologyName,
-};
+use cluster_core::{Health, Member, MemberState, MemberTopology, NodeName, Reason, TopologyName};
 use cluster_sdk::ConfigDuration;
 use serde::Serialize;
 
@@ -15,7 +13,7 @@ use super::{
     filter::FilterArgs,
     output::{count, headline},
 };
-use crate::clock;
+use crate::text::{joined, prefixed};
 
 /// How long to wait between attempts to reach the daemon.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -94,13 +92,9 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
     let WaitArgs { api, members: wanted, filter, peers, timeout, json } = args;
     let (client, timeout) = (api.client()?, timeout.get());
     let filter = &filter.parse()?;
-    let deadline = clock::now().instant.checked_add(timeout);
     let mut members = MembershipTracker { counts_peers: peers, ..MembershipTracker::default() };
     let mut waiting = Waiting { client: &client, filter, wanted, state: WaitState::Connecting };
-    let reached = match deadline {
-        Some(deadline) => tokio::time::timeout_at(deadline.into(), waiting.until_reached(&mut members)).await,
-        None => Ok(waiting.until_reached(&mut members).await),
-    };
+    let reached = tokio::time::timeout(timeout, waiting.until_reached(&mut members)).await;
     let reached = match reached {
         Ok(reached) => reached.map(|()| true)?,
         // If the daemon isn't responding, we don't know the members.
@@ -120,7 +114,7 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
         serde_json::to_writer(&mut *out, &outcome).map_err(std::io::Error::from)?;
         writeln!(out)?;
     } else {
-        let states = Vec::from_iter(filter.states.iter().map(|state| state.as_str())).join(" or ");
+        let states = joined(&filter.states, " or ");
         let condition = match states.as_str() {
             "" if peers => "answering",
             "" => "up",
@@ -128,8 +122,7 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
         };
         writeln!(out, "{}", outcome.line(timeout, condition))?;
     }
-    out.flush()?;
-    Ok(if reached { Exit::Success } else { Exit::Negative })
+    Ok(Exit::success_if(reached))
 }
 
 /// The state of the connection to the daemon.
@@ -265,7 +258,7 @@ fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, O
     if let Some((key, value)) = filter.missing_attribute(member) {
         return Err((format!("without {key}={value}"), None));
     }
-    let is_up = member.state == MemberState::Up;
+    let is_up = member.is_up();
     let needs_connection = filter.states.is_empty() || (is_up && filter.states.contains(&MemberState::Up));
     if !needs_connection {
         return if filter.matches(member) { Ok(()) } else { Err((member.state.to_string(), None)) };
@@ -273,7 +266,7 @@ fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, O
     let is_selected =
         |reported: &&MemberTopology| filter.topologies.iter().all(|name| reported.name == *name);
     let selected: Vec<_> = member.topologies.iter().filter(is_selected).collect();
-    if is_up && (member.is_self || selected.iter().any(|reported| is_certain(reported.connection))) {
+    if is_up && (member.is_self || selected.iter().any(|reported| reported.connection.is_certain())) {
         return Ok(());
     }
     let of_connections = || selected.iter().find_map(|reported| reported.reason.as_ref());
@@ -286,29 +279,21 @@ fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, O
     Err((state, reason))
 }
 
-/// Whether a connection is confirmed, or the topology has none.
-fn is_certain(connection: ConnectionState) -> bool {
-    matches!(connection, ConnectionState::Up | ConnectionState::None)
-}
-
 impl WaitResult {
     /// Formats the result as one line, including which members are missing and why.
     pub(super) fn line(&self, timeout: Duration, states: &str) -> String {
         let is_up = |number: usize| format!("{} {states}", if number == 1 { "is" } else { "are" });
-        let others = format!("; not {states}: ");
         if self.reached {
             return format!("{} {}", count(self.up, "member"), is_up(self.up));
         }
         let Self { wanted, up, missing, topologies, .. } = self;
         let timeout = humantime::format_duration(timeout);
         let mut line = format!("{up} of {wanted} members {} after {timeout}", is_up(*up));
-        let because = |line: &mut String, name: &str, state: &str, reason: Option<&str>| {
-            let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-            let _written = write!(line, "{name} ({state}{reason})");
-        };
-        for (index, MissingMember { name, state, reason }) in missing.iter().take(NAMED_MAX).enumerate() {
-            line += if index == 0 { &others } else { ", " };
-            because(&mut line, name, state, reason.as_deref());
+        if !missing.is_empty() {
+            let named = missing.iter().take(NAMED_MAX).map(|MissingMember { name, state, reason }| {
+                format!("{name} ({state}{})", prefixed(": ", reason.as_ref()))
+            });
+            let _written = write!(line, "; not {states}: {}", joined(named, ", "));
         }
         if let Some(more) = missing.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
             let _written = write!(line, " and {more} more");
@@ -319,8 +304,7 @@ impl WaitResult {
                 write!(line, "; {unknown} more {} not discovered", if unknown == 1 { "is" } else { "are" });
         }
         for UnhealthyTopology { name, health, reason } in topologies {
-            line += "; topology ";
-            because(&mut line, name, health, reason.as_deref());
+            let _written = write!(line, "; topology {name} ({health}{})", prefixed(": ", reason.as_ref()));
         }
         line
     }

@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    error::Error,
     fmt,
     path::{Path, PathBuf},
 };
@@ -11,6 +10,7 @@ use cluster_sdk::config::ConfigError;
 
 use super::Config;
 use super::address::DerivedAddress;
+use crate::text::joined;
 
 /// An error or a warning about a configuration. It prints as `FILE:LINE: key: message; help`.
 ///
@@ -79,7 +79,8 @@ pub enum DiagnosticOrigin {
 /// let errors = Config::from_json(serde_json::json!({ "cluster": 1, "on_event": [{}] })).unwrap_err();
 /// assert_eq!(errors.lines().len(), 2);
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.join("\n"))]
 pub struct ConfigErrors(Vec<String>);
 
 /// A configuration, along with the line number of each key.
@@ -182,7 +183,7 @@ impl fmt::Display for Diagnostic {
 }
 
 fn one_line(text: &str) -> String {
-    text.split(char::is_control).filter(|part| !part.is_empty()).collect::<Vec<_>>().join(" ")
+    joined(text.split(char::is_control).filter(|part| !part.is_empty()), " ")
 }
 
 impl ConfigErrors {
@@ -204,14 +205,6 @@ impl From<Vec<Diagnostic>> for ConfigErrors {
         Self(errors.iter().map(ToString::to_string).collect())
     }
 }
-
-impl fmt::Display for ConfigErrors {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0.join("\n"))
-    }
-}
-
-impl Error for ConfigErrors {}
 
 impl LoadedConfig {
     pub(super) fn new(config: Config, file: &Path, spans: SpanMap) -> Self {

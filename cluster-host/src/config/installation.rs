@@ -5,6 +5,7 @@ use std::{os::unix::fs::MetadataExt as _, path::Path};
 use nix::unistd::User;
 
 use super::{Config, LoadedConfig, settings::SYSTEM_DIRECTORY};
+use crate::platform;
 
 const MAIN_FILE: &str = "cluster.toml";
 /// The user that the systemd services run as.
@@ -24,7 +25,7 @@ pub(crate) fn copied(loaded: &LoadedConfig) -> Option<Copied> {
     if !file.starts_with(SYSTEM_DIRECTORY) || file.ends_with(MAIN_FILE) || file.extension()? != "toml" {
         return None;
     }
-    let main = Config::load(&file.with_file_name(MAIN_FILE), &|name| std::env::var(name).ok()).ok()?.config;
+    let main = Config::load(&file.with_file_name(MAIN_FILE), &platform::variable).ok()?.config;
     match (loaded.config.node.as_ref()?, main.node?) {
         _ if loaded.config.cluster != main.cluster => None,
         (own, main) if own.name == main.name => Some(Copied::Name),

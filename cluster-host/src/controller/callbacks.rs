@@ -1,7 +1,7 @@
 //! Receives the calls that a running plugin instance makes from its own threads.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -13,6 +13,7 @@ use cluster_sdk::{
     LocalReport, ReportError,
     host::{ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome},
 };
+use parking_lot::Mutex;
 
 use super::{
     context::Context,
@@ -54,7 +55,7 @@ impl InstanceCallbacks {
 
     /// Sets the topologies that share this instance's counters.
     pub(crate) fn set_topologies(&self, topologies: &[TopologyName]) {
-        topologies.clone_into(&mut self.topologies.lock().unwrap_or_else(PoisonError::into_inner));
+        topologies.clone_into(&mut self.topologies.lock());
     }
 
     fn push(&self, event: InstanceEvent) {
@@ -78,7 +79,7 @@ impl HostCallbacks for InstanceCallbacks {
     }
 
     fn status(&self, status: InstanceStatus) {
-        for topology in self.topologies.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for topology in self.topologies.lock().iter() {
             self.status.record_counters(topology, &status.counters);
         }
         self.push(InstanceEvent::Health(status.health, status.reason));

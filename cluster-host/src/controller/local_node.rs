@@ -25,7 +25,10 @@ use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::{info, warn};
 
 use super::check::{Application, CheckEvent, CheckResult, Draining};
-use crate::config::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag};
+use crate::{
+    config::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
+    text::joined,
+};
 
 /// Why an update of the local node was refused. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -42,7 +45,7 @@ pub enum UpdateError {
     Stopping,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct LocalNodeTracker {
     local: LocalNode,
     /// The latest report from each connector that attaches to the node.
@@ -72,10 +75,11 @@ pub(crate) struct LocalNodeTracker {
 
 /// Whether the application is running, as far as we have seen. This is how we notice a restart, which ends a
 /// drain that isn't held.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Run {
     /// Neither the current check nor a connector has seen the application running, so a failure doesn't prove
     /// that it exited. Seeing it leads to `Running`, and leaves a drain in place.
+    #[default]
     Unseen,
     /// The application has been seen running, and hasn't exited since. It may still be failing its check.
     Running,
@@ -95,9 +99,10 @@ enum RoleState {
     Lacking,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 enum CheckState {
     /// There is no health check, so it can't take the node down.
+    #[default]
     Unconfigured,
     /// The check has no result yet. Until it does, a node that was up before the daemon restarted is still
     /// shown as up.
@@ -109,22 +114,7 @@ enum CheckState {
 impl LocalNodeTracker {
     /// Creates a tracker for the configured node.
     pub(crate) fn new(local: LocalNode) -> Self {
-        Self {
-            configured: local.attributes.clone(),
-            local,
-            reports: BTreeMap::new(),
-            overrides: BTreeMap::new(),
-            check: CheckState::Unconfigured,
-            is_sidecar: false,
-            is_parent_frozen: false,
-            run: Run::Unseen,
-            has_left: false,
-            drains: 0,
-            hold: None,
-            sockets: BTreeSet::new(),
-            roles: BTreeMap::new(),
-            awaited: BTreeSet::new(),
-        }
+        Self { configured: local.attributes.clone(), local, ..Self::default() }
     }
 
     /// Picks up where the node was before the daemon restarted. Only a hold survives a reboot.
@@ -513,7 +503,7 @@ impl LocalNodeTracker {
         // they would get the tagged node, although nobody holds the role.
         if let Some(tags) = self.local.attributes.get_mut(TAGS_ATTRIBUTE) {
             let is_role = |tag: &str| self.roles.keys().any(|role| role.eq_ignore_ascii_case(tag.trim()));
-            *tags = Vec::from_iter(tags.split(',').filter(|tag| !is_role(tag))).join(",");
+            *tags = joined(tags.split(',').filter(|tag| !is_role(tag)), ",");
         }
 
         let held = self.roles.iter().filter(|(_, state)| **state == RoleState::Held);
@@ -535,7 +525,7 @@ impl LocalNodeTracker {
 }
 
 fn roles_attribute<'a>(roles: impl Iterator<Item = &'a String>) -> Option<(String, String)> {
-    let list = Vec::from_iter(roles.map(String::as_str)).join(",");
+    let list = joined(roles, ",");
     (!list.is_empty()).then(|| (ROLES_ATTRIBUTE.to_owned(), list))
 }
 

@@ -4,13 +4,11 @@
 //! dropped in favor of a later one. Even a complete list can't replace an earlier report, because it only
 //! shows that a node is missing, and not that it has left.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeMap, VecDeque};
 
 use cluster_core::{Health, Reason, Report, TopologyName, membership::ConnectorInput};
 use cluster_sdk::{LocalReport, ReportError};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{restart::ExitReason, spec::EventSource};
@@ -65,7 +63,7 @@ impl Mailbox {
         start: u64,
         report: Report,
     ) -> Result<(), ReportError> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         let new = || PendingReports { start, reports: Vec::new(), nodes: 0 };
         let pending = queue.reports.entry(topology.clone()).or_insert_with(new);
 
@@ -95,7 +93,7 @@ impl Mailbox {
 
     /// Adds an event.
     pub(crate) fn push(&self, source: EventSource, event: InstanceEvent) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
 
         // The next list of connections makes up for these. Nothing would repeat an exit or a completed
         // operation.
@@ -114,16 +112,12 @@ impl Mailbox {
 
     /// Takes everything that's waiting.
     pub(crate) fn drain(&self) -> Drained {
-        std::mem::take(&mut *self.lock())
+        std::mem::take(&mut *self.queue.lock())
     }
 
     /// Waits until something has been added since the last [`Mailbox::drain`].
     pub(crate) async fn notified(&self) {
         self.notify.notified().await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Drained> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -33,7 +33,9 @@ use super::{
 use crate::{
     config::{self, Diagnostic},
     net::FileId,
+    platform,
     status::Counters,
+    text::{joined, prefixed},
 };
 
 /// How many files in the plugin directories are watched for changes.
@@ -100,7 +102,7 @@ pub struct Reloaded {
 #[non_exhaustive]
 pub enum ReloadError {
     /// The configuration has errors. (operator)
-    #[error("the configuration cannot be used:\n{}", lines(.0))]
+    #[error("the configuration cannot be used:\n{}", joined(.0, "\n"))]
     Problems(Vec<Diagnostic>),
     /// A plugin cannot be used. (operator)
     #[error(transparent)]
@@ -218,7 +220,7 @@ impl ConfigReloader {
         log: &EventLog,
         local: Option<NodeName>,
     ) -> Result<Reloaded, ReloadError> {
-        let registry = Arc::clone(&self.seen.lock().await.registry);
+        let registry = self.registry().await;
         let (scanned, checked) = self.check(&registry).await?;
         let ValidatedConfig { desired, warnings } = checked?;
         let compared = Arc::clone(&desired);
@@ -247,8 +249,7 @@ impl ConfigReloader {
 }
 
 fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, ReloadError> {
-    let environment = |name: &str| std::env::var(name).ok();
-    let loaded = config::check(path, &environment, registry).map_err(ReloadError::Problems)?;
+    let loaded = config::check(path, &platform::variable, registry).map_err(ReloadError::Problems)?;
     let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
     let desired = Arc::new(DesiredState::new(loaded.config, registry)?);
     Ok(ValidatedConfig { desired, warnings })
@@ -268,18 +269,13 @@ fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
         changes.push(match (known.remove(&file.path), &file.result) {
             (Some(before), _) if before == identity(file) => continue,
             (_, Err(rejected)) => {
-                let help = rejected.help().map(|help| format!("; {help}")).unwrap_or_default();
+                let help = prefixed("; ", rejected.help());
                 format!("plugin file {path} rejected ({}{help})", rejected.reason)
             }
             (before, Ok(plugin)) => {
-                let names: Vec<_> =
-                    plugin.manifest.exports.iter().map(|export| export.name.as_str()).collect();
+                let names = joined(plugin.manifest.exports.iter().map(|export| &export.name), ", ");
                 let change = if matches!(before, Some(Ok(_))) { "replaced" } else { "added" };
-                format!(
-                    "plugin file {path} {change} ({}), version {}",
-                    names.join(", "),
-                    plugin.manifest.version
-                )
+                format!("plugin file {path} {change} ({names}), version {}", plugin.manifest.version)
             }
         });
     }
@@ -320,10 +316,6 @@ fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
     }
 }
 
-fn lines(problems: &[Diagnostic]) -> String {
-    problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
-}
-
 impl Fingerprint {
     /// Reads the metadata of the config file and of everything in the plugin directories.
     fn new(config: &Path, registry: &PluginRegistry) -> Self {
@@ -340,8 +332,7 @@ impl fmt::Display for Reloaded {
         let mut parts = self.plugin_files.clone();
         for (label, names) in self.changes.lists() {
             if label != UNCHANGED && !names.is_empty() {
-                let names: Vec<_> = names.iter().map(TopologyName::as_str).collect();
-                parts.push(format!("{label} {}", names.join(", ")));
+                parts.push(format!("{label} {}", joined(names, ", ")));
             }
         }
         for (label, names) in self.changes.hooks.lists() {

@@ -4,11 +4,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    sync::{Mutex, MutexGuard, PoisonError, atomic::Ordering::Relaxed},
+    sync::atomic::Ordering::Relaxed,
     time::Duration,
 };
 
 use cluster_core::{EventLog, Member, Start};
+use parking_lot::Mutex;
 use tokio::{net::lookup_host, task::JoinSet, time::interval};
 use tracing::{info, warn};
 
@@ -40,7 +41,8 @@ impl Hosts {
             match host.parse::<IpAddr>() {
                 Ok(ip) => addresses.push(SocketAddr::new(ip.to_canonical(), port)),
                 Err(_name) => addresses.extend(
-                    self.lock()
+                    self.0
+                        .lock()
                         .get(host)
                         .into_iter()
                         .flat_map(|it| &it.addresses)
@@ -53,7 +55,7 @@ impl Hosts {
 
     /// Whether a member lacks an address only because its first lookup hasn't finished.
     pub(super) fn is_awaited(&self, member: &Member) -> bool {
-        hosts(member).all(|host| host.parse::<IpAddr>().is_err() && !self.lock().contains_key(host))
+        hosts(member).all(|host| host.parse::<IpAddr>().is_err() && !self.0.lock().contains_key(host))
     }
 
     /// Keeps the members' host names resolved until the log closes. A failed lookup keeps the last addresses.
@@ -86,7 +88,7 @@ impl Hosts {
                     lookups.spawn(look_up(name));
                 }
             }
-            let mut known = self.lock();
+            let mut known = self.0.lock();
             known.retain(|name, _| names.contains(name));
             counters
                 .unresolved_hosts
@@ -95,7 +97,7 @@ impl Hosts {
     }
 
     pub(super) fn set(&self, host: &str, addresses: Vec<IpAddr>) {
-        let mut known = self.lock();
+        let mut known = self.0.lock();
         let resolved = known.entry(host.to_owned()).or_default();
         match (std::mem::replace(&mut resolved.is_failing, addresses.is_empty()), addresses.is_empty()) {
             (false, true) => {
@@ -108,10 +110,6 @@ impl Hosts {
         if !addresses.is_empty() {
             resolved.addresses = addresses;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Resolved>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

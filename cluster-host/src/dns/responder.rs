@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::{Mutex, Once, PoisonError},
+    sync::Once,
 };
 
 use cluster_core::Instances;
@@ -16,6 +16,7 @@ use hickory_proto::{
     },
     serialize::binary::{BinDecodable as _, BinEncodable as _, BinEncoder},
 };
+use parking_lot::Mutex;
 use tracing::warn;
 
 use super::{
@@ -23,7 +24,7 @@ use super::{
     serial::Serial,
     subject::{QuerySubject, address_label},
 };
-use crate::{config::DnsConfig, status::counters::QueryResult};
+use crate::{config::DnsConfig, status::counters::QueryResult, text::joined};
 
 /// The size of an OPT record without options, and of the smallest other record.
 const OPT_BYTES: u16 = 11;
@@ -129,7 +130,7 @@ impl Responder {
             return ResponseCode::Refused;
         }
         let labels = query.name.iter().take(query.name.iter().len().saturating_sub(self.domain.iter().len()));
-        let name = Vec::from_iter(labels.map(String::from_utf8_lossy)).join(".").to_ascii_lowercase();
+        let name = joined(labels.map(String::from_utf8_lossy), ".").to_ascii_lowercase();
         let found = match QuerySubject::parse(&name) {
             None => Some(Found::Nothing),
             // `PgBouncer` treats a name minus its first label as the zone, and resolves it again when the serial
@@ -137,11 +138,7 @@ impl Responder {
             Some(QuerySubject::Apex | QuerySubject::Parent | QuerySubject::Service(_))
                 if query.query_type == RecordType::SOA =>
             {
-                let serial = self
-                    .serial
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .update(directory.fingerprint(), directory.now.wall);
+                let serial = self.serial.lock().update(directory.fingerprint(), directory.now.wall);
                 response.answers.push(self.soa(&query.name, serial));
                 None
             }

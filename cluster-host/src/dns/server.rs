@@ -74,7 +74,7 @@ impl DnsServer {
         let Self { udp, tcp, responder } = self;
         let shared = Arc::new(ServerState { responder, log, hosts: Hosts::default(), counters });
         let run = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let runtime = clock::runtime()?;
             let result = runtime.block_on(async {
                 let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
                 // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.

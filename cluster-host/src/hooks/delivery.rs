@@ -9,7 +9,7 @@ use cluster_sdk::{
 };
 
 use super::cloud_event::CloudEvent;
-use crate::config::HookConfig;
+use crate::{config::HookConfig, text::prefixed};
 
 const API_VARIABLE: &str = "CLUSTER_HOST_API";
 const CONTENT_TYPE: &str = "application/cloudevents+json";
@@ -23,7 +23,7 @@ pub(super) enum Action {
 /// Why an event was not delivered.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum DeliveryError {
-    #[error("{}", with_help(.0))]
+    #[error("{0}{help}", help = prefixed("; ", .0.help()))]
     Command(#[from] CommandError),
     #[error(transparent)]
     Http(#[from] HttpError),
@@ -91,12 +91,5 @@ impl fmt::Display for Action {
             }
             Self::Post(_, url) => write!(f, "post {url}"),
         }
-    }
-}
-
-fn with_help(error: &CommandError) -> String {
-    match error.help() {
-        Some(help) => format!("{error}; {help}"),
-        None => error.to_string(),
     }
 }

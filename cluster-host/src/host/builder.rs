@@ -57,7 +57,7 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct HostBuilder {
     config: Config,
     registry: PluginRegistry,
@@ -73,18 +73,7 @@ pub struct HostBuilder {
 
 impl HostBuilder {
     pub(super) fn new(config: Config, registry: PluginRegistry) -> Self {
-        Self {
-            config,
-            registry,
-            api: Vec::new(),
-            probes: None,
-            file: None,
-            incarnation: None,
-            members: Vec::new(),
-            update: NodeUpdate::default(),
-            is_sidecar: false,
-            default_state_directory: None,
-        }
+        Self { config, registry, ..Self::default() }
     }
 
     /// Serves the HTTP API.
@@ -311,7 +300,7 @@ impl SavedState {
     /// Returns the local node's saved member. A machine that was cloned or has a new address counts as a different
     /// node.
     fn saved_node(&self, config: &Config) -> Option<&Member> {
-        let member = self.snapshot().members.values().find(|member| member.is_self)?;
+        let member = self.snapshot().local()?;
         config.node.as_ref().is_none_or(|node| node.name == member.name).then_some(member)
     }
 

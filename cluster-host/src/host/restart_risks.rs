@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 use crate::{
     config::{self, Config, ConfigErrors, address::DerivedAddress},
     controller::ConfigReloader,
+    platform,
     state::StateHealth,
 };
 
@@ -44,7 +45,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
         ));
     }
 
-    let local = &snapshot.members.values().find(|member| member.is_self)?.evidence;
+    let local = &snapshot.local()?.evidence;
     let has_changes = local.readiness == Readiness::Leaving || !local.runtime_attributes.is_empty();
     (*health == StateHealth::Off && has_changes).then(|| {
         risk(
@@ -84,7 +85,7 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
 fn read_files(file: &Path) -> Result<(Config, Findings), Check> {
     let fails =
         |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
-    let loaded = Config::load(file, &|name| std::env::var(name).ok());
+    let loaded = Config::load(file, &platform::variable);
     let loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
     let warnings = config::warnings(&loaded)
         .into_iter()

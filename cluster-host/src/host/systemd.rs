@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Health, MemberState, Snapshot, Start};
+use cluster_core::{Health, Snapshot, Start};
 use sd_notify::NotifyState;
 use tokio::{sync::watch, time::MissedTickBehavior};
 use tracing::warn;
@@ -118,7 +118,7 @@ impl SystemdNotifier {
     fn status(host: &HostHandle) -> String {
         let is_refused = host.reload_refused().is_some_and(|refused| *refused.borrow());
         let refused = if is_refused { "reload refused, configuration unchanged: " } else { "" };
-        format!("{refused}{}", status_line(&host.log().snapshot().1))
+        format!("{refused}{}", status_line(&host.members()))
     }
 
     async fn send(&self, states: &[NotifyState<'_>]) {
@@ -153,7 +153,7 @@ async fn send(socket: &SocketAddr, message: &str) -> io::Result<()> {
 
 /// Summarizes the cluster's state in one line.
 fn status_line(snapshot: &Snapshot) -> String {
-    let up = snapshot.members.values().filter(|member| member.state == MemberState::Up).count();
+    let up = snapshot.up().count();
     let mut line = format!("{up} of {} members up", snapshot.members.len());
     let unhealthy = snapshot.topologies.iter().filter(|(_, status)| status.health != Health::Running);
     for (index, (name, status)) in unhealthy.clone().take(TOPOLOGIES_MAX).enumerate() {

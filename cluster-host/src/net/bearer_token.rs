@@ -3,9 +3,9 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
 
@@ -39,7 +39,7 @@ impl TokenFile {
 
     /// Whether the file currently contains `token`.
     pub(crate) fn has(&self, token: &str) -> Result<bool, CredentialFileError> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         let file = FileId::of(&self.path);
         if file.is_none() || loaded.file != file {
             let tokens = read_hashes(&self.path);

@@ -22,13 +22,10 @@ pub(crate) struct InterfaceAddress {
 impl InterfaceAddress {
     /// Returns this machine's addresses. An interface's primary address comes before its others.
     pub(crate) fn all() -> Vec<Self> {
-        let ip = |address: SockaddrStorage| {
-            let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
-        };
         let up = getifaddrs().into_iter().flatten().filter(|it| it.flags.contains(InterfaceFlags::IFF_UP));
         up.filter_map(|found| {
-            let address = IpNet::with_netmask(ip(found.address?)?, ip(found.netmask?)?).ok()?;
+            let address =
+                IpNet::with_netmask(ip_address(found.address?)?, ip_address(found.netmask?)?).ok()?;
             Some(Self { interface: found.interface_name, address })
         })
         .collect()
@@ -80,6 +77,12 @@ pub(crate) fn local_hosts() -> BTreeSet<String> {
     let addresses = InterfaceAddress::all().into_iter().filter(|address| !address.is_local());
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     addresses.map(|it| it.address.addr().to_string()).chain([name]).collect()
+}
+
+/// Returns the IP address in an entry of `getifaddrs`, unless it has another kind, such as a hardware address.
+pub(crate) fn ip_address(address: SockaddrStorage) -> Option<IpAddr> {
+    let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+    v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
 }
 
 impl fmt::Display for InterfaceAddress {

@@ -21,7 +21,7 @@ pub(crate) use self::client_credentials::CredentialFiles;
 pub(crate) use self::{
     access::Access,
     credential_file::FileId,
-    interfaces::{InterfaceAddress, local_hosts},
+    interfaces::{InterfaceAddress, ip_address, local_hosts},
     listener::ListeningSocket,
     neighbor_table::neighbor_table_warning,
     socket::{BoxedStream, Socket, bind_socket, bind_udp_and_tcp},

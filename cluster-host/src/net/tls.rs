@@ -1,11 +1,8 @@
 //! TLS for the API's port.
 
-use std::{
-    fmt, io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt, io, path::Path, sync::Arc};
 
+use parking_lot::Mutex;
 use rustls::{
     RootCertStore, ServerConfig,
     crypto::ring,
@@ -52,7 +49,7 @@ impl Tls {
     }
 
     fn server(&self) -> Arc<ServerConfig> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut loaded = self.loaded.lock();
         let files = file_ids(&self.config);
         if loaded.files != files {
             loaded.files = files;

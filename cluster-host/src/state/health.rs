@@ -2,6 +2,8 @@
 
 use std::{fmt, sync::Arc};
 
+use crate::text::prefixed;
+
 /// Whether events are written to the state directory.
 ///
 /// # Examples
@@ -49,7 +51,6 @@ impl StateHealth {
 
 impl fmt::Display for StateHealth {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())?;
-        self.reason().map_or(Ok(()), |reason| write!(f, ": {reason}"))
+        write!(f, "{}{}", self.as_str(), prefixed(": ", self.reason()))
     }
 }

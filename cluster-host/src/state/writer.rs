@@ -2,12 +2,13 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread,
     time::Instant,
 };
 
 use cluster_core::{Event, EventLog, LogOptions, Snapshot};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use super::{
@@ -122,13 +123,13 @@ impl EventWriter {
     /// Sets the fingerprint of each topology's source.
     pub(crate) fn set_sources(&self, sources: &Sources) {
         if let Some(disk) = &self.disk {
-            disk.shared.lock().set_sources(sources);
+            disk.shared.queue.lock().set_sources(sources);
         }
     }
 
     /// Returns when to call [`handle_timeout`](Self::handle_timeout).
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.disk.as_ref()?.shared.lock().poll_timeout()
+        self.disk.as_ref()?.shared.queue.lock().poll_timeout()
     }
 
     /// Continues without the disk if it has taken too long.
@@ -164,21 +165,17 @@ impl Drop for EventWriter {
 
 impl StateHealthHandle {
     pub(crate) fn get(&self) -> StateHealth {
-        self.0.as_ref().map(|shared| shared.lock().health()).unwrap_or_default()
+        self.0.as_ref().map(|shared| shared.queue.lock().health()).unwrap_or_default()
     }
 }
 
 impl Shared {
-    fn lock(&self) -> MutexGuard<'_, WriteQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Changes the queue, updates the log, and wakes the thread.
     ///
     /// The lock keeps updates in order. The only outside code that runs under it is the log's wakers, which don't take
     /// it.
     fn update(&self, change: impl FnOnce(&mut WriteQueue, Instant) -> Option<LogUpdate>) {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         match change(&mut queue, clock::now().instant) {
             Some(LogUpdate::Publish { events, snapshot }) => self.log.publish(events, snapshot),
             Some(LogUpdate::BeginEpoch { epoch, snapshot }) => {
@@ -190,7 +187,7 @@ impl Shared {
     }
 
     fn close(&self) {
-        self.lock().close();
+        self.queue.lock().close();
         self.changed.notify_one();
     }
 
@@ -210,16 +207,15 @@ impl Shared {
 
     /// Waits for the next job. Returns `None` when the queue is closed and empty.
     fn next_job(&self) -> Option<Job> {
-        let mut queue = self.lock();
+        let mut queue = self.queue.lock();
         loop {
             let now = clock::now().instant;
-            queue = match queue.poll_job(now) {
+            match queue.poll_job(now) {
                 Next::Run(job) => return Some(job),
                 Next::End => return None,
-                Next::Wait(None) => self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner),
+                Next::Wait(None) => self.changed.wait(&mut queue),
                 Next::Wait(Some(until)) => {
-                    let wait = until.saturating_duration_since(now);
-                    self.changed.wait_timeout(queue, wait).unwrap_or_else(PoisonError::into_inner).0
+                    self.changed.wait_until(&mut queue, until);
                 }
             }
         }

@@ -1,18 +1,15 @@
 //! Counters for the metrics that cannot be computed from the current members, such as events and reloads.
 
 use std::{
-    array,
     collections::BTreeMap,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::SystemTime,
 };
 
 use cluster_core::{Event, EventKind, membership::Dials};
 use cluster_detector::SuspicionEvent;
 use cluster_plugin::PluginRegistry;
+use parking_lot::Mutex;
 
 /// How many connectors get their own counter, since reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
@@ -75,24 +72,28 @@ pub(crate) enum QueryResult {
 pub struct Counters {
     pub(crate) started: SystemTime,
     pub(crate) cluster: String,
-    events: [AtomicU64; EVENT_KINDS.len()],
-    datagrams: [AtomicU64; DATAGRAM_RESULTS.len()],
-    suspicions: [AtomicU64; SuspicionEvent::ALL.len()],
-    queries: [AtomicU64; QUERY_RESULTS.len()],
+    pub(crate) events: Tally,
+    pub(crate) datagrams: Tally,
+    pub(crate) suspicions: Tally,
+    pub(crate) queries: Tally,
+    /// The applied reloads, then the refused ones.
+    pub(crate) reloads: Tally,
     /// How many member host names the DNS interface cannot resolve.
     pub(crate) unresolved_hosts: AtomicU64,
     /// Whether a client has requested endpoints. Only then does the daemon test the members' addresses.
     pub(crate) serves_endpoints: AtomicBool,
     connected: AtomicU64,
     connect_failed: AtomicU64,
-    reloads_applied: AtomicU64,
-    reloads_refused: AtomicU64,
     /// Whether the last reload was refused.
     pub(crate) is_refused: AtomicBool,
     /// Whether the last search for restart risks found any.
     pub(crate) is_restart_at_risk: AtomicBool,
     lists: Mutex<Lists>,
 }
+
+/// One counter for each of a fixed list of labels.
+#[derive(Debug)]
+pub(crate) struct Tally(Vec<(&'static str, AtomicU64)>);
 
 #[derive(Debug, Default)]
 struct Lists {
@@ -117,16 +118,15 @@ impl Counters {
         Self {
             started,
             cluster: cluster.to_owned(),
-            events: array::from_fn(|_| AtomicU64::new(0)),
-            datagrams: array::from_fn(|_| AtomicU64::new(0)),
-            suspicions: array::from_fn(|_| AtomicU64::new(0)),
-            queries: array::from_fn(|_| AtomicU64::new(0)),
+            events: Tally::new(&EVENT_KINDS.map(EventKind::as_str)),
+            datagrams: Tally::new(&DATAGRAM_RESULTS),
+            suspicions: Tally::new(&SuspicionEvent::ALL.map(SuspicionEvent::as_str)),
+            queries: Tally::new(&QUERY_RESULTS),
+            reloads: Tally::new(&["applied", "rejected"]),
             serves_endpoints: AtomicBool::new(false),
             unresolved_hosts: AtomicU64::new(0),
             connected: AtomicU64::new(0),
             connect_failed: AtomicU64::new(0),
-            reloads_applied: AtomicU64::new(0),
-            reloads_refused: AtomicU64::new(0),
             is_refused: AtomicBool::new(false),
             is_restart_at_risk: AtomicBool::new(false),
             lists: Mutex::default(),
@@ -136,9 +136,8 @@ impl Counters {
     /// Counts published events.
     pub(crate) fn published(&self, events: &[Event]) {
         for event in events {
-            let kinds = EVENT_KINDS.iter().zip(&self.events);
-            for (_, count) in kinds.filter(|(kind, _)| **kind == event.kind) {
-                count.fetch_add(1, Relaxed);
+            if let Some(index) = EVENT_KINDS.iter().position(|kind| *kind == event.kind) {
+                self.events.add(index);
             }
         }
     }
@@ -151,7 +150,7 @@ impl Counters {
 
     /// Counts a connector restart.
     pub(crate) fn connector_restarted(&self, name: &str) {
-        let restarts = &mut self.lists().connector_restarts;
+        let restarts = &mut self.lists.lock().connector_restarts;
         if let Some(count) = restarts.get_mut(name) {
             *count = count.saturating_add(1);
         } else if restarts.len() < CONNECTORS_MAX {
@@ -161,41 +160,22 @@ impl Counters {
 
     /// Counts a failure detector datagram.
     pub(crate) fn datagram(&self, result: DatagramResult) {
-        if let Some(count) = self.datagrams.get(result as usize) {
-            count.fetch_add(1, Relaxed);
-        }
-    }
-
-    pub(crate) fn datagrams(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        DATAGRAM_RESULTS.into_iter().zip(self.datagrams.iter().map(|count| count.load(Relaxed)))
+        self.datagrams.add(result as usize);
     }
 
     /// Counts a suspicion being raised, refuted or confirmed.
     pub(crate) fn suspicion(&self, event: SuspicionEvent) {
-        if let Some(count) = self.suspicions.get(event as usize) {
-            count.fetch_add(1, Relaxed);
-        }
-    }
-
-    pub(crate) fn suspicions(&self) -> impl Iterator<Item = (SuspicionEvent, u64)> {
-        SuspicionEvent::ALL.into_iter().zip(self.suspicions.iter().map(|count| count.load(Relaxed)))
+        self.suspicions.add(event as usize);
     }
 
     /// Counts a DNS query.
     pub(crate) fn query(&self, result: QueryResult) {
-        if let Some(count) = self.queries.get(result as usize) {
-            count.fetch_add(1, Relaxed);
-        }
-    }
-
-    pub(crate) fn queries(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        QUERY_RESULTS.into_iter().zip(self.queries.iter().map(|count| count.load(Relaxed)))
+        self.queries.add(result as usize);
     }
 
     /// Counts a reload that was applied or refused.
     pub(crate) fn reloaded(&self, applied: bool) {
-        let count = if applied { &self.reloads_applied } else { &self.reloads_refused };
-        count.fetch_add(1, Relaxed);
+        self.reloads.add(usize::from(!applied));
         self.is_refused.store(!applied, Relaxed);
     }
 
@@ -208,39 +188,44 @@ impl Counters {
                 Err(rejected) => *plugins.refused.entry(rejected.reason.label()).or_default() += 1,
             }
         }
-        self.lists().plugins = plugins;
-    }
-
-    pub(crate) fn events(&self) -> impl Iterator<Item = (EventKind, u64)> {
-        EVENT_KINDS.into_iter().zip(self.events.iter().map(|count| count.load(Relaxed)))
+        self.lists.lock().plugins = plugins;
     }
 
     pub(crate) fn dials(&self) -> [(&'static str, u64); 2] {
         [("connected", self.connected.load(Relaxed)), ("failed", self.connect_failed.load(Relaxed))]
     }
 
-    pub(crate) fn reloads(&self) -> [(&'static str, u64); 2] {
-        [("applied", self.reloads_applied.load(Relaxed)), ("rejected", self.reloads_refused.load(Relaxed))]
-    }
-
     pub(crate) fn connector_restarts(&self) -> BTreeMap<String, u64> {
-        self.lists().connector_restarts.clone()
+        self.lists.lock().connector_restarts.clone()
     }
 
     pub(crate) fn plugin_files(&self) -> Plugins {
-        self.lists().plugins.clone()
+        self.lists.lock().plugins.clone()
     }
 
     pub(crate) fn name_conflicts(&self) -> Vec<String> {
-        self.lists().name_conflicts.clone()
+        self.lists.lock().name_conflicts.clone()
     }
 
     /// Sets the name conflicts, and returns the previous ones.
     pub(crate) fn replace_name_conflicts(&self, conflicts: Vec<String>) -> Vec<String> {
-        std::mem::replace(&mut self.lists().name_conflicts, conflicts)
+        std::mem::replace(&mut self.lists.lock().name_conflicts, conflicts)
+    }
+}
+
+impl Tally {
+    fn new(labels: &[&'static str]) -> Self {
+        Self(labels.iter().map(|label| (*label, AtomicU64::new(0))).collect())
     }
 
-    fn lists(&self) -> MutexGuard<'_, Lists> {
-        self.lists.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Counts one for the label at `index`.
+    fn add(&self, index: usize) {
+        if let Some((_, count)) = self.0.get(index) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        self.0.iter().map(|(label, count)| (*label, count.load(Relaxed)))
     }
 }

@@ -1,12 +1,10 @@
 //! The hooks' status.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use cluster_client::Hook;
 use cluster_core::{Cursor, EventLog};
+use parking_lot::Mutex;
 
 /// Each hook's status, by name.
 #[derive(Debug, Default)]
@@ -16,7 +14,7 @@ impl HookStatuses {
     /// Returns the hooks, sorted by name.
     pub(crate) fn all(&self, log: &EventLog) -> Vec<Hook> {
         // Holding the lock keeps the hooks from advancing past the revision that is read below.
-        let hooks = self.lock();
+        let hooks = self.0.lock();
         let (epoch, revision) = (log.epoch(), log.revision());
         let lag =
             |cursor: Cursor| if cursor.epoch == epoch { revision.checked_sub(cursor.revision) } else { None };
@@ -25,7 +23,7 @@ impl HookStatuses {
 
     /// Adds a hook, or changes its action.
     pub(crate) fn add(&self, name: &str, action: String, cursor: Cursor) {
-        let mut hooks = self.lock();
+        let mut hooks = self.0.lock();
         if let Some(known) = hooks.get_mut(name) {
             known.action = action;
             known.next_attempt = None;
@@ -50,17 +48,13 @@ impl HookStatuses {
 
     /// Removes a hook.
     pub(crate) fn remove(&self, name: &str) {
-        self.lock().remove(name);
+        self.0.lock().remove(name);
     }
 
     /// Updates a hook's status.
     pub(crate) fn with(&self, name: &str, change: impl FnOnce(&mut Hook)) {
-        if let Some(hook) = self.lock().get_mut(name) {
+        if let Some(hook) = self.0.lock().get_mut(name) {
             change(hook);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Hook>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,7 +2,7 @@
 
 use cluster_client::{Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins};
 use cluster_core::TopologyName;
-use cluster_plugin::{InspectedPlugin, PluginManifest, PluginRegistry, RejectedPlugin, Source};
+use cluster_plugin::{PluginManifest, PluginRegistry, Source};
 use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.
@@ -38,13 +38,19 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
                 file: path,
                 identity: Some(identity(&inspected.manifest)),
                 rejected: None,
-                trust: Some(trust(inspected)),
+                trust: Some(PluginTrust {
+                    trust: inspected.trust.to_string(),
+                    sha256: inspected.content.map(|content| content.to_string()),
+                }),
                 used_by: used_by(Source::File(inspected)),
             },
             Err(rejected) => Plugin {
                 file: path,
                 identity: None,
-                rejected: Some(rejection(rejected)),
+                rejected: Some(PluginRejection {
+                    reason: rejected.reason.to_string(),
+                    help: rejected.help(),
+                }),
                 trust: None,
                 used_by: uses.map(|_| Vec::new()),
             },
@@ -69,13 +75,4 @@ fn identity(manifest: &PluginManifest) -> PluginIdentity {
         strategies: names(ExportKind::Strategy),
         connectors: names(ExportKind::Connector),
     }
-}
-
-fn trust(inspected: &InspectedPlugin) -> PluginTrust {
-    let sha256 = inspected.content.map(|content| content.to_string());
-    PluginTrust { trust: inspected.trust.to_string(), sha256 }
-}
-
-fn rejection(rejected: &RejectedPlugin) -> PluginRejection {
-    PluginRejection { reason: rejected.reason.to_string(), help: rejected.help() }
 }

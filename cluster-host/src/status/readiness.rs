@@ -3,14 +3,11 @@
 //! By default, a host that has become ready stays ready ([`ReadyConfig::once`]). Otherwise, losing one node could take
 //! all the others out of service.
 
-use std::{
-    fmt, fs,
-    path::Path,
-    sync::{Mutex, PoisonError},
-};
+use std::{fmt, fs, path::Path};
 
 use cluster_client::Topology;
-use cluster_core::{ConnectionState, Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot};
+use cluster_core::{Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot};
+use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::config::{Config, ReadyConfig};
@@ -86,7 +83,7 @@ impl ReadinessCheck {
     /// Applies a configuration's conditions. If they haven't changed, a host that was ready stays ready.
     pub(crate) fn configure(&self, config: &Config, expects_node: bool) {
         let has_node = config.node.is_some() || expects_node;
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         if state.config != config.ready {
             state.config = config.ready.clone();
             state.reached = false;
@@ -99,7 +96,7 @@ impl ReadinessCheck {
 
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
-        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.lock();
         // After the host or a connector restarts, a member's state can be unconfirmed. Such a member doesn't help the
         // host become ready, but a host that was already ready stays ready.
         let snapshot = inputs.snapshot;
@@ -141,8 +138,7 @@ impl ReadinessCheck {
 }
 
 fn is_certain(member: &Member) -> bool {
-    let is_known = |connection| matches!(connection, ConnectionState::Up | ConnectionState::None);
-    member.is_self || member.topologies.iter().any(|report| is_known(report.connection))
+    member.is_self || member.topologies.iter().any(|report| report.connection.is_certain())
 }
 
 /// Returns why the local node isn't serving. Its own reason isn't used, because that may contain names and addresses.

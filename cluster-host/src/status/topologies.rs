@@ -1,14 +1,11 @@
 //! Status that the API shows in addition to the membership: each topology's strategy, connector and counters, the local
 //! node's name, and the hooks.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::SystemTime,
-};
+use std::{collections::BTreeMap, time::SystemTime};
 
 use cluster_client::{DiscoveryErrors, Isolation};
 use cluster_core::{Health, NodeName, Reason, TopologyName};
+use parking_lot::Mutex;
 
 use super::HookStatuses;
 use crate::clock;
@@ -47,12 +44,12 @@ pub(crate) struct TopologyStats {
 impl HostStatus {
     /// Adds a topology.
     pub(crate) fn add(&self, topology: TopologyName, entry: TopologyStats) {
-        self.lock().insert(topology, entry);
+        self.topologies.lock().insert(topology, entry);
     }
 
     /// Removes a topology.
     pub(crate) fn remove(&self, topology: &TopologyName) {
-        self.lock().remove(topology);
+        self.topologies.lock().remove(topology);
     }
 
     /// Sets the connector's name and isolation.
@@ -64,12 +61,12 @@ impl HostStatus {
 
     /// Sets the local node's name.
     pub(crate) fn set_node(&self, name: Option<NodeName>) {
-        *self.node.lock().unwrap_or_else(PoisonError::into_inner) = name;
+        *self.node.lock() = name;
     }
 
     /// Returns the local node's name, if known.
     pub(crate) fn node(&self) -> Option<NodeName> {
-        self.node.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.node.lock().clone()
     }
 
     /// Records the time of a report.
@@ -134,16 +131,12 @@ impl HostStatus {
 
     /// Returns all topologies.
     pub(crate) fn entries(&self) -> BTreeMap<TopologyName, TopologyStats> {
-        self.lock().clone()
+        self.topologies.lock().clone()
     }
 
     fn with(&self, topology: &TopologyName, change: impl FnOnce(&mut TopologyStats)) {
-        if let Some(entry) = self.lock().get_mut(topology) {
+        if let Some(entry) = self.topologies.lock().get_mut(topology) {
             change(entry);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopologyName, TopologyStats>> {
-        self.topologies.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

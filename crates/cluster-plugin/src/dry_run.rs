@@ -139,7 +139,9 @@ impl DryRunResult {
         Some(Reason::from(exit).map_message(|message| format!("the strategy {message}")))
     }
 
-    fn problem(&self) -> Option<&InstanceStatus> {
+    /// Returns the status if the instance is degraded or denied.
+    #[must_use]
+    pub fn problem(&self) -> Option<&InstanceStatus> {
         self.status.as_ref().filter(|status| matches!(status.health, Health::Degraded | Health::Denied))
     }
 

@@ -20,7 +20,7 @@ use std::{
     os::fd::AsRawFd as _,
     path::Path,
     ptr,
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock},
 };
 
 use cluster_sdk::{
@@ -31,6 +31,7 @@ use cluster_sdk::{
     host::LoadedPlugin,
 };
 use libloading::os::unix::{Library, RTLD_LOCAL, RTLD_NOW};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     error::LoadError,
@@ -129,7 +130,7 @@ pub(crate) fn load_open_file(file: Arc<File>, plugin: &InspectedPlugin) -> Resul
 /// Returns the plugins that this process has loaded from files.
 fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
     static LOADED: LazyLock<Mutex<HashMap<CodeId, LoadedPlugin>>> = LazyLock::new(Mutex::default);
-    LOADED.lock().unwrap_or_else(PoisonError::into_inner)
+    LOADED.lock()
 }
 
 /// Loads a library through its file descriptor, as Linux allows.

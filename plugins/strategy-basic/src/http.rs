@@ -135,7 +135,7 @@ impl Discover for Http {
     type Config = HttpConfig;
 
     fn validate(config: &HttpConfig, _: &LocalNode) -> Vec<ConfigError> {
-        let mut errors: Vec<ConfigError> = interval_error(config.interval).into_iter().collect();
+        let mut errors = Vec::from_iter(interval_error(config.interval));
         errors.extend(config.options().errors());
         if config.index_header.is_some() && config.next.is_some() {
             errors.push(ConfigError::new("index_header", "is not allowed together with next"));

@@ -1,9 +1,13 @@
 //! Options shared by all strategies in this crate.
 
+use std::time::Duration;
+
+use cluster_sdk::{ConfigDuration, ConfigError};
+
 /// The shortest allowed interval.
-pub(crate) const INTERVAL_MIN: std::time::Duration = std::time::Duration::from_millis(100);
+pub(crate) const INTERVAL_MIN: Duration = Duration::from_millis(100);
 /// The longest allowed interval.
-pub(crate) const INTERVAL_MAX: std::time::Duration = std::time::Duration::from_secs(86_400);
+pub(crate) const INTERVAL_MAX: Duration = Duration::from_secs(86_400);
 
 /// Defines a strategy's config: its own options, followed by those that map items to nodes.
 macro_rules! parser_options {
@@ -14,9 +18,8 @@ macro_rules! parser_options {
         }
     ) => {
         $(#[$meta])*
-        #[derive(Debug, Clone, cluster_sdk::serde::Deserialize, cluster_sdk::schemars::JsonSchema)]
-        #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
-        #[schemars(crate = "cluster_sdk::schemars")]
+        #[derive(Debug, Clone, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(deny_unknown_fields)]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
             /// JSONPath (RFC 9535) that selects the items, such as `"$.servers[*]"` or
@@ -59,20 +62,20 @@ macro_rules! parser_options {
 pub(crate) use parser_options;
 
 /// Validates the `command` option.
-pub(crate) fn command_errors(command: &[String]) -> Vec<cluster_sdk::ConfigError> {
+pub(crate) fn command_errors(command: &[String]) -> Vec<ConfigError> {
     let mut errors = Vec::new();
     if command.first().is_none_or(String::is_empty) {
-        errors.push(cluster_sdk::ConfigError::new("command", "is empty; write [\"PROGRAM\", \"ARGUMENT\"]"));
+        errors.push(ConfigError::new("command", "is empty; write [\"PROGRAM\", \"ARGUMENT\"]"));
     }
     for (place, _) in command.iter().enumerate().filter(|(_, word)| word.contains('\0')) {
-        errors.push(cluster_sdk::ConfigError::new(format!("command[{place}]"), "contains a NUL byte"));
+        errors.push(ConfigError::new(format!("command[{place}]"), "contains a NUL byte"));
     }
     errors
 }
 
 /// Returns an error if `interval` is too short or too long.
-pub(crate) fn interval_error(interval: cluster_sdk::ConfigDuration) -> Option<cluster_sdk::ConfigError> {
+pub(crate) fn interval_error(interval: ConfigDuration) -> Option<ConfigError> {
     let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&interval.get());
     let message = || format!("{interval} is not between {INTERVAL_MIN:?} and {INTERVAL_MAX:?}");
-    (!is_valid).then(|| cluster_sdk::ConfigError::new("interval", message()))
+    (!is_valid).then(|| ConfigError::new("interval", message()))
 }

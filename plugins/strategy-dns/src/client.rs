@@ -100,12 +100,6 @@ impl DnsClient {
     }
 }
 
-impl std::fmt::Debug for DnsClient {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("DnsClient").field("timeout", &self.timeout).finish_non_exhaustive()
-    }
-}
-
 /// Whether this response code suggests that the server doesn't support EDNS.
 fn may_lack_edns(code: ResponseCode) -> bool {
     matches!(code, ResponseCode::FormErr | ResponseCode::NotImp | ResponseCode::BADVERS)

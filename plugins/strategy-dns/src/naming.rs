@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    net::{IpAddr, Ipv4Addr},
 };
 
 use cluster_sdk::{Node, schemars::JsonSchema, serde::Deserialize};
@@ -12,8 +12,7 @@ use crate::{basename::Basename, response::Records};
 
 /// IP families to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "lowercase")]
 pub enum IpFamily {
     /// IPv4 and IPv6. Each address is a node.
     Both,
@@ -25,8 +24,7 @@ pub enum IpFamily {
 
 /// Type of DNS records that lead to addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "lowercase")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "lowercase")]
 pub enum ResourceType {
     /// IPv4 addresses.
     A,
@@ -95,54 +93,38 @@ impl Naming {
         data: &RData,
         glue: &[(Name, IpAddr)],
     ) -> Option<Result<Node, String>> {
-        match self {
-            Self::Addresses { .. } => {
+        let (host, addresses) = match (self, data) {
+            (Self::Addresses { .. }, _) => {
                 let address = data.ip_addr()?;
-                let name = format!("{}@{}", basename.as_str(), format_like_erlang(address));
-                Some(
-                    Node::try_new(&name)
-                        .map(|node| node.address(&address.to_string()))
-                        .map_err(|err| err.to_string()),
+                (format_like_erlang(address), BTreeSet::from([address]))
+            }
+            // RFC 2782: the target "." means that the service is not available.
+            (Self::Targets, RData::SRV(srv)) if !srv.target.is_root() => {
+                // Some servers repeat an address for each record that contains its name, so collect them in a set.
+                let of_target = glue.iter().filter(|(owner, _)| *owner == srv.target);
+                (
+                    srv.target.to_ascii().trim_end_matches('.').to_owned(),
+                    of_target.map(|(_, address)| *address).collect(),
                 )
             }
-            Self::Targets => {
-                let RData::SRV(srv) = data else { return None };
-                // RFC 2782: the target "." means that the service is not available.
-                if srv.target.is_root() {
-                    return None;
-                }
-                let target = srv.target.to_ascii();
-                let name = format!("{}@{}", basename.as_str(), target.trim_end_matches('.'));
-                // Some servers repeat an address for each record that contains its name.
-                let addresses: BTreeSet<_> = glue
-                    .iter()
-                    .filter(|(owner, _)| *owner == srv.target)
-                    .map(|(_, address)| *address)
-                    .collect();
-                let add = |node: Node, address: &IpAddr| node.address(&address.to_string());
-                Some(
-                    Node::try_new(&name)
-                        .map(|node| addresses.iter().fold(node, add))
-                        .map_err(|err| err.to_string()),
-                )
-            }
-        }
+            (Self::Targets, _) => return None,
+        };
+        let add = |node: Node, address: &IpAddr| node.address(&address.to_string());
+        let node = Node::try_new(&format!("{}@{host}", basename.as_str()));
+        Some(node.map(|node| addresses.iter().fold(node, add)).map_err(|err| err.to_string()))
     }
 }
 
 /// Formats an address exactly like Erlang's `inet:ntoa/1`, whose output is part of real nodes' names.
 fn format_like_erlang(address: IpAddr) -> String {
-    match address {
-        IpAddr::V6(ip) => match ip.segments() {
-            [0, 0, 0, 0, 0, 0, high, low] if ip != Ipv6Addr::UNSPECIFIED && ip != Ipv6Addr::LOCALHOST => {
-                let [a, b] = high.to_be_bytes();
-                let [c, d] = low.to_be_bytes();
-                format!("::{}", Ipv4Addr::new(a, b, c, d))
-            }
-            _ => ip.to_string(),
-        },
-        IpAddr::V4(ip) => ip.to_string(),
+    if let IpAddr::V6(ip) = address
+        && !ip.is_unspecified()
+        && !ip.is_loopback()
+        && let Ok(low) = u32::try_from(ip.to_bits())
+    {
+        return format!("::{}", Ipv4Addr::from_bits(low));
     }
+    address.to_string()
 }
 
 #[cfg(test)]

@@ -28,9 +28,8 @@ macro_rules! dns_options {
         }
     ) => {
         $(#[$meta])*
-        #[derive(Debug, Clone, cluster_sdk::serde::Deserialize, cluster_sdk::schemars::JsonSchema)]
-        #[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
-        #[schemars(crate = "cluster_sdk::schemars")]
+        #[derive(Debug, Clone, serde::Deserialize, schemars::JsonSchema)]
+        #[serde(deny_unknown_fields)]
         pub struct $config {
             $($(#[$field_meta])* pub $field: $type,)*
             /// Delay between lookups, ±10 %, at least "100ms". A longer TTL extends it, up to `max_ttl`.

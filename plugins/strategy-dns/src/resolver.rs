@@ -20,7 +20,6 @@ use crate::{
 pub(crate) const CONCURRENT_LOOKUPS_MAX: usize = 8;
 
 /// A resolver for one round of lookups.
-#[derive(Debug)]
 pub(crate) struct Resolver {
     pub(crate) client: DnsClient,
     /// The name servers. If one has no usable answer, we try the next.

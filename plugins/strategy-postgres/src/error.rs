@@ -64,16 +64,16 @@ fn is_unknown_self_signed(err: &rustls::Error) -> bool {
 
 fn help(err: &Error) -> Option<&'static str> {
     let help = match err.code() {
-        Some(code) if *code == SqlState::INVALID_PASSWORD => "check the user in url, and the password",
-        Some(code) if *code == SqlState::INVALID_AUTHORIZATION_SPECIFICATION => {
+        Some(&SqlState::INVALID_PASSWORD) => "check the user in url, and the password",
+        Some(&SqlState::INVALID_AUTHORIZATION_SPECIFICATION) => {
             "check the user in url, and pg_hba.conf of the server"
         }
-        Some(code) if *code == SqlState::INVALID_CATALOG_NAME => "correct the name of the database in url",
-        Some(code) if *code == SqlState::INSUFFICIENT_PRIVILEGE => {
+        Some(&SqlState::INVALID_CATALOG_NAME) => "correct the name of the database in url",
+        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             "create the table and grant the rights, as docs/strategies/postgres.md shows"
         }
-        Some(code) if *code == SqlState::READ_ONLY_SQL_TRANSACTION => READ_ONLY_HELP,
-        Some(code) if *code == SqlState::TOO_MANY_CONNECTIONS => {
+        Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => READ_ONLY_HELP,
+        Some(&SqlState::TOO_MANY_CONNECTIONS) => {
             "raise max_connections of the server, or connect through PgBouncer"
         }
         Some(_) => return None,

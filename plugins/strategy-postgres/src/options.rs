@@ -11,8 +11,7 @@ const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Nodes find each other through a PostgreSQL table. If the database fails, the members stay as they are.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PostgresConfig {
     /// Connection string in `psql` or Ecto syntax, such as `"postgres://app@db.internal/app"` or
@@ -54,8 +53,7 @@ pub struct PostgresConfig {
 
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", rename_all = "kebab-case")]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(rename_all = "kebab-case")]
 pub enum SslMode {
     /// No TLS.
     Disable,

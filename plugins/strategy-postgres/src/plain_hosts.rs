@@ -1,11 +1,9 @@
 //! Logs a fallback to plaintext once per host, rather than once per connection.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use cluster_sdk::Check;
+use parking_lot::Mutex;
 
 /// The maximum number of hosts in [`PlainHosts`], since a name's addresses may keep changing forever.
 const PLAIN_HOSTS_MAX: usize = 256;
@@ -17,7 +15,7 @@ pub(crate) struct PlainHosts(Arc<Mutex<BTreeSet<String>>>);
 impl PlainHosts {
     /// Logs a fallback, unless the previous login at that host was a fallback too.
     pub(crate) fn handle_login(&self, host: String, fallback: Option<&Check>) {
-        let mut hosts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hosts = self.0.lock();
         let Some(fallback) = fallback else {
             hosts.remove(&host);
             return;

@@ -34,7 +34,10 @@ const ADDED_COLUMNS: [(u32, &str, &str); 1] = [(2, "failure", "text")];
 pub struct TableName(String);
 
 /// The text isn't a valid [`TableName`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "must be TABLE or SCHEMA.TABLE, of at most {IDENTIFIER_BYTES_MAX} lower case letters, digits and `_`"
+)]
 pub struct TableNameError;
 
 impl TableName {
@@ -224,17 +227,6 @@ impl fmt::Display for TableName {
         f.write_str(&self.0)
     }
 }
-
-impl fmt::Display for TableNameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "must be TABLE or SCHEMA.TABLE, of at most {IDENTIFIER_BYTES_MAX} lower case letters, digits and `_`"
-        )
-    }
-}
-
-impl std::error::Error for TableNameError {}
 
 cluster_sdk::string_option!(TableName);
 

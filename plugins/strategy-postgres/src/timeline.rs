@@ -7,10 +7,11 @@
 use std::{
     cmp::Reverse,
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long an older timeline must be the only one answering before we use it. This outlasts a restart of the newer
@@ -109,7 +110,7 @@ impl Identity {
 
 impl History {
     pub(crate) fn has_newer(&self, primary: Primary) -> bool {
-        let known = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = *self.0.lock();
         primary.successor.is_some()
             || known.zip(primary.identity).is_some_and(|(known, own)| known.identity.is_newer_than(own))
     }
@@ -117,7 +118,7 @@ impl History {
     /// Handles a read-only host with a later timeline than the preferred one. No node can write there, so further
     /// answers from it don't restart [`OLDER_AFTER`].
     pub(crate) fn handle_read_only(&self, identity: Identity) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if known.is_none_or(|it| it.identity.system != identity.system || identity.is_newer_than(it.identity))
         {
             *known = Some(Newest { identity, missed_since: None });
@@ -128,7 +129,7 @@ impl History {
     /// answering.
     pub(crate) fn handle(&self, primary: Primary, now: Instant) -> Age {
         let Some(identity) = primary.identity else { return Age::Newest };
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if let Some(identity) = primary.successor {
             *known = Some(Newest { identity, missed_since: Some(now) });
             return Age::Refused { newest: identity.timeline };

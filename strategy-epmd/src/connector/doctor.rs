@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{
     config::ErlangConfig,
-    cookie::{Cookie, CookieWithSource},
+    cookie::{Cookie, CookieError, CookieWithSource},
     probe::{list, mismatch, probe_name},
 };
 use crate::{
@@ -46,15 +46,18 @@ struct NodeCheck<'a> {
 
 /// Checks what every connection depends on: the cookie and the local BEAM node.
 pub(super) async fn check_common(config: &ErlangConfig, local: &LocalNode) -> Vec<Check> {
-    let (mut checks, cookie) = check_cookie(config);
+    let cookie = config.cookie().read();
+    let mut checks = vec![check_cookie(config, &cookie)];
     if let Some(warning) = config.tls.as_ref().and_then(TlsConfig::keyfile_exposed) {
         checks.push(Check::warn("tls key", warning.message(), warning.help().unwrap_or_default()));
     }
 
     match (&local.name, cookie) {
-        (Some(own), Some(cookie)) => checks.extend(node_check(config, own, own, cookie).run().await),
+        (Some(own), Ok(CookieWithSource { cookie, .. })) => {
+            checks.extend(node_check(config, own, own, cookie).run().await);
+        }
         // There can be no handshake, but epmd can still show which nodes are running.
-        _ => checks.extend(check_epmd(config).await),
+        _ => checks.push(check_epmd(config).await),
     }
     checks
 }
@@ -85,32 +88,30 @@ fn node_check<'a>(
     NodeCheck { dialer: config.dialer(), own, cookie, source, node }
 }
 
-fn check_cookie(config: &ErlangConfig) -> (Vec<Check>, Option<Cookie>) {
-    match config.cookie().read() {
-        Ok(CookieWithSource { cookie, exposed: None }) => {
-            (vec![Check::pass("cookie", format!("read from {}", config.cookie()))], Some(cookie))
+fn check_cookie(config: &ErlangConfig, cookie: &Result<CookieWithSource, CookieError>) -> Check {
+    match cookie {
+        Ok(CookieWithSource { exposed: None, .. }) => {
+            Check::pass("cookie", format!("read from {}", config.cookie()))
         }
-        Ok(CookieWithSource { cookie, exposed: Some(path) }) => {
+        Ok(CookieWithSource { exposed: Some(path), .. }) => {
             let message = format!("{} can be read by every user of this machine", path.display());
             let help = format!("run chmod 0400 {0}, or chmod 0440 {0} for a group", path.display());
-            (vec![Check::warn("cookie", message, help)], Some(cookie))
+            Check::warn("cookie", message, help)
         }
-        Err(error) => (vec![Check::fail("cookie", error.to_string(), error.help())], None),
+        Err(error) => Check::fail("cookie", error.to_string(), error.help()),
     }
 }
 
 /// Checks the local epmd, if it is needed.
-async fn check_epmd(config: &ErlangConfig) -> Vec<Check> {
+async fn check_epmd(config: &ErlangConfig) -> Check {
     let dialer = config.dialer();
     if dialer.port.is_some() {
-        return vec![Check::skipped("epmd", "epmd is not used, because port is set")];
+        return Check::skipped("epmd", "epmd is not used, because port is set");
     }
     let epmd = EpmdClient::local(dialer.epmd_port);
     match epmd.alive_names(EPMD_TIMEOUT).await {
-        Ok(names) => {
-            vec![Check::pass("epmd", format!("registered at epmd on {}: {}", epmd.at(), list(&names)))]
-        }
-        Err(error) => vec![epmd_check(&error, &"a node of this machine", &epmd)],
+        Ok(names) => Check::pass("epmd", format!("registered at epmd on {}: {}", epmd.at(), list(&names))),
+        Err(error) => epmd_check(&error, &"a node of this machine", &epmd),
     }
 }
 

@@ -78,8 +78,7 @@ pub(super) fn list(names: &[String]) -> String {
         return "no nodes".to_owned();
     }
     let more = if names.len() > NAMES_SHOWN_MAX { ", …" } else { "" };
-    let shown: Vec<&str> = names.iter().take(NAMES_SHOWN_MAX).map(String::as_str).collect();
-    format!("{}{more}", shown.join(", "))
+    format!("{}{more}", names.get(..NAMES_SHOWN_MAX).unwrap_or(names).join(", "))
 }
 
 /// Explains the problem if one node has a short name and the other a long one.

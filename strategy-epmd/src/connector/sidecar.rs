@@ -18,7 +18,10 @@ use std::{
     time::Duration,
 };
 
-use cluster_sdk::{Backoff, ConnectorContext, NodeName, Outcome, Reason, Result};
+use cluster_sdk::{
+    Backoff, Check, ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Reason,
+    Result,
+};
 use tokio::{
     sync::watch,
     task::{AbortHandle, spawn_local},
@@ -30,16 +33,19 @@ use self::{
     sent_names::SentNames,
     session::BeamSession,
 };
-use super::config::{DisconnectLive, ErlangConfig};
+use super::{
+    config::{DisconnectLive, ErlangConfig},
+    doctor,
+};
 
 /// Backoff while the local node isn't running.
 const ATTACH_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(2) };
 /// Backoff after failures that the node logs. It's slower, so that we don't flood that log.
 const LOGGED_BACKOFF: Backoff = Backoff { first: Duration::from_secs(1), cap: Duration::from_secs(30) };
 
-/// The running connector.
+/// The connector `erlang`.
 #[derive(Debug)]
-pub(super) struct Sidecar {
+pub struct Erlang {
     shared: Rc<SidecarState>,
     task: AbortHandle,
 }
@@ -71,8 +77,17 @@ enum Attachment {
     Failed(Reason),
 }
 
-impl Sidecar {
-    pub(super) fn start(config: ErlangConfig, ctx: ConnectorContext) -> Self {
+impl Connector for Erlang {
+    const NAME: &'static str = "erlang";
+    type Config = ErlangConfig;
+    const CONNECTIONS_PERSIST: bool = true;
+    const TRACKS_LOCAL_NODE: bool = true;
+
+    fn validate(config: &ErlangConfig, local: &LocalNode) -> Vec<ConfigError> {
+        config.errors(local)
+    }
+
+    async fn start(config: ErlangConfig, ctx: ConnectorContext) -> Result<Self> {
         let shared = Rc::new(SidecarState {
             config,
             ctx: RefCell::new(ctx),
@@ -82,40 +97,46 @@ impl Sidecar {
             logged: RefCell::default(),
         });
         let task = spawn_local(run(Rc::clone(&shared))).abort_handle();
-        Self { shared, task }
+        Ok(Self { shared, task })
     }
 
-    pub(super) async fn connect(&self, node: &NodeName) -> Outcome {
+    async fn connect(&self, node: &Node) -> Outcome {
         match self.shared.session().await {
-            Ok(session) => session.connect(node, &self.shared.names).await,
+            Ok(session) => session.connect(node.name(), &self.shared.names).await,
             Err(reason) => Outcome::NotPartOfNetwork(reason),
         }
     }
 
-    pub(super) async fn disconnect(&self, node: &NodeName) -> Outcome {
+    async fn disconnect(&self, node: &NodeName) -> Outcome {
         let session = match self.shared.session().await {
             Ok(session) => session,
             Err(reason) => return Outcome::NotPartOfNetwork(reason),
         };
-        match self.shared.config.disconnect_live {
-            DisconnectLive::Always => session.disconnect(node, &self.shared.names).await,
-            DisconnectLive::Never => session.keep(node, "disconnect_live = \"never\""),
-            DisconnectLive::Auto => match session.disconnect_risk() {
-                Some(risk) => session.keep(node, risk),
-                None => session.disconnect(node, &self.shared.names).await,
-            },
+        let reason_to_keep = match self.shared.config.disconnect_live {
+            DisconnectLive::Always => None,
+            DisconnectLive::Never => Some("disconnect_live = \"never\""),
+            DisconnectLive::Auto => session.disconnect_risk(),
+        };
+        match reason_to_keep {
+            Some(reason) => session.keep(node, reason),
+            None => session.disconnect(node, &self.shared.names).await,
         }
     }
 
-    pub(super) async fn list(&self) -> Result<Vec<NodeName>> {
-        match self.shared.session().await {
-            Ok(session) => Ok(session.list().await?),
-            Err(reason) => Err(reason.into()),
+    async fn list(&self) -> Result<Option<Vec<NodeName>>> {
+        let session = self.shared.session().await?;
+        Ok(Some(session.list().await?))
+    }
+
+    async fn diagnose(config: &ErlangConfig, node: Option<&Node>, local: &LocalNode) -> Vec<Check> {
+        match node {
+            Some(node) => doctor::check_node(config, node.name(), local).await,
+            None => doctor::check_common(config, local).await,
         }
     }
 
     /// Detaches from the BEAM node, which keeps all its other connections.
-    pub(super) fn stop(&self) {
+    async fn stop(&self) {
         self.task.abort();
     }
 }

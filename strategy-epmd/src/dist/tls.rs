@@ -30,7 +30,6 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
 pub(crate) use self::error::TlsError;
-use self::files::Identity;
 
 /// TLS settings for nodes that run with `-proto_dist inet_tls`. The options are named as in the `client` list
 /// of their `ssl_dist_optfile`.
@@ -164,13 +163,6 @@ impl TlsConfig {
         }
     }
 
-    fn identity(&self) -> Result<Option<Identity>, TlsError> {
-        let (Some(certfile), Some(key)) = (&self.certfile, self.key()) else {
-            return Ok(None);
-        };
-        Identity::read(certfile, key).map(Some)
-    }
-
     fn expected_name(&self, node_host: &str) -> Result<ServerName<'static>, TlsError> {
         // The unspecified address is a placeholder. It is neither sent nor compared.
         let placeholder = || ServerName::from(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED));
@@ -207,11 +199,15 @@ impl TlsConfig {
             }
         };
 
-        let mut config = match self.identity()? {
-            Some(Identity { chain, key, files }) => {
-                builder.with_client_auth_cert(chain, key).map_err(|err| files.error(err))?
+        let mut config = match (&self.certfile, self.key()) {
+            (Some(certfile), Some((option, keyfile))) => {
+                let chain = files::certificates("certfile", certfile)?;
+                let key = files::private_key(option, keyfile)?;
+                builder
+                    .with_client_auth_cert(chain, key)
+                    .map_err(|err| TlsError::of_identity(err, certfile, keyfile))?
             }
-            None => builder.with_no_client_auth(),
+            _ => builder.with_no_client_auth(),
         };
 
         config.enable_sni = self.server_name_indication != ServerNameCheck::Any;

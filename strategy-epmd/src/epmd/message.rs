@@ -92,10 +92,10 @@ pub(crate) enum EpmdMessageError {
 
 /// Encodes `PORT_PLEASE2_REQ`.
 pub(crate) fn encode_port_request(alive: &str) -> Result<Vec<u8>, EpmdMessageError> {
-    check_name(alive)?;
-    let mut body = vec![tag::PORT_PLEASE2_REQ];
-    body.extend_from_slice(alive.as_bytes());
-    Ok(with_length(&body))
+    match alive.len() {
+        1..=ALIVE_BYTES_MAX => Ok(with_length(&[&[tag::PORT_PLEASE2_REQ], alive.as_bytes()].concat())),
+        length => Err(EpmdMessageError::NameLength(length)),
+    }
 }
 
 /// Encodes `NAMES_REQ`.
@@ -154,15 +154,8 @@ fn shorten(line: &[u8]) -> String {
     }
 }
 
-fn check_name(alive: &str) -> Result<(), EpmdMessageError> {
-    match alive.len() {
-        1..=ALIVE_BYTES_MAX => Ok(()),
-        length => Err(EpmdMessageError::NameLength(length)),
-    }
-}
-
 fn with_length(body: &[u8]) -> Vec<u8> {
-    // `check_name` has rejected anything that wouldn't fit.
+    // `encode_port_request` has rejected anything that wouldn't fit.
     let length = u16::try_from(body.len()).unwrap_or(u16::MAX);
     [&length.to_be_bytes(), body].concat()
 }

@@ -16,8 +16,7 @@ pub struct Epmd;
 /// A fixed list of nodes. Each is connected as soon as it's running, and again after a lost connection,
 /// whereas libcluster connects only once.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(deny_unknown_fields)]
 pub struct EpmdConfig {
     /// At least one node name, such as `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list everywhere; it may
     /// include the local node. Names must match how the nodes were started, and be all short or all long.

@@ -47,8 +47,7 @@ pub struct ErlangHosts {
 /// rereads it every round. A host that doesn't answer keeps its known nodes. Hidden nodes and shells are
 /// ignored, as with `local_epmd`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(default, deny_unknown_fields)]
 pub struct ErlangHostsConfig {
     /// Path of the file. Default, as in libcluster: the first `.hosts.erlang` in the current directory,
     /// `$HOME`, or OTP's root (`$ROOTDIR`, or found through `erl` in `$PATH`). Without a file, the topology

@@ -11,19 +11,17 @@
 use std::{
     env,
     ffi::OsString,
-    fs::{self, File},
-    io::{self, Read as _},
+    fs, io,
     path::{Path, PathBuf},
 };
 
 use cluster_sdk::Reason;
 
 use super::local_epmd::host_error;
+use crate::small_file;
 
 /// Name of the file.
 const NAME: &str = ".hosts.erlang";
-/// Maximum size of the file in bytes.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 /// Maximum number of hosts.
 const HOSTS_MAX: usize = 1_024;
 
@@ -141,7 +139,7 @@ impl HostsFilePaths {
     /// Reads the first file that exists, and returns its hosts in order, without duplicates. This blocks.
     pub(super) fn read(&self) -> Result<Vec<String>, HostsFileError> {
         for file in &self.files {
-            let text = match read(file) {
+            let text = match small_file::read(file).and_then(|bytes| io::read_to_string(bytes.as_slice())) {
                 Ok(text) => text,
                 Err(err) if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                     continue;
@@ -160,19 +158,6 @@ impl HostsFilePaths {
         let tried: Vec<_> = self.files.iter().map(|file| file.display().to_string()).collect();
         Err(HostsFileError::Missing { tried: tried.join(", ") })
     }
-}
-
-fn read(file: &Path) -> io::Result<String> {
-    // Reading a device or a pipe could block forever.
-    if !fs::metadata(file)?.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    let mut text = String::new();
-    File::open(file)?.take(FILE_BYTES_MAX + 1).read_to_string(&mut text)?;
-    if u64::try_from(text.len()).is_ok_and(|length| length > FILE_BYTES_MAX) {
-        return Err(io::Error::other(format!("the file has more than {FILE_BYTES_MAX} bytes")));
-    }
-    Ok(text)
 }
 
 fn parse(text: &str) -> Result<Vec<String>, SyntaxError> {

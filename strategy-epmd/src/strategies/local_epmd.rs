@@ -26,8 +26,7 @@ pub struct LocalEpmd {
 /// visible ones: `rem-1a2b-app`, `rpc-1a2b-app`, `remsh1a2b3c4d-app`, `maint1a2b3c4d-app` and
 /// `app_maint_1234`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", default, deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(default, deny_unknown_fields)]
 pub struct LocalEpmdConfig {
     /// Time between rounds, ±10 %, at least "100ms". While epmd is down, it backs off to 30 s and the known
     /// nodes are kept. Not in libcluster.

@@ -4,7 +4,7 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -15,6 +15,7 @@ use http::{
     request::Parts,
 };
 use kube::client::Body;
+use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until, timeout},
@@ -147,7 +148,7 @@ where
 async fn limit_rate(last_watch: &Mutex<Option<Instant>>) {
     // Reserve a slot under the lock, but sleep outside it.
     let earliest = {
-        let mut last = last_watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = last_watch.lock();
         let now = Instant::now();
         let earliest = last.map_or(now, |last| now.max(last + WATCH_INTERVAL_MIN));
         *last = Some(earliest);

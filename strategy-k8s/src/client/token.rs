@@ -1,12 +1,9 @@
 //! The service account's token, which the kubelet rotates before it expires.
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{Mutex, PoisonError},
-};
+use std::{io, path::PathBuf};
 
 use http::HeaderValue;
+use parking_lot::Mutex;
 
 /// Maximum size of a token in bytes. Most have about 1,000.
 const TOKEN_BYTES_MAX: usize = 64 * 1024;
@@ -35,7 +32,7 @@ impl TokenFile {
 
     /// Returns the value of the `Authorization` header.
     pub(crate) fn header(&self) -> Result<HeaderValue, TokenError> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         match self.read() {
             Ok(header) => Ok(last.insert(header).clone()),
             // The file may be in the middle of being replaced.

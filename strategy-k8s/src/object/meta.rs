@@ -1,5 +1,7 @@
 //! Object metadata without the fields we don't use. `managedFields` alone makes up a third of a list.
 
+use std::collections::BTreeMap;
+
 use kube::core::ObjectMeta;
 use serde::{Deserialize, Deserializer, de::IgnoredAny};
 
@@ -23,8 +25,8 @@ impl<'de> Deserialize<'de> for Meta {
             namespace: Option<String>,
             uid: Option<String>,
             resource_version: Option<String>,
-            labels: Option<std::collections::BTreeMap<String, String>>,
-            annotations: Option<std::collections::BTreeMap<String, String>>,
+            labels: Option<BTreeMap<String, String>>,
+            annotations: Option<BTreeMap<String, String>>,
             deletion_timestamp: Option<IgnoredAny>,
         }
 

@@ -30,21 +30,37 @@ impl Exposition {
         self.add(name, help, MetricType::COUNTER, samples.into_iter().map(metric).collect());
     }
 
-    /// Adds a metric whose value can go up and down.
+    /// Adds a counter with a single label, given the count for each of the label's values.
+    pub(super) fn counter_by<'a>(
+        &mut self,
+        name: &str,
+        help: &str,
+        label: &'static str,
+        counts: impl IntoIterator<Item = (&'a str, u64)>,
+    ) {
+        self.counter(name, help, counts.into_iter().map(|(value, count)| ([(label, value)], count)));
+    }
+
+    /// Adds a metric whose value can go up and down. A `bool` becomes 0 or 1.
     pub(super) fn gauge<'a, const N: usize>(
         &mut self,
         name: &str,
         help: &str,
-        samples: impl IntoIterator<Item = (Labels<'a, N>, f64)>,
+        samples: impl IntoIterator<Item = (Labels<'a, N>, impl Into<f64>)>,
     ) {
         let metric = |(labels, value)| {
             let mut gauge = Gauge::default();
-            gauge.set_value(value);
+            gauge.set_value(Into::into(value));
             let mut metric = Metric::from_label(pairs(labels));
             metric.set_gauge(gauge);
             metric
         };
         self.add(name, help, MetricType::GAUGE, samples.into_iter().map(metric).collect());
+    }
+
+    /// Adds a gauge without labels.
+    pub(super) fn single_gauge(&mut self, name: &str, help: &str, value: impl Into<f64>) {
+        self.gauge(name, help, [([], value)]);
     }
 
     /// Adds a metric with its samples. A metric without samples is omitted.

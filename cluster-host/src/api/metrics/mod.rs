@@ -14,9 +14,7 @@ mod topology_view;
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
-use cluster_core::{
-    Health, Instances, MAINTENANCE_ATTRIBUTE, MemberState, MissingCause, MissingNode, Selected, Snapshot,
-};
+use cluster_core::{Health, Instances, MAINTENANCE_ATTRIBUTE, MissingCause, MissingNode, Selected, Snapshot};
 
 use self::{
     exposition::{Exposition, float},
@@ -83,52 +81,55 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
     let counters = backend.counters();
     let build = [("version", env!("CARGO_PKG_VERSION")), ("cluster", counters.cluster.as_str())];
     metrics.gauge("cluster_build_info", "Version of cluster-host, and name of the cluster.", [(build, 1.0)]);
-    metrics.gauge(
+    metrics.single_gauge(
         "process_start_time_seconds",
         "Start time of cluster-host, in seconds since 1970.",
-        [([], seconds(counters.started))],
+        seconds(counters.started),
     );
     let resident = resident_bytes().map(|bytes| ([], float(bytes)));
     metrics.gauge("process_resident_memory_bytes", "Resident memory of cluster-host.", resident);
     let is_ready = backend.ready().is_ok();
-    metrics.gauge("cluster_ready", "1 if cluster-host is ready, as in /ready.", [([], flag(is_ready))]);
-    let reloads = counters.reloads().map(|(result, count)| ([("result", result)], count));
-    metrics.counter(
+    metrics.single_gauge("cluster_ready", "1 if cluster-host is ready, as in /ready.", is_ready);
+    metrics.counter_by(
         "cluster_reloads_total",
         "Reloads of the configuration and the plugins, by result.",
-        reloads,
+        "result",
+        counters.reloads.counts(),
     );
-    metrics.counter(
+    metrics.counter_by(
         "cluster_failure_detector_datagrams_total",
         "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate, unknown_session, \
          unknown_message or unsupported_version.",
-        counters.datagrams().map(|(result, count)| ([("result", result)], count)),
+        "result",
+        counters.datagrams.counts(),
     );
-    metrics.counter(
+    metrics.counter_by(
         "cluster_failure_detector_suspicions_total",
         "Suspicions of the failure detector: raised, refuted or confirmed.",
-        counters.suspicions().map(|(event, count)| ([("event", event.as_str())], count)),
+        "event",
+        counters.suspicions.counts(),
     );
-    metrics.counter(
+    metrics.counter_by(
         "cluster_dns_queries_total",
         "Queries to the DNS interface: noerror, nxdomain, servfail, refused, malformed or dropped.",
-        counters.queries().map(|(result, count)| ([("result", result)], count)),
+        "result",
+        counters.queries.counts(),
     );
-    metrics.gauge(
+    metrics.single_gauge(
         "cluster_dns_unresolved_hosts",
         "Host names of members that the DNS interface cannot resolve.",
-        [([], float(counters.unresolved_hosts.load(Relaxed)))],
+        float(counters.unresolved_hosts.load(Relaxed)),
     );
     let refused = counters.is_refused.load(Relaxed);
-    metrics.gauge(
+    metrics.single_gauge(
         "cluster_reload_rejected",
         "1 if the last reload was rejected, and the previous configuration stays active.",
-        [([], flag(refused))],
+        refused,
     );
-    metrics.gauge(
+    metrics.single_gauge(
         "cluster_restart_at_risk",
         "1 if a restart of the daemon would fail, or would not give back the same cluster.",
-        [([], flag(counters.is_restart_at_risk.load(Relaxed)))],
+        counters.is_restart_at_risk.load(Relaxed),
     );
 }
 
@@ -138,27 +139,23 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
     let node = backend.node().and_then(|name| snapshot.members.get(&name).cloned());
     let is_held = node.as_ref().is_some_and(|node| node.attributes.get(MAINTENANCE_ATTRIBUTE).is_some());
-    metrics.gauge(
-        "cluster_local_node_held",
-        "1 if the local node is held for maintenance.",
-        [([], flag(is_held))],
-    );
-    let is_up = node.map(|node| ([], flag(node.state == MemberState::Up)));
+    metrics.single_gauge("cluster_local_node_held", "1 if the local node is held for maintenance.", is_held);
+    let is_up = node.map(|node| ([], node.is_up()));
     metrics.gauge(
         "cluster_local_node_up",
         "1 if the local node is up; absent if its name is not known.",
         is_up,
     );
-    metrics.gauge(
+    metrics.single_gauge(
         "cluster_isolated",
         "1 if other members answered before, none does now, and the last one did not leave.",
-        [([], flag(snapshot.is_isolated))],
+        snapshot.is_isolated,
     );
     let revision = float(backend.log().revision());
-    metrics.gauge(
+    metrics.single_gauge(
         "cluster_revision",
         "Revision of the event log. It grows with each event.",
-        [([], revision)],
+        revision,
     );
 }
 
@@ -175,7 +172,7 @@ fn add_services(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snap
     let names = snapshot.services();
     let samples = names.iter().take(TOPOLOGIES_MAX).map(|name| {
         let selected = Selected::new(snapshot, Instances::Service { name, tag: None }, clock::now().instant);
-        ([("cluster", cluster), ("service", name.as_str())], flag(selected.map_or(true, |it| it.is_stale)))
+        ([("cluster", cluster), ("service", name.as_str())], selected.map_or(true, |it| it.is_stale))
     });
     metrics.gauge(
         "cluster_service_stale",
@@ -215,7 +212,7 @@ fn add_topologies(
         let of = |health: Health| {
             (
                 [("topology", topology.name.as_str()), ("health", health.as_str())],
-                flag(topology.status.health == health),
+                topology.status.health == health,
             )
         };
         HEALTHS.map(of)
@@ -225,7 +222,7 @@ fn add_topologies(
         "1 for the current health of a topology, 0 for the others.",
         health,
     );
-    let seeds = topologies.iter().filter_map(|it| Some((topology_label(it), flag(it.status.seeds_answer?))));
+    let seeds = topologies.iter().filter_map(|it| Some((topology_label(it), it.status.seeds_answer?)));
     metrics.gauge(
         "cluster_topology_seeds_answering",
         "1 if a seed of the topology answers; absent without seeds.",
@@ -297,27 +294,30 @@ fn add_counters(metrics: &mut Exposition, topologies: &[Topology]) {
 
 fn add_events(metrics: &mut Exposition, backend: &dyn Backend) {
     let counters = backend.counters();
-    let events: Vec<_> = counters.events().collect();
-    let events = events.iter().map(|(kind, count)| ([("type", kind.as_str())], *count));
-    metrics.counter("cluster_events_total", "Events, by type.", events);
-    let dials = counters.dials().map(|(result, count)| ([("result", result)], count));
-    metrics.counter("cluster_connect_attempts_total", "Attempts to connect to a node, by result.", dials);
-    metrics.gauge(
+    metrics.counter_by("cluster_events_total", "Events, by type.", "type", counters.events.counts());
+    metrics.counter_by(
+        "cluster_connect_attempts_total",
+        "Attempts to connect to a node, by result.",
+        "result",
+        counters.dials(),
+    );
+    metrics.single_gauge(
         "cluster_subscribers",
         "Subscribers of the events.",
-        [([], float(backend.log().subscribers() as u64))],
+        float(backend.log().subscribers() as u64),
     );
     let api = backend.api_counters();
-    metrics.gauge(
+    metrics.single_gauge(
         "cluster_subscriber_lag_events",
         "Events that the slowest subscriber of the API has not received yet.",
-        [([], float(api.lag_max(backend.log().revision())))],
+        float(api.lag_max(backend.log().revision())),
     );
     let requests = api.requests();
-    metrics.counter(
+    metrics.counter_by(
         "cluster_api_requests_total",
         "Requests to the API, by result.",
-        requests.map(|(outcome, count)| ([("result", outcome.as_str())], count)),
+        "result",
+        requests.map(|(outcome, count)| (outcome.as_str(), count)),
     );
 }
 
@@ -375,20 +375,25 @@ fn add_hooks(metrics: &mut Exposition, hooks: &[Hook]) {
         "Attempts of a hook to deliver an event, by result.",
         tries,
     );
-    let given_up = named().map(|(name, hook)| ([("hook", name)], hook.given_up));
-    metrics.counter("cluster_hook_given_up_total", "Events that a hook never delivered.", given_up);
+    let given_up = named().map(|(name, hook)| (name, hook.given_up));
+    metrics.counter_by(
+        "cluster_hook_given_up_total",
+        "Events that a hook never delivered.",
+        "hook",
+        given_up,
+    );
     let lag = named().filter_map(|(name, hook)| Some(([("hook", name)], float(hook.lag?))));
     metrics.gauge(
         "cluster_hook_lag_events",
         "Events that a hook has not processed yet; absent if a resync replaces them.",
         lag,
     );
-    let unsaved = named().map(|(name, hook)| ([("hook", name)], flag(hook.save_error.is_some())));
+    let unsaved = named().map(|(name, hook)| ([("hook", name)], hook.save_error.is_some()));
     metrics.gauge("cluster_hook_save_failed", "1 if the position of a hook cannot be saved.", unsaved);
 }
 
 fn add_state(metrics: &mut Exposition, state: &StateHealth) {
-    let health = ["off", "saved", "failing"].map(|word| ([("health", word)], flag(state.as_str() == word)));
+    let health = ["off", "saved", "failing"].map(|word| ([("health", word)], state.as_str() == word));
     metrics.gauge(
         "cluster_state_health",
         "1 for the current health of the state directory: off, saved or failing.",
@@ -403,10 +408,6 @@ fn topology_label(topology: &Topology) -> [(&'static str, &str); 1] {
 fn is_name(name: &str) -> bool {
     let is_fit = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
     !name.is_empty() && name.len() <= COUNTER_NAME_BYTES_MAX && name.bytes().all(is_fit)
-}
-
-fn flag(is_so: bool) -> f64 {
-    if is_so { 1.0 } else { 0.0 }
 }
 
 fn seconds(time: SystemTime) -> f64 {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_client::Topology;
-use cluster_core::{ConnectionState, Member, MemberState, MemberTopology, Snapshot, TopologyName};
+use cluster_core::{Member, MemberState, Snapshot, TopologyName};
 use sha2::{Digest as _, Sha256};
 
 /// The states, in label order.
@@ -47,7 +47,7 @@ impl TopologyGauges {
             topologies.iter().map(|topology| (&topology.name, Self::default())).collect();
         for member in snapshot.members.values() {
             // The local node belongs to every topology, although no strategy reports it.
-            if member.is_self && member.state == MemberState::Up {
+            if member.is_self && member.is_up() {
                 views.values_mut().for_each(|view| view.add_name(member));
             }
             for report in member.topologies.iter() {
@@ -55,7 +55,7 @@ impl TopologyGauges {
                     continue;
                 };
                 view.counts.add(member.state);
-                if !member.is_self && is_up_in(report, member) {
+                if !member.is_self && member.is_up() && report.connection.is_certain() {
                     view.add_name(member);
                 }
             }
@@ -73,10 +73,4 @@ impl TopologyGauges {
     pub(super) fn hash(self) -> u64 {
         self.names.finalize().iter().take(6).fold(0, |hash, byte| hash << 8 | u64::from(*byte))
     }
-}
-
-/// Whether a member is up in a topology: either it is connected, or the topology has no connector.
-fn is_up_in(report: &MemberTopology, member: &Member) -> bool {
-    member.state == MemberState::Up
-        && matches!(report.connection, ConnectionState::Up | ConnectionState::None)
 }

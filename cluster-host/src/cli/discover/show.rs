@@ -10,7 +10,10 @@ use cluster_plugin::{Discovered, DryRunResult};
 use cluster_sdk::ConfigDuration;
 use serde::Serialize;
 
-use crate::cli::output::{Cell, Colour, Table, count, pairs, plain};
+use crate::{
+    cli::output::{Cell, Colour, Table, count, pairs, plain, print_json},
+    text::{joined, prefixed},
+};
 
 #[derive(Serialize)]
 struct ViewJson<'a> {
@@ -40,7 +43,7 @@ pub(super) fn json(
     view: &Discovered,
     result: &DryRunResult,
     out: &mut dyn Write,
-) -> io::Result<()> {
+) -> anyhow::Result<()> {
     let status = result.status.as_ref();
     let reason = status.and_then(|status| status.reason.as_ref());
     let view = ViewJson {
@@ -52,18 +55,17 @@ pub(super) fn json(
         help: reason.and_then(Reason::help),
         nodes: view.nodes.values().map(NodeJson::of).collect(),
     };
-    serde_json::to_writer_pretty(&mut *out, &view)?;
-    writeln!(out)
+    print_json(out, &view)
 }
 
 pub(super) fn text(view: &Discovered, result: &DryRunResult, out: &mut dyn Write) -> io::Result<()> {
     let colour = Colour::of_stdout();
-    let ttl = view.ttl.map(|ttl| format!(", for {}", ConfigDuration::from(ttl))).unwrap_or_default();
+    let ttl = prefixed(", for ", view.ttl.map(ConfigDuration::from));
     writeln!(out, "{} view: {}{ttl}", completeness(view), count(view.nodes.len(), "node"))?;
-    if let Some((health, reason)) =
-        result.status.as_ref().and_then(|status| Some((status.health, status.reason.as_ref()?)))
+    if let Some(status) = &result.status
+        && let Some(reason) = &status.reason
     {
-        writeln!(out, "{}: {}", colour.word(health.as_str()), self::reason(reason))?;
+        writeln!(out, "{}: {}", colour.word(status.health.as_str()), self::reason(reason))?;
     }
     if view.nodes.is_empty() {
         return Ok(());
@@ -72,11 +74,10 @@ pub(super) fn text(view: &Discovered, result: &DryRunResult, out: &mut dyn Write
     for node in view.nodes.values() {
         let leaving = if node.is_leaving() { " (leaving)" } else { "" };
         let not_ready = if node.is_ready() { "" } else { " (not ready)" };
-        let addresses: Vec<_> = node.addresses().collect();
         let incarnation = node.incarnation().map(|incarnation| incarnation.to_string()).unwrap_or_default();
         table.row([
             Cell::from(format!("{}{leaving}{not_ready}", node.name())),
-            plain(&addresses.join(" ")).into(),
+            plain(&joined(node.addresses(), " ")).into(),
             incarnation.into(),
             plain(&pairs(node.attribute_map())).into(),
         ]);
@@ -87,7 +88,7 @@ pub(super) fn text(view: &Discovered, result: &DryRunResult, out: &mut dyn Write
 /// Returns a reason and its suggested fix. The fix is not indented, because it may be a file to copy.
 pub(super) fn reason(reason: &Reason) -> String {
     let help = reason.help().into_iter().flat_map(|help| help.trim_end().lines());
-    std::iter::once(reason.message()).chain(help).map(plain).collect::<Vec<_>>().join("\n")
+    joined(std::iter::once(reason.message()).chain(help).map(plain), "\n")
 }
 
 fn completeness(view: &Discovered) -> &'static str {

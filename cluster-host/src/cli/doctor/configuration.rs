@@ -5,15 +5,19 @@ use std::path::Path;
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{Check, config::key_path};
 
-use super::report::{Phase, Report, Subject};
-use crate::config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig};
+use super::report::{Phase, Report};
+use crate::{
+    config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig},
+    platform,
+    text::count,
+};
 
 /// The maximum number of errors to report.
 const ERRORS_MAX: usize = 16;
 
 /// Loads a config file, or returns `None` if it has errors. Topologies whose plugins report errors are left out.
 pub(super) fn check(path: &Path, registry: &mut PluginRegistry, report: &mut Report) -> Option<LoadedConfig> {
-    let mut loaded = match Config::load(path, &|name| std::env::var(name).ok()) {
+    let mut loaded = match Config::load(path, &platform::variable) {
         Ok(loaded) => loaded,
         Err(errors) => {
             add_all(report, &errors);
@@ -24,10 +28,8 @@ pub(super) fn check(path: &Path, registry: &mut PluginRegistry, report: &mut Rep
     add_all(report, &errors);
     add_all(report, &config::warnings(&loaded));
     if errors.iter().all(|error| error.origin == DiagnosticOrigin::Plugin) {
-        let count = loaded.config.topologies.len();
-        let noun = if count == 1 { "topology" } else { "topologies" };
-        let details = format!("{}: {count} {noun}", path.display());
-        report.add(Phase::Config, &Subject::default(), Check::pass("config", details));
+        let details = format!("{}: {}", path.display(), count(loaded.config.topologies.len(), "topology"));
+        report.add_general(Phase::Config, Check::pass("config", details));
     }
     loaded.config.topologies.retain(|name, _| {
         let table = key_path("topologies", name.as_str());
@@ -51,6 +53,6 @@ fn add_all(report: &mut Report, diagnostics: &[Diagnostic]) {
             config::Severity::Error => Check::fail(name, details, fix),
             config::Severity::Warning => Check::warn(name, details, fix),
         };
-        report.add(phase, &Subject::default(), check);
+        report.add_general(phase, check);
     }
 }

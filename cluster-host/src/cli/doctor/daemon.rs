@@ -3,9 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use cluster_client::{Client, Error as ClientError, Members, Reload, SecretHolder, StatusCheck, Verdict};
-use cluster_core::{
-    ConnectionDetails, ConnectionState, Explanation, Member, MemberState, NodeName, Reason, TopologyName,
-};
+use cluster_core::{Explanation, Member, NodeName, Reason, TopologyName};
 use cluster_sdk::Check;
 
 use super::{
@@ -17,6 +15,7 @@ use crate::{
     cli::output::few,
     config::{FailureDetectorConfig, LoadedConfig},
     net::{host_and_port, neighbor_table_warning},
+    text::{joined, prefixed},
 };
 
 /// The maximum number of members to fetch details for.
@@ -104,7 +103,7 @@ impl Daemon {
 
     /// Returns whether a topology's member is up.
     pub(super) fn is_up(&self, subject: &Subject) -> bool {
-        self.member(subject).is_some_and(|member| member.state == MemberState::Up)
+        self.member(subject).is_some_and(|member| member.is_up())
     }
 
     fn member(&self, subject: &Subject) -> Option<&Arc<Member>> {
@@ -116,10 +115,7 @@ impl Daemon {
     pub(super) fn check_connection(&self, node: &NodeName) -> Option<Check> {
         let explanation = self.state()?.explanations.get(node)?;
         explanation.member.as_ref().filter(|member| !member.is_up())?;
-        let is_down = |connection: &&ConnectionDetails| {
-            !matches!(connection.state, ConnectionState::Up | ConnectionState::None)
-        };
-        let connection = explanation.connections.iter().find(is_down)?;
+        let connection = explanation.connections.iter().find(|connection| !connection.state.is_certain())?;
         let attempt = connection.attempts.iter().rev().find(|attempt| attempt.failure.is_some());
         let reason = attempt.and_then(|attempt| attempt.failure.as_ref());
         let failure = reason.map_or("no attempt has failed yet", Reason::message);
@@ -139,12 +135,12 @@ impl Daemon {
         if let Self::Unreachable(reason) = self {
             let check =
                 Check::fail("daemon", reason.message(), "set --api to the address of a running daemon");
-            report.add(Phase::Daemon, &Subject::default(), check);
+            report.add_general(Phase::Daemon, check);
         }
         let Some(state) = self.state() else { return };
 
         let responds = Check::pass("daemon", format!("it responds at {}", state.address));
-        report.add(Phase::Daemon, &Subject::default(), responds);
+        report.add_general(Phase::Daemon, responds);
         state.add_status(|_| true, report);
 
         for node in state.explanations.keys() {
@@ -165,8 +161,7 @@ impl Daemon {
         topologies: &[TopologyName],
         report: &mut Report,
     ) {
-        let subject = Subject::default();
-        let mut add = |check| report.add(Phase::Daemon, &subject, check);
+        let mut add = |check| report.add_general(Phase::Daemon, check);
         match self {
             Self::Skipped => add(Check::skipped("daemon", "--without-daemon is set")),
             Self::Unreachable(reason) => {
@@ -188,7 +183,7 @@ impl Daemon {
 
                 if let Some(config) = &loaded.config.failure_detector {
                     for check in state.check_failure_detector(config, &loaded.config.cluster).await {
-                        report.add(Phase::Daemon, &subject, check);
+                        report.add_general(Phase::Daemon, check);
                     }
                 }
             }
@@ -222,7 +217,7 @@ impl DaemonState {
     fn add_status(&self, is_selected: impl Fn(&TopologyName) -> bool, report: &mut Report) {
         if self.local_node().is_none() {
             let skipped = Check::skipped("local node", "the daemon has no local node");
-            report.add(Phase::Daemon, &Subject::default(), skipped);
+            report.add_general(Phase::Daemon, skipped);
         }
 
         for StatusCheck { name, topology, result, message, help, .. } in &self.checks {
@@ -250,7 +245,7 @@ impl DaemonState {
         }
 
         if let Some(check) = self.check_secrets() {
-            report.add(Phase::Daemon, &Subject::default(), check);
+            report.add_general(Phase::Daemon, check);
         }
     }
 
@@ -272,11 +267,8 @@ impl DaemonState {
         };
         let changed =
             reload.topologies.iter().filter(|(key, names)| *key != "unchanged" && !names.is_empty());
-        let changed: Vec<String> = changed
-            .map(|(key, names)| {
-                format!("{key}: {}", names.iter().map(TopologyName::as_str).collect::<Vec<_>>().join(", "))
-            })
-            .collect();
+        let changed: Vec<String> =
+            changed.map(|(key, names)| format!("{key}: {}", joined(names, ", "))).collect();
         if !changed.is_empty() {
             let changed = changed.join("; ");
             let details = format!(
@@ -287,9 +279,9 @@ impl DaemonState {
         let configured = loaded.config.topologies.keys();
         let missing =
             configured.filter(|name| self.checks.iter().all(|it| it.topology.as_ref() != Some(name)));
-        let missing: Vec<&str> = missing.map(TopologyName::as_str).collect();
+        let missing = joined(missing, ", ");
         if !missing.is_empty() {
-            let details = format!("the daemon at {address} has no topology {}", missing.join(", "));
+            let details = format!("the daemon at {address} has no topology {missing}");
             let fix =
                 format!("if it runs another file, restart it with --config {}", loaded.file().display());
             return Check::fail("daemon", details, fix);
@@ -329,12 +321,9 @@ impl DaemonState {
 
 /// Converts a client error into a check's reason.
 fn reason(error: &ClientError) -> Reason {
-    let message = match &error.cause {
-        Some(cause) => format!("{}: {cause}", error.message),
-        None => error.message.clone(),
-    };
+    let reason = Reason::new(format!("{}{}", error.message, prefixed(": ", error.cause.as_ref())));
     match &error.help {
-        Some(help) => Reason::new(message).with_help(help.as_str()),
-        None => Reason::new(message),
+        Some(help) => reason.with_help(help.as_str()),
+        None => reason,
     }
 }

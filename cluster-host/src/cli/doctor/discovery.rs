@@ -2,9 +2,11 @@
 
 use std::{net::IpAddr, time::Duration};
 
-use cluster_core::{Completeness, Health, NodeName, Reason};
+use cluster_core::{Completeness, NodeName, Reason};
 use cluster_plugin::{Discovered, DryRunResult};
 use cluster_sdk::Check;
+
+use crate::text::{count, joined, prefixed};
 
 const NAME: &str = "discovery";
 /// The maximum number of names to show on one line.
@@ -70,7 +72,7 @@ impl Discovery<'_> {
         let select =
             format!("change its config so that it selects your nodes: cluster-host strategies {strategy}");
         let reason = self.reason();
-        let details = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+        let details = prefixed(": ", reason);
         let fix = reason.and_then(Reason::help).map_or(select, str::to_owned);
         Some(Check::fail(NAME, format!("{strategy} responds, but finds no nodes{details}"), fix))
     }
@@ -114,8 +116,7 @@ impl Discovery<'_> {
 
     /// Returns the reason if the strategy is not healthy.
     fn problem(&self) -> Option<&Reason> {
-        let status = self.result.status.as_ref()?;
-        if matches!(status.health, Health::Degraded | Health::Denied) { self.reason() } else { None }
+        self.result.problem()?.reason.as_ref()
     }
 
     fn others(&self) -> Option<Vec<&NodeName>> {
@@ -126,11 +127,9 @@ impl Discovery<'_> {
     /// Returns `3 nodes in 12 ms: a@h, b@h, c@h, including this node`.
     fn nodes(&self) -> String {
         let Some(Discovered { nodes, .. }) = &self.result.discovered else { return String::new() };
-        let noun = if nodes.len() == 1 { "node" } else { "nodes" };
-        let mut text = format!("{} {noun} in {} ms", nodes.len(), self.elapsed.as_millis());
-        for (index, name) in nodes.keys().take(NAMES_SHOWN_MAX).enumerate() {
-            text += if index == 0 { ": " } else { ", " };
-            text += name.as_str();
+        let mut text = format!("{} in {} ms", count(nodes.len(), "node"), self.elapsed.as_millis());
+        if !nodes.is_empty() {
+            text = format!("{text}: {}", joined(nodes.keys().take(NAMES_SHOWN_MAX), ", "));
         }
         if nodes.len() > NAMES_SHOWN_MAX {
             text += ", …";

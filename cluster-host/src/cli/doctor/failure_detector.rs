@@ -13,6 +13,7 @@ use crate::{
     config::{Config, FailureDetectorConfig, advertised_address},
     controller::{UNSUPPORTED_HELP, test_paths},
     net::host_and_port,
+    text::prefixed,
 };
 
 const NAME: &str = "failure detector";
@@ -102,8 +103,7 @@ pub(super) async fn check(
         };
         let is_in_name =
             |it: &&SocketAddr| it.port() == config.port.get() && it.ip().to_string() == name.host();
-        let address = address.filter(|it| !is_in_name(it)).map(|address| format!(" at {address}"));
-        let shown = format!("{name}{}", address.unwrap_or_default());
+        let shown = format!("{name}{}", prefixed(" at ", address.filter(|it| !is_in_name(it))));
         groups.entry(Group { cause, is_warning, port }).or_default().push(shown);
     }
     let check = |(Group { cause, is_warning, port }, names): (Group, Vec<String>)| {
@@ -111,7 +111,7 @@ pub(super) async fn check(
             let details = format!("{} of {} members answer", names.len(), explanations.len());
             return Check::pass(NAME, format!("{details} by UDP and TCP, in both directions"));
         };
-        let (reason, names) = (cause.reason(config, port), Vec::from_iter(names.iter().map(String::as_str)));
+        let reason = cause.reason(config, port);
         let (details, fix) = (format!("{}: {reason}", few(&names)), reason.help().unwrap_or_default());
         if is_warning { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
     };
@@ -202,50 +202,51 @@ impl Cause {
                  set `advertise`"
             )
         };
-        let (message, help) = match self {
+        let (message, help): (&str, &str) = match self {
             Self::NoAddress => (
-                "no IP address is known, because its host name does not resolve".to_owned(),
-                "add the name to DNS, or set `addresses` in its [node]".to_owned(),
+                "no IP address is known, because its host name does not resolve",
+                "add the name to DNS, or set `addresses` in its [node]",
             ),
             Self::LoopbackBind => (
-                "the node cannot reach this daemon, which listens only at a loopback address".to_owned(),
-                "remove `bind` from [failure_detector]".to_owned(),
+                "the node cannot reach this daemon, which listens only at a loopback address",
+                "remove `bind` from [failure_detector]",
             ),
             Self::WrongAddress => (
-                "its daemon runs, but does not answer at its address".to_owned(),
-                format!("correct its `advertise`, `addresses` or name, or allow and publish its port {port} for UDP and TCP"),
+                "its daemon runs, but does not answer at its address",
+                &format!(
+                    "correct its `advertise`, `addresses` or name, or allow and publish its port {port} for UDP and TCP"
+                ),
             ),
             Self::OtherNode(other) => (
-                format!("the daemon at its address belongs to {other}"),
-                "start its daemon with the `name` that the strategy reports; behind NAT, set `advertise`".to_owned(),
+                &format!("the daemon at its address belongs to {other}"),
+                "start its daemon with the `name` that the strategy reports; behind NAT, set `advertise`",
             ),
             Self::UnsupportedVersion(version) => {
-                (format!("its daemon has an unsupported version: {version}"), UNSUPPORTED_HELP.to_owned())
+                (&format!("its daemon has an unsupported version: {version}"), UNSUPPORTED_HELP)
             }
             Self::NoListener => (
-                "its machine runs, but its daemon does not listen".to_owned(),
-                format!(
+                "its machine runs, but its daemon does not listen",
+                &format!(
                     "start its daemon with [failure_detector] and port {port}; behind NAT, set `advertise`; for nodes \
                      without a daemon, set `failure_detector = false` in the topology"
                 ),
             ),
             Self::OtherSecret => (
-                "its port is open, but the daemon does not answer".to_owned(),
-                "if it belongs to this cluster and its daemon isn't frozen, give it the same `secret` and the same `cluster`".to_owned(),
+                "its port is open, but the daemon does not answer",
+                "if it belongs to this cluster and its daemon isn't frozen, give it the same `secret` and the same `cluster`",
             ),
-            Self::Rejected => ("a firewall rejects the packets".to_owned(), allow("UDP and TCP")),
+            Self::Rejected => ("a firewall rejects the packets", &allow("UDP and TCP")),
             Self::Silent => (
-                "its machine answers neither UDP nor TCP".to_owned(),
-                format!("start the machine, or {}", allow("UDP and TCP")),
+                "its machine answers neither UDP nor TCP",
+                &format!("start the machine, or {}", allow("UDP and TCP")),
             ),
             Self::Blocked(transport, direction) => {
                 let protocol = if *transport == Transport::Udp { "UDP" } else { "TCP" };
-                (format!("{protocol} does not pass {}", direction.describe()), allow(protocol))
+                (&format!("{protocol} does not pass {}", direction.describe()), &allow(protocol))
             }
             Self::OtherResult(liveness) => (
-                format!("the node answers `doctor`, but the local daemon shows it as `{liveness}`"),
-                "run the command again; if the result stays, check that the path carries packets of 1,280 bytes"
-                    .to_owned(),
+                &format!("the node answers `doctor`, but the local daemon shows it as `{liveness}`"),
+                "run the command again; if the result stays, check that the path carries packets of 1,280 bytes",
             ),
         };
         Reason::new(message).with_help(help)

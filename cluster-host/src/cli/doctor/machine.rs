@@ -10,33 +10,34 @@ use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags};
 
 use super::{
     application,
-    report::{Phase, Report, Subject},
+    report::{Phase, Report},
     resolve::resolve,
 };
-use crate::config::{ConnectConfig, LoadedConfig};
+use crate::{
+    config::{ConnectConfig, LoadedConfig},
+    net::ip_address,
+    text::joined,
+};
 
 /// The maximum number of interfaces to show on one line.
 const INTERFACES_SHOWN_MAX: usize = 16;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Interface {
-    is_up: bool,
-    is_loopback: bool,
-    has_multicast: bool,
+    flags: InterfaceFlags,
     addresses: BTreeSet<IpAddr>,
 }
 
 /// Checks this machine. `other_hosts` are the host parts of the other nodes' names.
 pub(super) async fn check(loaded: &LoadedConfig, other_hosts: &[String], report: &mut Report) {
-    let subject = Subject::default();
     let interfaces = interfaces();
     let addresses: Vec<IpAddr> = interfaces.values().flat_map(|it| it.addresses.iter().copied()).collect();
-    report.add(Phase::NodeName, &subject, check_name(loaded, &addresses, other_hosts).await);
-    report.add(Phase::Interfaces, &subject, check_interfaces(&interfaces));
+    report.add_general(Phase::NodeName, check_name(loaded, &addresses, other_hosts).await);
+    report.add_general(Phase::Interfaces, check_interfaces(&interfaces));
     let remote = other_hosts.iter().find(|host| host.parse().is_ok_and(|address| !is_own(address)));
     for address in loaded.config.node.iter().flat_map(|node| &node.addresses) {
         if let Some(check) = application::check(address, remote).await {
-            report.add(Phase::Interfaces, &subject, check);
+            report.add_general(Phase::Interfaces, check);
         }
     }
 }
@@ -72,12 +73,10 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
         return Check::pass("name", format!("{name} has the advertised address {}", advertised.ip()));
     }
     let Some(address) = addresses.iter().find(|address| is_own(**address)) else {
-        let list =
-            |addresses: &[IpAddr]| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let details = format!(
             "{name} is not this machine: the address of {host} is {}, but this machine has {}",
-            list(&addresses),
-            list(own_addresses)
+            joined(&addresses, ", "),
+            joined(own_addresses, ", ")
         );
         let nat = loaded
             .config
@@ -108,36 +107,30 @@ pub(super) fn is_own(address: IpAddr) -> bool {
 }
 
 fn check_interfaces(interfaces: &BTreeMap<String, Interface>) -> Check {
-    let up: Vec<_> = interfaces.iter().filter(|(_, interface)| interface.is_up).collect();
+    let up: Vec<_> =
+        interfaces.iter().filter(|(_, interface)| interface.flags.contains(InterfaceFlags::IFF_UP)).collect();
     if up.is_empty() {
-        let names: Vec<&str> = interfaces.keys().map(String::as_str).collect();
-        let details = format!("no network interface is up: {}", names.join(", "));
+        let details = format!("no network interface is up: {}", joined(interfaces.keys(), ", "));
         return Check::fail("interfaces", details, "run 'ip link set DEVICE up', and give it an address");
     }
     let shown = up.iter().take(INTERFACES_SHOWN_MAX).map(|(name, interface)| {
-        let addresses: Vec<String> = interface.addresses.iter().map(ToString::to_string).collect();
-        let multicast = match (interface.has_multicast, interface.is_loopback) {
-            (true, _) => "",
-            (false, true) => " (loopback)",
-            (false, false) => " (no multicast)",
+        let multicast = match interface.flags {
+            flags if flags.contains(InterfaceFlags::IFF_MULTICAST) => "",
+            flags if flags.contains(InterfaceFlags::IFF_LOOPBACK) => " (loopback)",
+            _ => " (no multicast)",
         };
-        format!("{name} {}{multicast}", addresses.join(" ")).trim_end().to_owned()
+        format!("{name} {}{multicast}", joined(&interface.addresses, " ")).trim_end().to_owned()
     });
-    Check::pass("interfaces", format!("up: {}", shown.collect::<Vec<_>>().join(", ")))
+    Check::pass("interfaces", format!("up: {}", joined(shown, ", ")))
 }
 
 fn interfaces() -> BTreeMap<String, Interface> {
     let mut interfaces = BTreeMap::<String, Interface>::new();
     // If the call fails, we simply show no interfaces.
     for found in getifaddrs().into_iter().flatten() {
-        let interface = interfaces.entry(found.interface_name).or_default();
-        interface.is_up = found.flags.contains(InterfaceFlags::IFF_UP);
-        interface.is_loopback = found.flags.contains(InterfaceFlags::IFF_LOOPBACK);
-        interface.has_multicast = found.flags.contains(InterfaceFlags::IFF_MULTICAST);
-        let Some(address) = found.address else { continue };
-        let v4 = address.as_sockaddr_in().map(|address| IpAddr::V4(address.ip()));
-        let v6 = address.as_sockaddr_in6().map(|address| IpAddr::V6(address.ip()));
-        interface.addresses.extend(v4.or(v6));
+        let new = Interface { flags: found.flags, addresses: BTreeSet::new() };
+        let interface = interfaces.entry(found.interface_name).or_insert(new);
+        interface.addresses.extend(found.address.and_then(ip_address));
     }
     interfaces
 }

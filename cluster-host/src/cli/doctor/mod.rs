@@ -24,18 +24,15 @@ use cluster_core::NodeName;
 use cluster_sdk::{CheckResult, ConfigDuration};
 use serde::Serialize;
 
-use self::{
-    examine::DoctorRequest,
-    report::{Entry, Report},
-};
+use self::report::{Entry, Report};
 use super::{
     ApiArgs, Exit,
     daemon_files::Files,
     logging::{self, LogFormat, LogLevel},
-    output::{Cell, Colour, Table, plain},
+    output::{Cell, Colour, Table, plain, print_json},
     plugins::{self, DaemonArgs, DirectoryArgs},
-    print_error,
 };
+use crate::clock;
 
 const EXAMPLES: &str = "\
 The command checks each step, from the configuration to the connection. For each failed check it
@@ -113,19 +110,15 @@ impl<'a> From<&'a Entry> for CheckJson<'a> {
     }
 }
 
-pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    logging::init(LogFormat::default(), args.log_level)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (api, instance, credentials) = args.api.parts();
+pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    logging::init(LogFormat::default(), args.log_level.clone())?;
+    let runtime = clock::runtime()?;
+    let instance = &args.api.instance;
     let files = if args.config.is_some() {
         let daemon = DaemonArgs { directory: args.directory.clone(), instance: instance.clone() };
-        Files { plugins: daemon.directories(args.config.as_deref())?, config: args.config }
+        Files { plugins: daemon.directories(args.config.as_deref())?, config: args.config.clone() }
     } else {
-        let client = if args.without_daemon {
-            None
-        } else {
-            Some(credentials.client(api.clone(), instance.as_ref())?)
-        };
+        let client = if args.without_daemon { None } else { Some(args.api.client_or(None)?) };
         runtime.block_on(Files::find(client.as_ref(), instance.as_ref()))
     };
     ensure!(
@@ -135,26 +128,10 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
     // A problem with the plugin directory is only reported if a topology needs a plugin.
     let is_given = files.plugins.is_empty() || !args.directory.is_default();
     let mut registry = plugins::registry(if is_given { &args.directory.plugins } else { &files.plugins })?;
-    let request = DoctorRequest {
-        config: files.config,
-        topology: args.topology,
-        node: args.node,
-        api,
-        instance,
-        credentials,
-        without_daemon: args.without_daemon,
-        time_limit: args.timeout.get(),
-    };
-    let examined = runtime.block_on(examine::examine(&request, &mut registry));
+    let examined = runtime.block_on(examine::examine(args, files.config.as_deref(), &mut registry));
     // A hostname lookup may still be hanging, so don't wait for it.
     runtime.shutdown_background();
-    let report = match examined {
-        Ok(report) => report,
-        Err(error) => {
-            print_error(&error);
-            return Ok(Exit::Usage.into());
-        }
-    };
+    let report = examined?;
     let healthy = report.is_healthy();
     if args.json {
         let json = ReportJson {
@@ -162,12 +139,11 @@ pub(super) fn doctor(args: DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> 
             summary: report.summary(),
             checks: report.entries().iter().map(CheckJson::from).collect(),
         };
-        serde_json::to_writer_pretty(&mut *out, &json)?;
-        writeln!(out)?;
+        print_json(out, &json)?;
     } else {
         print(&report, out, Colour::of_stdout())?;
     }
-    Ok(if healthy { Exit::Success } else { Exit::Negative }.into())
+    Ok(Exit::success_if(healthy).into())
 }
 
 /// Prints the checks as a table, then each suggested fix, and the summary.
@@ -185,10 +161,7 @@ fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()>
     let needs_fix = |entry: &&Entry| matches!(entry.check.result, CheckResult::Fail | CheckResult::Warn);
     for Entry { subject, check, .. } in report.entries().iter().filter(needs_fix) {
         let Some(fix) = &check.help else { continue };
-        let subject = match subject.text() {
-            text if text.is_empty() => text,
-            text => format!(" ({})", plain(&text)),
-        };
+        let subject = plain(&subject.suffix());
         writeln!(out, "\n{}", colour.bold(&format!("to fix {}{subject}", plain(&check.name))))?;
         // Don't indent the lines, so they can be copied as they are.
         for line in fix.trim_end().lines() {

@@ -2,6 +2,8 @@
 
 use cluster_sdk::{Check, CheckResult};
 
+use crate::text::joined;
+
 /// The phase that a check belongs to. An early failure is usually the cause of those in later phases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -49,8 +51,13 @@ impl Subject {
 
     /// Returns `shop, b@10.0.0.7`, or an empty string for the daemon.
     pub(super) fn text(&self) -> String {
-        let parts = [self.topology.as_deref(), self.node.as_deref()];
-        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+        joined(self.topology.iter().chain(&self.node), ", ")
+    }
+
+    /// Returns ` (shop, b@10.0.0.7)`, or an empty string for the daemon.
+    pub(super) fn suffix(&self) -> String {
+        let text = self.text();
+        if text.is_empty() { text } else { format!(" ({text})") }
     }
 }
 
@@ -59,6 +66,23 @@ impl Report {
         // Strategies and connectors compare clocks too.
         let phase = if check.name == "clocks" { Phase::Clocks } else { phase };
         self.0.push(Entry { subject: subject.clone(), check, phase });
+    }
+
+    /// Adds several checks of one subject.
+    pub(super) fn add_all(
+        &mut self,
+        phase: Phase,
+        subject: &Subject,
+        checks: impl IntoIterator<Item = Check>,
+    ) {
+        for check in checks {
+            self.add(phase, subject, check);
+        }
+    }
+
+    /// Adds a check that is about no particular topology or node.
+    pub(super) fn add_general(&mut self, phase: Phase, check: Check) {
+        self.add(phase, &Subject::default(), check);
     }
 
     pub(super) fn extend(&mut self, other: Self) {
@@ -101,10 +125,7 @@ impl Report {
         };
         let begin =
             if self.is_healthy() { "no check failed, but there is a warning" } else { "check failed" };
-        let subject = match subject.text() {
-            text if text.is_empty() => text,
-            text => format!(" ({text})"),
-        };
+        let subject = subject.suffix();
         let name = &check.name;
         let details = check.message.lines().next().unwrap_or_default();
         let fix = match check.help.as_deref().map(str::trim) {

@@ -23,7 +23,7 @@ use crate::{
     clock,
     config::{ConnectorConfig, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig, load_reason},
     controller::seed_addresses,
-    text::few,
+    text::{few, joined},
 };
 
 /// The maximum number of nodes to check a connection to. Nodes that are up are skipped; `--node` picks one.
@@ -90,9 +90,7 @@ impl TopologyCheck<'_> {
             // Seeds aren't members, and their names may be made up.
             seeds.extend(std::mem::take(&mut nodes).values().flat_map(seed_addresses).map(str::to_owned));
         }
-        for check in check_seeds(&self.loaded.config, &seeds).await {
-            report.add(Phase::Discovery, &subject, check);
-        }
+        report.add_all(Phase::Discovery, &subject, check_seeds(&self.loaded.config, &seeds).await);
 
         let allow = topology.allow();
         let excluded =
@@ -187,9 +185,7 @@ impl TopologyCheck<'_> {
         let (checks, (result, elapsed)) = join(self.diagnose(strategy, subject, None), dry_run).await;
         let checks = checks.unwrap_or_default();
         let has_findings = checks.iter().any(|check| check.result >= CheckResult::Warn);
-        for check in checks {
-            report.add(Phase::Discovery, subject, check);
-        }
+        report.add_all(Phase::Discovery, subject, checks);
         let result = match result {
             Ok(result) => result,
             Err(error) => {
@@ -232,9 +228,7 @@ impl TopologyCheck<'_> {
         report: &mut Report,
     ) {
         if let Some(checks) = self.diagnose(connector, subject, None).await {
-            for check in checks {
-                report.add(Phase::Connector, subject, check);
-            }
+            report.add_all(Phase::Connector, subject, checks);
             self.check_nodes(connector, nodes, subject, report).await;
         } else {
             let reason = format!("{} has no checks; the state of the daemon is shown", connector.description);
@@ -253,8 +247,8 @@ impl TopologyCheck<'_> {
         let is_up = |name: &NodeName| self.daemon.is_up(&subject.node(name.as_str()));
         let (up, mut down): (Vec<_>, Vec<_>) = nodes.iter().partition(|(name, _)| is_up(name));
         if !up.is_empty() {
-            let names: Vec<&str> = up.iter().map(|(name, _)| name.as_str()).take(NAMES_SHOWN_MAX).collect();
-            let details = format!("the daemon reports {} as up: {}", up.len(), names.join(", "));
+            let names = joined(up.iter().map(|(name, _)| name).take(NAMES_SHOWN_MAX), ", ");
+            let details = format!("the daemon reports {} as up: {names}", up.len());
             report.add(Phase::Connection, subject, Check::pass("connection", details));
         }
         down.retain(|(name, _)| self.is_requested(name));
@@ -263,9 +257,7 @@ impl TopologyCheck<'_> {
         let checks =
             join_all(down.iter().map(|(_, node)| self.diagnose(connector, subject, Some(node)))).await;
         for ((name, _), checks) in down.iter().zip(checks) {
-            for check in checks.unwrap_or_default() {
-                report.add(Phase::Connection, &subject.node(name.as_str()), check);
-            }
+            report.add_all(Phase::Connection, &subject.node(name.as_str()), checks.unwrap_or_default());
         }
         if skipped > 0 {
             let reason = format!("{skipped} more nodes are not checked; select one with --node");

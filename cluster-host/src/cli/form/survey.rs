@@ -9,7 +9,10 @@ use cluster_core::{
     host_and_port,
 };
 
-use crate::cli::{ApiArgs, CommandError, output::headline};
+use crate::{
+    cli::{ApiArgs, CommandError, output::headline},
+    text::{joined, prefixed},
+};
 
 /// The attribute that holds an instance's ballot, as JSON.
 const BALLOT_ATTRIBUTE: &str = "form";
@@ -38,7 +41,7 @@ struct Instance {
 /// Makes sure that the local node has this ballot, or none.
 pub(super) async fn publish(api: &ApiArgs, ballot: Option<&Ballot>) -> Result<UpdatedNode, CommandError> {
     // The default socket depends on which daemon is running, so look for it each time.
-    let client = api.clone().client()?;
+    let client = api.client()?;
     let wanted = ballot.map(|ballot| serde_json::json!(ballot).to_string());
 
     let local = client.update_node(&NodeUpdate::default()).await?;
@@ -52,7 +55,7 @@ impl Survey {
     /// Publishes the local ballot and reads everyone else's.
     pub(super) async fn take(api: &ApiArgs, ballot: &Ballot) -> Result<Self, CommandError> {
         let local = publish(api, Some(ballot)).await?;
-        let list = api.clone().client()?.members().await?;
+        let list = api.client()?.members().await?;
 
         // If this node isn't up without its program, then being up means that the program runs. That reveals a cluster
         // which was started without `form`.
@@ -176,7 +179,7 @@ impl Survey {
         }
         if let Step::AwaitVotes(missing) = step {
             let is_gone = |disk: &&DiskId| !self.answering().any(|it| it.disk() == Some(**disk));
-            let gone = Vec::from_iter(missing.iter().filter(is_gone).map(ToString::to_string)).join(",");
+            let gone = joined(missing.iter().filter(is_gone), ",");
             if !gone.is_empty() {
                 add(&format!("the vote can't end without disk {gone}, so bring it back if you can"));
                 add(
@@ -190,7 +193,7 @@ impl Survey {
 
     fn describe(&self, instance: &Instance) -> String {
         let Member { state, reason, .. } = &*instance.member;
-        let state = reason.as_ref().map_or_else(|| state.to_string(), |reason| format!("{state}: {reason}"));
+        let state = format!("{state}{}", prefixed(": ", reason.as_ref()));
         let Some(Ballot { disk, expect, ref founders, started, .. }) = instance.ballot else {
             return format!("isn't running 'cluster-host form' ({state})");
         };

@@ -14,7 +14,9 @@ use tokio::net::UnixStream;
 use super::directory::{DirectoryArgs, registry, require_plugins};
 use crate::{
     cli::{daemon_files::is_trusted, output::config_error, print_error},
+    clock,
     config::{LoadedConfig, SYSTEM_DIRECTORY, installation::SERVICE_USER, load_plugin_settings},
+    platform,
 };
 
 // No doc comment here: it would replace the command's description.
@@ -134,7 +136,7 @@ impl DaemonArgs {
 impl LocalDaemon {
     /// Looks up a variable in the daemon's environment if we can read it, and otherwise in our own.
     pub(super) fn variable(&self, name: &str) -> Option<String> {
-        let Some(all) = &self.environment else { return std::env::var(name).ok() };
+        let Some(all) = &self.environment else { return platform::variable(name) };
         all.split('\0').find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
     }
 
@@ -169,7 +171,7 @@ fn running(own: &Address) -> Result<Vec<LocalDaemon>> {
         }
     }
 
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = clock::runtime()?;
     let answers = runtime.block_on(futures_util::future::join_all(sockets.into_iter().map(ask)));
     Ok(answers.into_iter().flatten().collect())
 }

@@ -15,7 +15,7 @@ use reqwest::{Response, StatusCode, header::ACCEPT};
 use serde::Deserialize;
 use url::Url;
 
-use crate::clock;
+use crate::{clock, text::prefixed};
 
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 const DOWNLOAD_MAX: Duration = Duration::from_mins(10);
@@ -121,7 +121,7 @@ async fn download(url: &Url, token: Option<&str>, bytes_max: u64) -> Result<Vec<
 /// Reads the body of a successful response, stopping once it exceeds `bytes_max`.
 async fn receive(response: Response, bytes_max: u64) -> Result<Vec<u8>> {
     let mut response = response.error_for_status()?;
-    let total = response.content_length().map(|total| format!(" of {}", total / 1024)).unwrap_or_default();
+    let total = prefixed(" of ", response.content_length().map(|total| total / 1024));
     let mut shown_at = clock::now().instant;
     let mut bytes = Vec::new();
     while bytes.len() as u64 <= bytes_max

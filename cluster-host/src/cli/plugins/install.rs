@@ -15,7 +15,10 @@ use super::{
     store::{Package, PluginStore, is_plain_name},
     summary,
 };
-use crate::cli::{Exit, print_error};
+use crate::{
+    cli::{Exit, print_error},
+    clock,
+};
 
 pub(super) const EXAMPLES: &str = "\
 The command first validates the config file of each daemon on this machine with the new version, and changes nothing if
@@ -161,7 +164,7 @@ fn fetch(
     key: Option<&PublicKey>,
     token: Option<&str>,
 ) -> Result<Package> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let runtime = clock::runtime()?;
     let read = |location: &Location, expected: Option<ContentHash>| {
         let bytes = runtime.block_on(location.read(PLUGIN_BYTES_MAX, token))?;
         let actual = ContentHash::of_bytes(&bytes);

@@ -42,8 +42,7 @@ pub(super) struct TestArgs {
 }
 
 pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let config =
-        config::inline(&args.config, &|name| std::env::var(name).ok()).map_err(|reason| anyhow!(reason))?;
+    let config = config::inline(&args.config, &platform::variable).map_err(|reason| anyhow!(reason))?;
     if std::env::var_os(WORKER).is_some() {
         test_conformance(
             &platform::this_program()?,

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, sync::Arc};
 
-use cluster_core::{TopologyName, TopologyStatus};
+use cluster_core::{MemberState, TopologyName, TopologyStatus};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
 

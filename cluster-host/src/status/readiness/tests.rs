@@ -1,4 +1,4 @@
-use cluster_core::MemberTopology;
+use cluster_core::{ConnectionState, MemberTopology};
 
 use super::*;
 use crate::api::tests::fake_host::{at, bare_member, snapshot, topology};

@@ -1,10 +1,6 @@
 //! Starts a strategy or connector for the conformance test, and records its calls.
 
-use std::{
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
-    thread,
-    time::Duration,
-};
+use std::{sync::Arc, thread, time::Duration};
 
 use cluster_core::Health;
 use cluster_sdk::{
@@ -15,6 +11,7 @@ use cluster_sdk::{
         LogRecord, OperationOutcome, PluginError, RawHostCalls, RunningInstance,
     },
 };
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How long to wait for the first result. This matches the default of `cluster-host discover`.
 const START_WITHIN: Duration = Duration::from_secs(10);
@@ -107,7 +104,7 @@ impl Trial {
     }
 
     pub(super) fn count_keep_alives(&self) -> Result<((), String), Failure> {
-        let before = self.record.lock().keep_alives;
+        let before = self.record.calls.lock().keep_alives;
         let calls = self.record.wait(KEEP_ALIVES_WITHIN, |calls| calls.keep_alives - before >= KEEP_ALIVES);
         calls.require_running()?;
         match calls.keep_alives - before {
@@ -124,7 +121,7 @@ impl Trial {
 
     /// Returns the instance's problem if it has never been healthy.
     pub(super) fn lasting_problem(&self) -> Option<String> {
-        let calls = self.record.lock();
+        let calls = self.record.calls.lock();
         if calls.was_healthy { None } else { calls.problem.clone() }
     }
 
@@ -146,7 +143,7 @@ impl Trial {
         for _ in 0..DESTROY_ATTEMPTS {
             match instance.try_destroy() {
                 Ok(()) => {
-                    let violation = record.lock().violation.take();
+                    let violation = record.calls.lock().violation.take();
                     return violation.map_or_else(|| Ok(((), "it exits in time".to_owned())), Err);
                 }
                 Err(busy) => instance = busy,
@@ -166,22 +163,17 @@ impl Calls {
 }
 
 impl Record {
-    fn lock(&self) -> MutexGuard<'_, Calls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn update(&self, change: impl FnOnce(&mut Calls)) {
-        change(&mut self.lock());
+        change(&mut self.calls.lock());
         self.changed.notify_all();
     }
 
     /// Waits until `is_done`, the instance exits, or the time is up.
     fn wait(&self, within: Duration, is_done: impl Fn(&Calls) -> bool) -> MutexGuard<'_, Calls> {
         let is_waiting = |calls: &mut Calls| !is_done(calls) && calls.exit.is_none();
-        self.changed
-            .wait_timeout_while(self.lock(), within, is_waiting)
-            .unwrap_or_else(PoisonError::into_inner)
-            .0
+        let mut calls = self.calls.lock();
+        self.changed.wait_while_for(&mut calls, is_waiting, within);
+        calls
     }
 
     fn set_result(&self, text: String) {
@@ -205,8 +197,8 @@ impl HostCallbacks for Record {
             Report::Reset(view) => (&view.nodes, true),
             Report::Apply(changes) => (&changes.upserts, false),
         };
-        self.lock().has_list |= is_list;
-        let has_list = self.lock().has_list;
+        self.calls.lock().has_list |= is_list;
+        let has_list = self.calls.lock().has_list;
 
         if let Some(error) = nodes.iter().find_map(|record| record.to_node().err()) {
             self.violate(format!("the daemon would refuse its report: {error}"), "report only valid nodes");
@@ -222,9 +214,9 @@ impl HostCallbacks for Record {
     }
 
     fn status(&self, status: InstanceStatus) {
-        self.lock().was_healthy |= status.health == Health::Running;
+        self.calls.lock().was_healthy |= status.health == Health::Running;
         if let Some(reason) = status.reason {
-            self.lock().problem = Some(reason.to_string());
+            self.calls.lock().problem = Some(reason.to_string());
             self.set_result(format!("it runs, and is {}: {reason}", status.health));
         }
     }

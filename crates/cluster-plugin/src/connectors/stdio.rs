@@ -6,7 +6,7 @@
 use std::{
     collections::{HashMap, HashSet},
     io::{self, Write as _},
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
     thread,
     time::Duration,
 };
@@ -15,6 +15,7 @@ use anyhow::{Context as _, anyhow};
 use cluster_sdk::{
     ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Reason, Result,
 };
+use parking_lot::{Mutex, MutexGuard};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -171,7 +172,7 @@ pub fn send(message: &impl Serialize) -> io::Result<()> {
 }
 
 fn parent() -> Option<MutexGuard<'static, Parent>> {
-    Some(PARENT.get()?.lock().unwrap_or_else(PoisonError::into_inner))
+    Some(PARENT.get()?.lock())
 }
 
 impl Connector for Stdio {

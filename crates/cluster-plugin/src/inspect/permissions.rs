@@ -24,21 +24,21 @@ const OVERFLOW_UID: u32 = 65534;
 
 /// Checks a plugin file's type and size.
 pub(super) fn check_type(stat: &Stat) -> Result<(), RejectReason> {
-    match FileType::from_raw_mode(stat.st_mode) {
-        FileType::RegularFile => {}
-        FileType::Symlink => return Err(RejectReason::Symlink { target: None }),
-        FileType::Directory => return Err(RejectReason::NotRegular("a directory")),
-        FileType::Fifo => return Err(RejectReason::NotRegular("a FIFO")),
-        FileType::Socket => return Err(RejectReason::NotRegular("a socket")),
-        FileType::CharacterDevice | FileType::BlockDevice => {
-            return Err(RejectReason::NotRegular("a device"));
+    let kind = match FileType::from_raw_mode(stat.st_mode) {
+        FileType::RegularFile => {
+            return match u64::try_from(stat.st_size) {
+                Ok(bytes) if bytes > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge { bytes }),
+                _ => Ok(()),
+            };
         }
-        FileType::Unknown => return Err(RejectReason::NotRegular("of an unknown type")),
-    }
-    match u64::try_from(stat.st_size) {
-        Ok(bytes) if bytes > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge { bytes }),
-        _ => Ok(()),
-    }
+        FileType::Symlink => return Err(RejectReason::Symlink { target: None }),
+        FileType::Directory => "a directory",
+        FileType::Fifo => "a FIFO",
+        FileType::Socket => "a socket",
+        FileType::CharacterDevice | FileType::BlockDevice => "a device",
+        FileType::Unknown => "of an unknown type",
+    };
+    Err(RejectReason::NotRegular(kind))
 }
 
 /// Checks a plugin file's type, size, owner and permissions.

@@ -4,8 +4,10 @@
 use std::{
     collections::HashMap,
     fs::File,
-    sync::{Arc, LazyLock, Mutex, PoisonError, Weak},
+    sync::{Arc, LazyLock, Weak},
 };
+
+use parking_lot::Mutex;
 
 use super::CodeId;
 
@@ -15,7 +17,7 @@ use super::CodeId;
 pub(crate) fn shared_copy<E>(code: CodeId, create: impl FnOnce() -> Result<File, E>) -> Result<Arc<File>, E> {
     static COPIES: LazyLock<Mutex<HashMap<CodeId, Weak<File>>>> = LazyLock::new(Mutex::default);
 
-    let mut copies = COPIES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut copies = COPIES.lock();
     if let Some(copy) = copies.get(&code).and_then(Weak::upgrade) {
         return Ok(copy);
     }

@@ -37,13 +37,16 @@ const DENIED: &str = "permission denied";
 #[derive(Debug, Clone)]
 pub(super) struct Files {
     /// Strings in the configuration that could be paths, and what each pointed to.
-    named: Arc<[(PathBuf, Option<Identity>)]>,
+    named: Identities,
     /// The same for the `read` and `write` options.
-    read: Arc<[(PathBuf, Option<Identity>)]>,
-    write: Arc<[(PathBuf, Option<Identity>)]>,
+    read: Identities,
+    write: Identities,
     /// Paths that the process may read even if its configuration does not name them.
     granted: Arc<[PathBuf]>,
 }
+
+/// Paths, each with the file that it named when the process started.
+type Identities = Arc<[(PathBuf, Option<Identity>)]>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Identity {

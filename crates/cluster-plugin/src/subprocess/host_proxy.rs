@@ -4,7 +4,6 @@ use std::{
     io::{BufWriter, Write as _},
     os::unix::net::UnixStream,
     sync::{
-        Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering},
         mpsc,
     },
@@ -14,6 +13,7 @@ use cluster_sdk::{
     abi::table::{CHUNK_BYTES_MAX, Code, LOCAL_BYTES_MAX},
     host::{Call, PluginError, RawHostCalls, ReasonBytes},
 };
+use parking_lot::Mutex;
 
 use super::{
     frame::{TO_HOST_BYTES_MAX, to_frame},
@@ -65,7 +65,7 @@ impl HostProxy {
     }
 
     fn commit(&self) -> Code {
-        let results = lock(&self.commits);
+        let results = self.commits.lock();
         self.send(&ToHost::Call(Call::ReportCommit));
         results.recv().unwrap_or(Code::STOPPING)
     }
@@ -84,7 +84,7 @@ impl HostProxy {
             )
         );
 
-        let mut socket = lock(&self.socket);
+        let mut socket = self.socket.lock();
         drop(socket.write_all(&to_frame(message)));
         if !has_more {
             drop(socket.flush());
@@ -143,8 +143,4 @@ fn truncate_reason(reason: &mut ReasonBytes<'_>) {
 
 fn truncate(string: &mut &[u8]) {
     *string = string.get(..STRING_BYTES_MAX).unwrap_or(string);
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

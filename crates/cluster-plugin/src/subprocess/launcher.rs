@@ -1,7 +1,6 @@
 //! Starts the processes for one plugin.
 
 use std::{
-    ffi::OsStr,
     fs::File,
     io::{self, IoSlice},
     mem::MaybeUninit,
@@ -10,7 +9,7 @@ use std::{
         unix::{net::UnixStream, process::CommandExt as _},
     },
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::Command,
     sync::Arc,
 };
 
@@ -113,11 +112,11 @@ impl Launcher {
         let mut command = Command::new(&self.program);
         command
             .arg0(format!("cluster-host: {label}"))
-            .arg(OsStr::new(ARGUMENT))
+            .arg(ARGUMENT)
             .env_clear()
             .envs(std::env::var_os(BACKTRACE).filter(|value| value != "0").map(|value| (BACKTRACE, value)))
             .envs(environment)
-            .stdin(Stdio::from(OwnedFd::from(theirs)))
+            .stdin(OwnedFd::from(theirs))
             .process_group(0);
         if let Some(User { uid, gid }) = self.user {
             command.uid(uid).gid(gid);
@@ -170,7 +169,7 @@ impl Launcher {
         let files = self.files();
         let (mut command, socket) = self.command(&start.topology, &files)?;
         let (output, written) = io::pipe()?;
-        command.stdout(Stdio::from(written.try_clone()?)).stderr(Stdio::from(written));
+        command.stdout(written.try_clone()?).stderr(written);
         let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
 
         socket.set_nonblocking(true)?;

@@ -1,6 +1,6 @@
 //! The daemon's side of the connection to one plugin process, from its start to its exit.
 
-use std::{fmt, io, os::fd::OwnedFd, path::Path, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
+use std::{io, os::fd::OwnedFd, path::Path, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Reason,
@@ -43,7 +43,6 @@ pub(super) struct ProcessMessage {
 }
 
 /// A running plugin process.
-#[derive(Debug)]
 pub(super) struct RunningProcess {
     /// Dropped before the process is reaped.
     group: Option<ProcessGroup>,
@@ -353,11 +352,5 @@ impl Dispatcher {
 
     fn log(&self, line: &str) {
         self.receiver.call(Call::Log { level: LevelCode::INFO, target: b"output", message: line.as_bytes() });
-    }
-}
-
-impl fmt::Debug for Dispatcher {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Dispatcher").field("deadlines", &self.deadlines).finish_non_exhaustive()
     }
 }

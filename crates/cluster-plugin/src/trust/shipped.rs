@@ -6,8 +6,9 @@ use std::{
     fs::File,
     io::{self, Read as _},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
+
+use parking_lot::Mutex;
 
 use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin, inspect_and_hash, open_protected};
 
@@ -62,7 +63,7 @@ impl ShippedList {
             self.contains(hashed.content?).ok()?.then_some(hashed)
         };
 
-        let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut verified = self.verified.lock();
         verified.entry(plugin.path.clone()).or_insert_with(verify).clone()
     }
 }

@@ -70,7 +70,7 @@ impl Discover for Exec {
     type Config = ExecConfig;
 
     fn validate(config: &ExecConfig, _: &LocalNode) -> Vec<ConfigError> {
-        let mut errors: Vec<ConfigError> = interval_error(config.interval).into_iter().collect();
+        let mut errors = Vec::from_iter(interval_error(config.interval));
         errors.extend(command_errors(&config.command));
         let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
         if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&config.timeout.get()) {

@@ -64,7 +64,7 @@ impl Strategy for File {
     type Config = FileConfig;
 
     fn validate(config: &FileConfig, _: &LocalNode) -> Vec<ConfigError> {
-        let mut errors: Vec<ConfigError> = interval_error(config.interval).into_iter().collect();
+        let mut errors = Vec::from_iter(interval_error(config.interval));
         if config.path.is_relative() {
             let message = format!("{:?} is relative; write an absolute path", config.path);
             errors.push(ConfigError::new("path", message));

@@ -9,12 +9,11 @@ use cluster_sdk::{
 /// Location of the next page: `"link"`, `"/links/next"`, `{ pointer = …, query = … }` or
 /// `{ header = …, query = … }`.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
-#[schemars(crate = "cluster_sdk::schemars", with = "NextPageOption")]
+#[schemars(with = "NextPageOption")]
 pub struct NextPage(pub(super) Pagination);
 
 #[derive(Deserialize, JsonSchema)]
-#[schemars(crate = "cluster_sdk::schemars")]
-#[serde(crate = "cluster_sdk::serde", untagged, deny_unknown_fields)]
+#[serde(untagged, deny_unknown_fields)]
 enum NextPageOption {
     Name(String),
     Token { pointer: String, query: String },

@@ -28,8 +28,7 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 
 /// Source of a bearer token that expires.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
-#[serde(crate = "cluster_sdk::serde", deny_unknown_fields)]
-#[schemars(crate = "cluster_sdk::schemars")]
+#[serde(deny_unknown_fields)]
 pub struct TokenConfig {
     /// URL that returns the token. It uses the strategy's `timeout`, `retries` and TLS options.
     pub url: Option<Url>,

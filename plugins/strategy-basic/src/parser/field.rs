@@ -19,7 +19,7 @@ pub struct Field(JsonPath);
 
 /// Port of an address: a number, or the field that contains it.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
-#[schemars(crate = "cluster_sdk::schemars", untagged)]
+#[schemars(untagged)]
 pub enum Port {
     /// Same port for all items.
     Number(#[schemars(range(min = 1))] u16),

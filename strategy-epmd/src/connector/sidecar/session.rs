@@ -191,8 +191,8 @@ impl BeamSession {
     /// Reports all connections as lost, because the BEAM node has ended or does not answer.
     pub(super) fn end(&self) {
         let down = self.nodes.borrow().reported();
-        self.report(
-            &ConnectionChanges { up: vec![], down },
+        self.report_down(
+            &down,
             &format!("the local BEAM node {} has ended, or does not answer", self.name()),
         );
     }
@@ -202,7 +202,8 @@ impl BeamSession {
             NodeEvent::Nodes { visible, hidden, .. } => {
                 self.requested_at.set(None);
                 let change = self.set_nodes(&visible, &hidden);
-                self.report(&change, "the BEAM node no longer lists this connection");
+                self.report_down(&change.down, "the BEAM node no longer lists this connection");
+                self.report_up(&change.up);
                 self.list_received.notify_waiters();
             }
             NodeEvent::Up { node, is_hidden } => {
@@ -210,14 +211,14 @@ impl BeamSession {
                 let Ok(node) = NodeName::try_new(&node) else { return };
                 let is_reported = self.nodes.borrow_mut().up(&node, is_hidden);
                 if is_reported {
-                    self.report(&ConnectionChanges { up: vec![node], down: vec![] }, "");
+                    self.report_up(&[node]);
                 }
             }
             NodeEvent::Down { node, reason } => {
                 let Ok(node) = NodeName::try_new(&node) else { return };
                 let was_reported = self.nodes.borrow_mut().down(&node);
                 if was_reported {
-                    self.report(&ConnectionChanges { up: vec![], down: vec![node] }, &explain(&reason));
+                    self.report_down(&[node], &explain(&reason));
                 }
             }
         }
@@ -227,20 +228,20 @@ impl BeamSession {
         self.nodes.borrow_mut().set(visible, hidden)
     }
 
-    fn report(&self, change: &ConnectionChanges, reason: &str) {
-        // A pause is one way to lose a connection, so reconnect to such a node with care.
-        for node in &change.down {
+    fn report_down(&self, nodes: &[NodeName], reason: &str) {
+        for node in nodes {
+            // A pause is one way to lose a connection, so reconnect to such a node with care.
             self.pauses.borrow_mut().set_suspect(node, true);
-        }
-        for node in &change.up {
-            self.pauses.borrow_mut().set_suspect(node, false);
-        }
-
-        if let Some(ctx) = &*self.ctx.borrow() {
-            for node in &change.down {
+            if let Some(ctx) = &*self.ctx.borrow() {
                 ctx.connection_down(node, reason);
             }
-            for node in &change.up {
+        }
+    }
+
+    fn report_up(&self, nodes: &[NodeName]) {
+        for node in nodes {
+            self.pauses.borrow_mut().set_suspect(node, false);
+            if let Some(ctx) = &*self.ctx.borrow() {
                 ctx.connection_up(node);
             }
         }

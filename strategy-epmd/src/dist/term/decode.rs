@@ -174,9 +174,7 @@ impl Decoder<'_> {
             113 => (0..3).try_for_each(|_| self.term(depth + 1).map(drop)), // EXPORT
             tag::MAP => {
                 let pairs = self.bytes.length()?;
-                let count = pairs.checked_mul(2).filter(|count| *count <= self.bytes.len());
-                let count = count.ok_or(TermError::Truncated)?;
-                (0..count).try_for_each(|_| self.term(depth + 1).map(drop))
+                self.sequence(pairs.saturating_mul(2), depth).map(drop)
             }
             // NEW_PORT and V4_PORT: an atom, followed by numbers.
             89 => self.skip_identifier(8),

@@ -1,7 +1,7 @@
 //! Translates TLS failures into errors that say how to fix them.
 
 use std::{
-    fmt, io,
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -116,7 +116,7 @@ pub(crate) enum TlsError {
         cacertfile: PathBuf,
     },
     /// The certificate of the other node has expired.
-    #[error("the certificate of the node expired{}", Ago(*.ago))]
+    #[error("the certificate of the node expired{}", how_long_ago(*.ago))]
     Expired {
         /// Time since the certificate expired.
         ago: Option<Duration>,
@@ -145,7 +145,7 @@ pub(crate) enum TlsError {
     #[error("the node requires a certificate (fail_if_no_peer_cert), but certfile is not set")]
     CertificateRequired,
     /// The other node refuses the connection.
-    #[error("the node refuses {}: {reason}", RefusedPart(.certfile.as_deref()))]
+    #[error("the node refuses {}: {reason}", refused_part(.certfile.as_deref()))]
     Refused {
         /// Certificate that the other node may have refused.
         certfile: Option<PathBuf>,
@@ -174,12 +174,6 @@ pub(crate) enum TlsError {
     Io(#[source] io::Error),
 }
 
-/// Displays as ` 3 days ago`, or as nothing if the time is unknown.
-struct Ago(Option<Duration>);
-
-/// Displays what the node has refused: our certificate if we sent one, or else the connection.
-struct RefusedPart<'a>(Option<&'a Path>);
-
 impl TlsError {
     /// Converts an I/O error that rustls caused. Returns `None` for any other error.
     pub(super) fn of_tls(
@@ -204,6 +198,15 @@ impl TlsError {
                 Self::Closed
             }
             _ => Self::Io(error),
+        }
+    }
+
+    /// Explains why rustls refuses our own certificate or key.
+    pub(super) fn of_identity(error: Error, certfile: &Path, keyfile: &Path) -> Self {
+        let (certfile, keyfile) = (certfile.to_owned(), keyfile.to_owned());
+        match error {
+            Error::InconsistentKeys(_) => Self::KeyMismatch { certfile, keyfile },
+            source => Self::Identity { certfile, keyfile, source },
         }
     }
 
@@ -255,12 +258,7 @@ impl TlsError {
             AlertDescription::HandshakeFailure => {
                 "handshake failure, possibly because of the names in the certificate; read its log"
             }
-            _ => {
-                return Self::Refused {
-                    certfile: certfile.map(Path::to_owned),
-                    reason: format!("{alert:?}"),
-                };
-            }
+            _ => &format!("{alert:?}"),
         };
         Self::Refused { certfile: certfile.map(Path::to_owned), reason: reason.to_owned() }
     }
@@ -270,23 +268,21 @@ fn between(earlier: UnixTime, later: UnixTime) -> Option<Duration> {
     later.as_secs().checked_sub(earlier.as_secs()).map(Duration::from_secs)
 }
 
-impl fmt::Display for Ago {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(ago) = self.0 else { return Ok(()) };
-        let hours = ago.as_secs() / 3600;
-        match hours {
-            0 => write!(f, " {} s ago", ago.as_secs()),
-            1..48 => write!(f, " {hours} h ago"),
-            _ => write!(f, " {} days ago", hours / 24),
-        }
+/// Formats the end of a sentence, such as ` 3 h ago`. It is empty if the time is unknown.
+fn how_long_ago(ago: Option<Duration>) -> String {
+    let Some(ago) = ago else { return String::new() };
+    let hours = ago.as_secs() / 3600;
+    match hours {
+        0 => format!(" {} s ago", ago.as_secs()),
+        1..48 => format!(" {hours} h ago"),
+        _ => format!(" {} days ago", hours / 24),
     }
 }
 
-impl fmt::Display for RefusedPart<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            Some(certfile) => write!(f, "the certificate in {certfile:?}"),
-            None => f.write_str("the connection"),
-        }
+/// Names what the node refuses: our certificate if we have one, or else the connection.
+fn refused_part(certfile: Option<&Path>) -> String {
+    match certfile {
+        Some(certfile) => format!("the certificate in {certfile:?}"),
+        None => "the connection".to_owned(),
     }
 }

@@ -1,11 +1,6 @@
 //! Reads certificates and private keys from PEM files.
 
-use std::{
-    fs::{self, File},
-    io::{self, Read},
-    os::unix::fs::PermissionsExt as _,
-    path::{Path, PathBuf},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path};
 
 use rustls::{
     RootCertStore,
@@ -13,46 +8,12 @@ use rustls::{
 };
 
 use super::error::TlsError;
-
-/// Maximum file size, about four times that of a bundle of all public CAs.
-const FILE_BYTES_MAX: u64 = 1024 * 1024;
-
-/// Our certificate chain and its private key.
-pub(super) struct Identity {
-    pub(super) chain: Vec<CertificateDer<'static>>,
-    pub(super) key: PrivateKeyDer<'static>,
-    pub(super) files: IdentityFiles,
-}
+use crate::small_file;
 
 /// Trusted CA certificates, as they are in the file and as trust anchors.
 pub(super) struct Authorities {
     pub(super) certificates: Vec<CertificateDer<'static>>,
     pub(super) roots: RootCertStore,
-}
-
-/// The paths to blame when rustls rejects an identity.
-pub(super) struct IdentityFiles {
-    certfile: PathBuf,
-    keyfile: PathBuf,
-}
-
-impl Identity {
-    /// Reads both files. `key` is the name of the option that points to the private key, and its path.
-    pub(super) fn read(certfile: &Path, key: (&'static str, &Path)) -> Result<Self, TlsError> {
-        let chain = certificates("certfile", certfile)?;
-        let files = IdentityFiles { certfile: certfile.to_owned(), keyfile: key.1.to_owned() };
-        Ok(Self { chain, key: private_key(key)?, files })
-    }
-}
-
-impl IdentityFiles {
-    pub(super) fn error(self, error: rustls::Error) -> TlsError {
-        let Self { certfile, keyfile } = self;
-        match error {
-            rustls::Error::InconsistentKeys(_) => TlsError::KeyMismatch { certfile, keyfile },
-            source => TlsError::Identity { certfile, keyfile, source },
-        }
-    }
 }
 
 /// Reads the trusted CA certificates.
@@ -71,7 +32,10 @@ pub(super) fn mode(path: &Path) -> Option<u32> {
     fs::metadata(path).ok().map(|file| file.permissions().mode())
 }
 
-fn certificates(option: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(super) fn certificates(
+    option: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let pem = read(option, path)?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
     let certificates =
@@ -82,7 +46,7 @@ fn certificates(option: &'static str, path: &Path) -> Result<Vec<CertificateDer<
     Ok(certificates)
 }
 
-fn private_key((option, path): (&'static str, &Path)) -> Result<PrivateKeyDer<'static>, TlsError> {
+pub(super) fn private_key(option: &'static str, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let pem = read(option, path)?;
     let path = path.to_owned();
     match PrivateKeyDer::from_pem_slice(&pem) {
@@ -97,18 +61,5 @@ fn private_key((option, path): (&'static str, &Path)) -> Result<PrivateKeyDer<'s
 }
 
 fn read(option: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
-    read_regular(path).map_err(|source| TlsError::File { option, path: path.to_owned(), source })
-}
-
-fn read_regular(path: &Path) -> io::Result<Vec<u8>> {
-    // Check this first, because opening a pipe would block until it has a writer.
-    if !fs::metadata(path)?.is_file() {
-        return Err(io::Error::other("not a regular file"));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if u64::try_from(bytes.len()).is_ok_and(|length| length > FILE_BYTES_MAX) {
-        return Err(io::Error::other(format!("the file has more than {FILE_BYTES_MAX} bytes")));
-    }
-    Ok(bytes)
+    small_file::read(path).map_err(|source| TlsError::File { option, path: path.to_owned(), source })
 }

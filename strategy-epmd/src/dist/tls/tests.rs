@@ -96,7 +96,9 @@ async fn accept(
     } else {
         builder.with_no_client_auth()
     };
-    let Identity { chain, key, .. } = config.identity().unwrap().unwrap();
+    let chain = files::certificates("certfile", config.certfile.as_ref().unwrap()).unwrap();
+    let (option, keyfile) = config.key().unwrap();
+    let key = files::private_key(option, keyfile).unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(builder.with_single_cert(chain, key).unwrap()));
     acceptor.accept(stream).await.map(TlsStream::Server).map_err(|err| config.handshake_error(err))
 }
