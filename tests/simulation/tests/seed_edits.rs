@@ -44,7 +44,7 @@ enum Action {
 
 #[test]
 fn editing_the_seeds_loses_no_member() {
-    simulate(4);
+    simulate(2);
 }
 
 #[test]

@@ -167,7 +167,8 @@ fn a_watcher_keeps_its_members_when_a_new_machine_becomes_its_seed() {
 }
 
 #[test]
-fn two_sites_with_a_seed_each_merge_after_a_long_partition() {
+#[ignore = "make test-long"]
+fn two_sites_with_a_seed_each_are_apart_for_over_an_hour() {
     let mut cluster = Cluster::new(1, 0, seeded(1));
     for (name, seed) in [("a@h", "10.0.0.1"), ("b@h", "10.0.0.1"), ("c@h", "10.0.0.3"), ("d@h", "10.0.0.3")] {
         start_with(&mut cluster, name, &[seed, "10.0.0.5"]);
@@ -346,7 +347,7 @@ fn a_replacement_that_overlaps_briefly_is_no_name_conflict() {
 }
 
 #[test]
-fn a_running_cluster_replaces_its_seed_without_losing_a_member() {
+fn a_running_cluster_gets_another_seed() {
     let mut cluster = Cluster::new(1, 4, seeded(1));
     cluster.run_for(seconds(10));
     cluster.options.seeds = vec!["10.0.0.2".to_owned()];

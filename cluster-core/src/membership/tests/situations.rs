@@ -987,8 +987,9 @@ fn each_row_of_the_table_has_a_test() {
         tests.map(|test| test.trim_start_matches("sim_").to_owned()).collect()
     };
     let mut tests = tests_of(include_str!("situations.rs"));
-    // The others need the gossip protocol.
+    // The others need the gossip protocol, or the exchange with seeds.
     tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/gossip.rs")));
+    tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/seeds.rs")));
     assert!(!rows.is_empty() && rows.is_subset(&tests), "{:?}", &rows - &tests);
 }
 
