@@ -43,8 +43,7 @@ pub struct Config {
     pub secret: Vec<Secret>,
     /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One running seed is enough. Short for
     /// `seeds` in `[topologies.default]`.
-    #[serde(default)]
-    pub seeds: Vec<String>,
+    pub seeds: Option<Vec<String>>,
     /// The node that runs next to this daemon. Without one, the daemon only watches the members.
     pub node: Option<NodeConfig>,
     /// The topologies by name.

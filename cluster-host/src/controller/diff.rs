@@ -189,6 +189,13 @@ impl ActiveState {
         diff
     }
 
+    /// Whether a topology can do without its strategy. That's the case for a watcher with a list of seeds: it has no
+    /// node to announce, and the seeds tell it about the members.
+    pub(super) fn is_strategy_optional(&self, name: &TopologyName) -> bool {
+        self.config.node.is_none()
+            && self.config.topologies.get(name).is_some_and(|it| !it.seed_list().is_empty())
+    }
+
     /// Checks that a reload can apply `config`. If not, returns the keys that need a restart.
     pub(super) fn can_become(&self, config: &Config) -> Result<(), RestartRequired> {
         // Adding or removing the detector changes several keys at once, so name the actual cause.

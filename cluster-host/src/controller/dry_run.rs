@@ -31,13 +31,14 @@ pub(crate) async fn dry_run(
     let topologies = names.filter_map(|name| Some((name, desired.topologies.get(name)?)));
     let previews = topologies.map(async |(name, topology)| {
         let before = members_of(&snapshot, name);
-        let unknown = Preview { partial: true, ..Preview::default() };
+        let allow = topology.config.allow();
+        let excluded = Vec::from_iter(before.iter().filter(|name| !allow.contains(name.host())).cloned());
+        let unknown = Preview { leaves: excluded, partial: true, ..Preview::default() };
         let Some(strategy) = topology.instance(name) else { return (name.clone(), unknown) };
         let preview = match discover(strategy, desired.config.local_node(0)).await {
             // Seeds aren't members, and changing them removes none.
             Ok(_) if topology.config.reports_seeds() => unknown,
             Ok(mut discovered) => {
-                let allow = topology.config.allow();
                 discovered.nodes.retain(|name, _| allow.contains(name.host()));
                 compare(&before, discovered, local)
             }

@@ -400,7 +400,14 @@ impl Controller {
             ) => {}
             (InstanceId::Strategy(topology), InstanceEvent::Health(health, reason)) => {
                 self.ctx.status.record_health(topology, health, reason.as_ref());
-                self.membership.set_health(topology, health, reason, now);
+                // The reason still shows, as a note.
+                let is_harmless = health == Health::Degraded && self.active.is_strategy_optional(topology);
+                self.membership.set_health(
+                    topology,
+                    if is_harmless { Health::Running } else { health },
+                    reason,
+                    now,
+                );
             }
             (InstanceId::Connector(connector), InstanceEvent::Health(health, reason)) => {
                 let problem = if matches!(health, Health::Degraded | Health::Denied) {

@@ -200,9 +200,7 @@ impl ReadinessState {
     /// Returns why the local node doesn't count as having joined its cluster.
     fn join_problem(&self, peers: &[&Member], snapshot: &Snapshot) -> Option<&'static str> {
         if snapshot.awaits_seeds() {
-            Some(
-                "the node hasn't joined through its seeds, as with a wrong address, a wrong secret or a blocked port",
-            )
+            Some("the node hasn't joined through its seeds; the topology's health says why")
         } else if peers.iter().any(|peer| peer.has_been_reached()) {
             None
         } else if !peers.is_empty() {

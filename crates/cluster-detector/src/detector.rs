@@ -379,7 +379,7 @@ impl Detector {
             self.verified_ports = 0;
             self.intervals += 1;
             self.subscribers.expire(now);
-            self.namesakes.expire(now);
+            self.namesakes.expire(&self.peers, now);
             self.check_observer();
             // While the cluster forms, our successor keeps changing, and each change costs a message to every member.
             if !self.is_forming() {

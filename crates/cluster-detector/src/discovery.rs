@@ -148,7 +148,7 @@ impl Discovery {
                         topology: request.reply_topology.clone(),
                         source: None,
                         members: Vec::new(),
-                        has_instance: false,
+                        are_instances: false,
                     };
                     detector.send(vec![from], Body::Members(reply));
                 }

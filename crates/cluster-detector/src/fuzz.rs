@@ -28,7 +28,12 @@ fn discovery(now: Instant) -> Discovery {
     let options = DiscoveryOptions { has_seeds: true, learns: true, ..DiscoveryOptions::default() };
     let mut discovery = Discovery::default();
     discovery.configure([(topology.clone(), options)].into(), now);
-    discovery.set_seeds(&topology, vec![Seed { ip: PEER.ip(), port: None, is_ready: true }], false, now);
+    discovery.set_seeds(
+        &topology,
+        vec![Seed { ip: Some(PEER.ip()), port: None, is_ready: true }],
+        false,
+        now,
+    );
     discovery
 }
 

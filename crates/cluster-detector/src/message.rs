@@ -155,9 +155,9 @@ pub(crate) struct Members {
     /// Name of each member, and the address at which the sender reaches its daemon.
     #[n(2)]
     pub(crate) members: Vec<(String, SocketAddr)>,
-    /// Whether another instance of the receiver's service is up, in any page of the list.
+    /// Whether these members are instances of the receiver's service that are up. They get pages of their own.
     #[n(3)]
-    pub(crate) has_instance: bool,
+    pub(crate) are_instances: bool,
 }
 
 /// Reply to a [`Body::SecretsRequest`].

@@ -179,10 +179,9 @@ impl Daemon {
         };
         self.discovery.configure([(topology(GOSSIP), gossip)].into(), now);
         let is_ready = |seed| options.unready_seeds.iter().flatten().all(|unready| unready != seed);
-        let seed = |text| {
-            Some(Seed { ip: String::as_str(text).parse().ok()?, port: None, is_ready: is_ready(text) })
-        };
-        let seeds = options.seeds.iter().filter_map(seed).collect();
+        let seed =
+            |text| Seed { ip: String::as_str(text).parse().ok(), port: None, is_ready: is_ready(text) };
+        let seeds = options.seeds.iter().map(seed).collect();
         self.discovery.set_seeds(&topology(GOSSIP), seeds, options.unready_seeds.is_some(), now);
     }
 

@@ -240,6 +240,7 @@ fn a_node_that_cannot_join_says_so_and_waits_if_there_is_a_cluster() {
         // Fixed lists.
         (&[own][..], None, "no warning, ready, db is empty"),
         (&[own, "10.0.0.1"], None, "no other seed answers, ready, db is unknown"),
+        (&[own, "unresolved.example"], None, "no other seed answers, ready, db is unknown"),
         (&["10.0.0.1"], None, "no seed answers, waits, db is unknown"),
         // Sources, which know whether a node is ready.
         (&[own], Some(&[own][..]), "no warning, ready, db is empty"),
@@ -267,32 +268,68 @@ fn a_node_that_cannot_join_says_so_and_waits_if_there_is_a_cluster() {
             assert_eq!(outlook(&cluster, new), expected, "{seeds:?} {unready:?}");
         }
         cluster.heal();
+        cluster.options.seeds.retain(|seed| seed != "unresolved.example");
+        cluster.reload_seeds(new);
         cluster.run_until(seconds(3), |it| outlook(it, new) == "no warning, ready, db is empty");
     }
 }
 
+/// Two such nodes reach each other, which must not make them think that all is well.
 #[test]
-fn a_node_that_reaches_its_seed_but_none_of_the_members_says_so_and_waits() {
-    let mut cluster = Cluster::new(1, 0, seeded(1));
-    let [_, a, b] =
-        ["watcher@nohost", "a@h", "b@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
+fn nodes_that_reach_their_seed_but_none_of_the_members_say_so_and_wait() {
+    for count in [1, 2] {
+        let mut cluster = Cluster::new(1, 0, seeded(1));
+        let [_, a, b] =
+            ["watcher@nohost", "a@h", "b@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
+        cluster.run_for(seconds(10));
+
+        let blocked = Vec::from_iter((0..count).map(|number| cluster.add(&format!("new{number}@h"))));
+        for new in &blocked {
+            for member in [a, b] {
+                cluster.block(*new, member);
+                cluster.block(member, *new);
+            }
+            cluster.start(*new);
+        }
+        for _ in 0..300 {
+            cluster.run_for(Duration::from_millis(100));
+            assert!(
+                blocked.iter().all(|new| cluster.members(*new).awaits_seeds()),
+                "after {:?}",
+                cluster.now()
+            );
+        }
+        let expected = "a seed lists members that can't be reached, such as a@h, waits, db is unknown";
+        assert_eq!(outlook(&cluster, blocked[0]), expected);
+
+        cluster.heal();
+        let is_well =
+            |it: &Cluster| (0..3 + count).all(|host| outlook(it, host) == "no warning, ready, db is empty");
+        cluster.run_until(seconds(12), is_well);
+    }
+}
+
+#[test]
+fn a_listed_node_that_has_just_died_holds_up_a_newcomer_only_briefly() {
+    let mut cluster = Cluster::new(1, 3, seeded(1));
     cluster.run_for(seconds(10));
+    cluster.cut_power(2);
+    let new = start_with(&mut cluster, "new@h", &["10.0.0.1"]);
+    cluster.run_until(seconds(6), |it| outlook(it, new) == "no warning, ready, db is empty");
+}
 
-    let new = cluster.add("new@h");
-    for member in [a, b] {
-        cluster.block(new, member);
-        cluster.block(member, new);
-    }
-    cluster.start(new);
-    for _ in 0..600 {
-        cluster.run_for(Duration::from_millis(100));
-        assert!(cluster.members(new).awaits_seeds(), "after {:?}", cluster.now());
-    }
-    let expected = "a seed answers, but none of the members it lists can be reached, waits, db is unknown";
+#[test]
+fn a_node_whose_allow_excludes_every_member_says_so() {
+    let mut cluster = Cluster::new(1, 0, seeded(1));
+    start_with(&mut cluster, "a@10.0.0.1", &["10.0.0.1"]);
+    let seed = start_with(&mut cluster, "b@10.0.0.2", &["10.0.0.1"]);
+    cluster.run_for(seconds(5));
+
+    cluster.options.allow = Some(vec!["10.1.0.0/16".to_owned()]);
+    let new = start_with(&mut cluster, "new@10.0.0.3", &[&format!("10.0.0.{}", seed + 1)]);
+    cluster.run_for(seconds(20));
+    let expected = "`allow` excludes the members that a seed lists, such as a@10.0.0.1, waits, db is unknown";
     assert_eq!(outlook(&cluster, new), expected);
-
-    cluster.heal();
-    cluster.run_until(seconds(12), |it| outlook(it, new) == "no warning, ready, db is empty");
 }
 
 #[test]
@@ -331,6 +368,15 @@ fn a_second_machine_that_takes_a_name_is_reported_while_both_run() {
         cluster.run_for(seconds(30));
         assert_eq!(conflicts(&cluster), []);
     }
+}
+
+#[test]
+fn a_watcher_that_is_the_seed_reports_a_name_that_its_only_two_nodes_share() {
+    let mut cluster = Cluster::new(1, 0, seeded(1));
+    let [watcher, db] = ["watcher@nohost", "db@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
+    cluster.run_for(seconds(10));
+    cluster.start_successor(db);
+    cluster.run_until(seconds(25), |it| !it.name_conflicts(watcher).is_empty());
 }
 
 #[test]

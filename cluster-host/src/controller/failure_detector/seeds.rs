@@ -84,20 +84,17 @@ impl Seeds {
         let mut unused = BTreeSet::from_iter(self.hosts.names().cloned());
         for (topology, source) in &self.topologies {
             let mut seeds = Vec::new();
-            let mut is_reported = source.reported.is_some();
             for (name, is_ready) in source.names() {
                 unused.remove(&name);
                 self.hosts.set_unlisted(&name);
                 let port = host_and_port(name.host()).1;
-                match self.hosts.location(&name) {
-                    Some(location) => {
-                        seeds.extend(location.hosts.into_iter().map(|ip| Seed { ip, port, is_ready }));
-                    }
-                    // Its first lookup is still running.
-                    None => is_reported = false,
+                let ips = self.hosts.location(&name).unwrap_or_default().hosts;
+                if ips.is_empty() {
+                    seeds.push(Seed { ip: None, port, is_ready });
                 }
+                seeds.extend(ips.into_iter().map(|ip| Seed { ip: Some(ip), port, is_ready }));
             }
-            discovery.set_seeds(topology, seeds, is_reported, clock::now().instant);
+            discovery.set_seeds(topology, seeds, source.reported.is_some(), clock::now().instant);
         }
 
         for name in &unused {

@@ -13,7 +13,7 @@ use std::{
 
 use cluster_core::NodeName;
 
-use crate::message::NodeId;
+use crate::{message::NodeId, peers::Peers};
 
 /// How long an earlier incarnation may go on sending. Its last datagrams may be late, and a replacement may start
 /// a moment before it stops.
@@ -46,7 +46,8 @@ struct Namesake {
 impl Namesakes {
     /// Records a message from a daemon whose name belongs to another one.
     pub(super) fn record(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
-        let first_heard = self.0.get(&id).map_or(now, |known| known.first_heard);
+        let same = self.0.get(&id).filter(|known| known.conflict == conflict);
+        let first_heard = same.map_or(now, |known| known.first_heard);
         self.0.insert(id, Namesake { conflict, first_heard, last_heard: now });
     }
 
@@ -56,9 +57,12 @@ impl Namesakes {
         lasting.map(|namesake| &namesake.conflict)
     }
 
-    /// Forgets the daemons that have gone quiet.
-    pub(super) fn expire(&mut self, now: Instant) {
-        self.0.retain(|_, namesake| now < namesake.last_heard + QUIET_TIME);
+    /// Forgets a conflict once the other daemon has gone quiet, or has become the member.
+    pub(super) fn expire(&mut self, peers: &Peers, now: Instant) {
+        self.0.retain(|id, namesake| {
+            let member = peers.get(*id).and_then(|peer| peer.route.address());
+            member == namesake.conflict.member && now < namesake.last_heard + QUIET_TIME
+        });
     }
 }
 
@@ -66,10 +70,9 @@ impl fmt::Display for NameConflict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { name, member, other } = self;
         match member {
-            Some(member) => write!(
-                f,
-                "{name} runs at both {other} and {member}, and only the latter counts as the member"
-            ),
+            Some(member) => {
+                write!(f, "{name} runs at both {other} and {member}, and this daemon uses the latter")
+            }
             None => write!(f, "{name} runs both on this machine and at {other}"),
         }
     }

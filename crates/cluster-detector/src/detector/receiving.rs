@@ -101,13 +101,19 @@ impl Detector {
         let (name, member) = match self.peers.get(header.sender) {
             // The source of a TCP connection is not the address of a daemon.
             _ if from.transport == Transport::Tcp => return,
-            Some(peer) if peer.supersedes(header.incarnation) => (&peer.name, peer.route.address()),
+            Some(peer) if peer.is_alive() && header.revision.run != peer.revision.run => {
+                (&peer.name, peer.route.address())
+            }
             // All watchers share an id.
             None if header.sender == self.id && !self.is_own(header) && !self.is_watcher => {
                 (self.name(), None)
             }
             _ => return,
         };
+        // This is a restart, which the next ack will confirm.
+        if member == Some(from.address) {
+            return;
+        }
 
         let conflict = NameConflict { name: name.clone(), member, other: from.address };
         self.namesakes.record(header.sender, conflict, now);

@@ -18,8 +18,8 @@ const SEEDS_PER_RETRY: usize = 16;
 /// A seed's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seed {
-    /// The address of its machine.
-    pub ip: IpAddr,
+    /// The address of its machine. `None` while its host name doesn't resolve, which makes it a silent seed.
+    pub ip: Option<IpAddr>,
     /// Its failure detector's port. Without one, any of the topology's daemons on that machine will do.
     pub port: Option<u16>,
     /// Whether its source lists it as ready. In a fixed list, every seed is.
@@ -55,7 +55,9 @@ pub(super) enum Rank {
 
 impl Seeds {
     pub(super) fn contains(&self, address: SocketAddr) -> bool {
-        self.all.iter().any(|seed| seed.ip == address.ip() && seed.port.is_none_or(|it| it == address.port()))
+        self.all
+            .iter()
+            .any(|seed| seed.ip == Some(address.ip()) && seed.port.is_none_or(|it| it == address.port()))
     }
 
     /// Whether the local daemon is one of its own seeds.
@@ -78,9 +80,9 @@ impl Seeds {
     /// Whether an answer from this address shows that we have found the cluster. It has to be as telling as the best
     /// seed's would be.
     pub(super) fn counts(&self, detector: &Detector, address: SocketAddr) -> bool {
-        let entries = self.all.iter().filter(|seed| seed.ip == address.ip());
+        let entries = self.all.iter().filter(|seed| seed.ip == Some(address.ip()));
         let is_ready = entries.map(|seed| seed.is_ready).max().unwrap_or(true);
-        let daemon = Seed { ip: address.ip(), port: Some(address.port()), is_ready };
+        let daemon = Seed { ip: Some(address.ip()), port: Some(address.port()), is_ready };
         self.rank(detector, daemon) >= self.best_rank(detector)
     }
 
@@ -90,9 +92,11 @@ impl Seeds {
 
     fn rank(&self, detector: &Detector, seed: Seed) -> Rank {
         // Behind NAT, the machine doesn't know the address that it is listed under, until its own request comes back.
-        let is_nearby = seed.ip.is_loopback()
-            || detector.local_hosts.contains(&seed.ip)
-            || self.own_address.is_some_and(|own| own.ip() == seed.ip);
+        let is_nearby = seed.ip.is_some_and(|ip| {
+            ip.is_loopback()
+                || detector.local_hosts.contains(&ip)
+                || self.own_address.is_some_and(|own| own.ip() == ip)
+        });
         let has_own_port = self.own_address.is_some_and(|own| seed.port.is_none_or(|it| it == own.port()));
 
         match is_nearby {
@@ -111,19 +115,34 @@ impl Seeds {
     /// Returns where to send a round's request.
     pub(super) fn destinations(&self, first_port: u16, round: usize, is_retry: bool) -> BTreeSet<Endpoint> {
         let seeds = take_turn(&self.all, if is_retry { SEEDS_PER_RETRY } else { SEEDS_PER_ROUND }, round);
-        let addresses = seeds.iter().map(|seed| SocketAddr::new(seed.ip, seed.port.unwrap_or(first_port)));
+        let addresses = seeds.iter().flat_map(|seed| seed.addresses(first_port, 1));
         let last = self.last.map(|(address, _)| address).filter(|address| self.contains(*address));
         addresses.chain(last).map(Endpoint::udp).collect()
     }
 
-    /// Returns every way to reach one of the seeds. Another daemon on its machine may have the first port, and a
-    /// firewall may drop UDP.
-    pub(super) fn search(&self, first_port: u16, round: usize) -> Vec<Endpoint> {
-        let Some(seed) = take_turn(&self.all, 1, round).pop() else { return Vec::new() };
-        let port = seed.port.unwrap_or(first_port);
-        let count = if seed.port.is_some() { 1 } else { PORTS };
-        let by_udp = (0..count).map(|offset| Endpoint::udp((seed.ip, port.saturating_add(offset)).into()));
-        by_udp.chain([Endpoint::tcp((seed.ip, port).into())]).collect()
+    /// Returns more ways to reach the seeds. Another daemon on a seed's machine may have the first port, and a firewall
+    /// may drop UDP.
+    ///
+    /// Each port costs a handshake, so only one seed gets them all. While the daemon `is_alone`, the round's other seeds
+    /// get the likeliest ways too.
+    pub(super) fn search(&self, first_port: u16, round: usize, is_alone: bool) -> Vec<Endpoint> {
+        let thorough = take_turn(&self.all, 1, round).into_iter().map(|seed| (seed, PORTS));
+        let others = take_turn(&self.all, if is_alone { SEEDS_PER_RETRY } else { 0 }, round);
+
+        let mut endpoints = Vec::new();
+        for (seed, ports) in thorough.chain(others.into_iter().map(|seed| (seed, 2))) {
+            endpoints.extend(seed.addresses(first_port, ports).map(Endpoint::udp));
+            endpoints.extend(seed.addresses(first_port, 1).map(Endpoint::tcp));
+        }
+        endpoints
+    }
+}
+
+impl Seed {
+    /// Returns the seed's address with its own port, or else with this many of the usual ones.
+    fn addresses(self, first_port: u16, count: u16) -> impl Iterator<Item = SocketAddr> {
+        let ports = self.port.map_or(first_port..=first_port.saturating_add(count - 1), |port| port..=port);
+        ports.filter_map(move |port| Some(SocketAddr::new(self.ip?, port)))
     }
 }
 
@@ -146,7 +165,7 @@ mod tests {
             let address = text.trim_end_matches('?');
             let (ip, port) =
                 address.split_once(':').map_or((address, None), |(ip, port)| (ip, port.parse().ok()));
-            Seed { ip: ip.parse().unwrap(), port, is_ready: !text.ends_with('?') }
+            Seed { ip: ip.parse().ok(), port, is_ready: !text.ends_with('?') }
         };
         let all = Vec::from_iter(list.split(' ').map(seed));
         Seeds { all, own_address: "10.0.0.1:7950".parse().ok(), ..Seeds::default() }
@@ -169,6 +188,7 @@ mod tests {
             ("10.0.0.1 10.0.0.2", "127.0.0.1:7951", false),
             ("10.0.0.1 10.0.0.2", "10.0.0.2:7950", true),
             ("10.0.0.1 10.0.0.2", "10.0.0.3:7950", true),
+            ("10.0.0.1 unresolved.example", "10.0.0.1:7950", false),
             ("10.0.0.2? 10.0.0.3", "10.0.0.2:7950", false),
             ("10.0.0.2? 10.0.0.3?", "10.0.0.2:7950", true),
         ] {

@@ -72,6 +72,17 @@ pub(super) enum Origin<'a> {
     Hearsay(&'a str),
 }
 
+/// What a node in another daemon's list is to us.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Listed {
+    /// A serving instance of the local node's service.
+    Instance,
+    /// Any other member.
+    Member,
+    /// A node that `allow` excludes.
+    Excluded,
+}
+
 #[derive(Debug)]
 pub(super) struct Candidate {
     since: Instant,
@@ -101,10 +112,8 @@ pub(super) struct Topology {
     silent_since: Option<Instant>,
     /// Whether any daemon has sent its list.
     has_list: bool,
-    /// Until when a list that named members is current, if we have reached none of them.
-    unreached_members: Option<Instant>,
-    /// The same for a list with a serving instance of the local node's service.
-    unreached_instance: Option<Instant>,
+    /// Nodes that a list has named, but that have never answered us. Each has the number of the round that named it.
+    unreached: BTreeMap<NodeName, (Listed, usize)>,
     /// Last reported status, and whether there were members then.
     reported: Option<(SeedStatus, bool)>,
 }
@@ -127,8 +136,7 @@ impl Topology {
             misses: 0,
             silent_since: None,
             has_list: false,
-            unreached_members: None,
-            unreached_instance: None,
+            unreached: BTreeMap::new(),
             reported: None,
         }
     }
@@ -209,18 +217,24 @@ impl Topology {
         let living = self.living(detector);
         let differs = Group::of(living.iter().copied()) != request.digest;
         let listed = if differs { &living } else { &BTreeSet::new() };
-        let has_instance = self.has_instance(request.service, header.sender);
         // Each newcomer gets a different order, so that it isn't always the same members that get lost with the last
         // datagrams.
-        for members in paginate(detector, around(listed, header.sender)) {
-            let topology = request.reply_topology.clone();
-            let page = Members {
-                topology: topology.clone(),
-                source: Some(self.name.clone()),
-                members,
-                has_instance,
-            };
-            detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
+        let (instances, others): (Vec<_>, Vec<_>) = around(listed, header.sender)
+            .partition(|id| self.members.get(id) == Some(&Some(request.service)));
+        for (ids, are_instances) in [(instances, true), (others, false)] {
+            if are_instances && ids.is_empty() {
+                continue;
+            }
+            for members in paginate(detector, ids.into_iter()) {
+                let topology = request.reply_topology.clone();
+                let page = Members {
+                    topology: topology.clone(),
+                    source: Some(self.name.clone()),
+                    members,
+                    are_instances,
+                };
+                detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
+            }
         }
 
         // The other daemon may know more, as after a restart of this seed without its state.
@@ -252,26 +266,28 @@ impl Topology {
         self.has_list = true;
 
         // Only the reply to a request postpones the next one. Otherwise, steady news would let a watcher's lease expire.
-        let sync_at = now + self.interval(SYNC_INTERVAL_MIN);
         if self.misses > 0 && self.ends_search(detector, from) {
             self.seeds.last = Some((from, header.sender));
             self.seeds.stranger = None;
             self.misses = 0;
             self.silent_since = None;
-            self.round_at = sync_at;
+            self.round_at = now + self.interval(SYNC_INTERVAL_MIN);
         }
 
-        let current_until = Some(sync_at + JOIN_TIME);
-        if page.has_instance {
-            self.unreached_instance = current_until;
-        }
         for (name, address) in &page.members {
             let Ok(name) = name.parse() else { continue };
             let address = as_seen_from(*address, from);
             self.add_candidate(detector, &name, address, Origin::Hearsay(source), now);
 
-            if self.candidates.contains_key(&NodeId::of(&name)) && self.seeds.counts(detector, address) {
-                self.unreached_members = current_until;
+            // A member that doesn't answer is the failure detector's business, and shows as `down`.
+            let is_known = name == *detector.name() || self.members.contains_key(&NodeId::of(&name));
+            if !is_known && self.unreached.len() < CANDIDATES_MAX {
+                let listed = match page.are_instances {
+                    _ if !self.allows(&name, address) => Listed::Excluded,
+                    true => Listed::Instance,
+                    false => Listed::Member,
+                };
+                self.unreached.insert(name, (listed, self.rounds));
             }
         }
     }
@@ -338,6 +354,9 @@ impl Topology {
         let Some(peer) = detector.peers.get(id) else { return false };
         let is_candidate = self.candidates.contains_key(&id) && self.exclusion(peer).is_none();
         let is_member = self.members.contains_key(&id);
+        if peer.is_alive() && is_candidate {
+            self.unreached.remove(&peer.name);
+        }
         // This also saves that a member has left.
         if self.options.has_seeds && peer.is_alive() && (is_candidate || is_member) {
             self.saved.remember(peer, now);
@@ -361,7 +380,7 @@ impl Topology {
                     topology: topology.clone(),
                     source,
                     members: members.clone(),
-                    has_instance: false,
+                    are_instances: false,
                 };
                 detector.send(vec![*watcher], Body::Members(page));
             }
@@ -379,6 +398,8 @@ impl Topology {
         self.rounds = self.rounds.wrapping_add(1);
         self.silent_since.get_or_insert(now);
         self.watchers.retain(|_, (_, until)| now < *until);
+        // A node stays for one more round, so that it doesn't matter which of two seeds replies first.
+        self.unreached.retain(|_, (_, round)| self.rounds.wrapping_sub(*round) <= 1);
 
         // With multicast, the daemon that we heard last stands in for a seed.
         if let Some((address, topology)) = self.heard.take() {
@@ -391,7 +412,7 @@ impl Topology {
         let request = self.request(detector, &self.name);
         let mut to = self.seeds.destinations(detector.options.port, self.rounds, is_retry);
         if is_searching {
-            to.extend(self.seeds.search(detector.options.port, self.rounds));
+            to.extend(self.seeds.search(detector.options.port, self.rounds, is_alone));
         }
         send_request(detector, Vec::from_iter(to), request.clone());
 
@@ -503,11 +524,6 @@ impl Topology {
         addresses.any(|address| self.seeds.counts(detector, address))
     }
 
-    /// Whether an instance of a service is up, apart from the one that asks.
-    fn has_instance(&self, service: ServiceId, asking: NodeId) -> bool {
-        self.members.iter().any(|(id, serves)| *serves == Some(service) && *id != asking)
-    }
-
     /// Removes and returns the candidates that have become members, haven't answered, or have waited too long to be
     /// admitted.
     pub(super) fn take_ended_candidates(&mut self, detector: &Detector, now: Instant) -> Vec<NodeId> {
@@ -529,16 +545,13 @@ impl Topology {
             return None;
         }
 
-        // Once we have reached what a list named, losing it again is the failure detector's business.
-        let reaches_member = self.reaches_member(detector);
-        self.unreached_members.take_if(|until| reaches_member || *until <= now);
-        let is_shut_out = self.unreached_members.is_some();
-        if self.unreached_instance.is_some_and(|until| {
-            until <= now || (!is_shut_out && self.has_instance(detector.service(), detector.id))
-        }) {
-            self.unreached_instance = None;
+        let unreached = self.unreached_problem();
+        if unreached.is_some() {
+            // The node may just have died, and then the next list won't have it.
+            self.round_at = self.round_at.min(now + JOIN_TIME);
         }
 
+        let reaches_member = self.reaches_member(detector);
         // A seed is its own answer if it has members to pass on, or if there is nobody else to ask.
         let is_working_seed = self.seeds.includes_local(detector)
             && (reaches_member || self.seeds.best_rank(detector) == Rank::Own);
@@ -549,16 +562,15 @@ impl Topology {
 
         let has_seed = self.silent_since.is_none() || is_working_seed;
         let has_answer = has_seed || reaches_member;
-        let problem = if is_shut_out {
-            Some(shut_out())
-        } else {
-            (!has_seed).then(|| self.silence(detector, reaches_member))
-        };
+        let lacks_instance = self.unreached.values().any(|(listed, _)| match listed {
+            Listed::Instance => true,
+            Listed::Member => false,
+            Listed::Excluded => self.members.is_empty(),
+        });
         let status = SeedStatus {
-            problem,
-            has_joined: has_answer && !is_shut_out,
-            awaits_peer: self.unreached_instance.is_some()
-                || (!has_answer && self.seeds.must_be_joined(detector)),
+            has_joined: has_answer && unreached.is_none(),
+            awaits_peer: lacks_instance || (!has_answer && self.seeds.must_be_joined(detector)),
+            problem: if has_seed { unreached } else { Some(self.silence(detector, reaches_member)) },
         };
 
         // The membership needs the status again when the first member arrives, which completes a watcher's list.
@@ -570,11 +582,31 @@ impl Topology {
         Some(status)
     }
 
+    /// Explains that the seeds list a node that isn't our member. It's only worth saying that `allow` excludes one if
+    /// that leaves no member at all.
+    fn unreached_problem(&self) -> Option<Reason> {
+        self.unreached.iter().find_map(|(name, (listed, _))| match listed {
+            Listed::Excluded => self.members.is_empty().then(|| {
+                Reason::new(format!("`allow` excludes the members that a seed lists, such as {name}"))
+                    .with_help("add their network to `allow`, which only matches IP addresses in node names")
+            }),
+            Listed::Instance | Listed::Member => Some(
+                Reason::new(format!("a seed lists members that can't be reached, such as {name}")).with_help(
+                    "allow the failure detector's port between all machines, and not just to the seeds",
+                ),
+            ),
+        })
+    }
+
     /// Explains that no seed has sent its list.
     fn silence(&self, detector: &Detector, reaches_member: bool) -> Reason {
         if let Some(seed) = self.seeds.stranger {
             return Reason::new(format!("the seed {seed} has no topology named {}", self.name))
                 .with_help("give the topology the same name on all daemons, or choose another seed");
+        }
+        if self.seeds.is_reported && self.seeds.all.is_empty() {
+            return Reason::new("the strategy finds no seeds")
+                .with_help("start a node, or check the strategy's options");
         }
         let message = if reaches_member {
             "no seed answers, so the daemon relies on the members it knows, and new nodes can't join"
@@ -604,11 +636,6 @@ impl Topology {
     fn interval(&self, least: Duration) -> Duration {
         least.max(INTERVAL_PER_MEMBER * u32::try_from(self.members.len()).unwrap_or(u32::MAX))
     }
-}
-
-fn shut_out() -> Reason {
-    Reason::new("a seed answers, but none of the members it lists can be reached")
-        .with_help("allow the failure detector's port between all machines, and not just to the seeds")
 }
 
 /// Whether a peer lists the local node, or has no reason to.

@@ -99,7 +99,8 @@ fn messages_have_the_bytes_of_the_last_release() {
         service: ServiceId::of(Some("web")),
     };
     let members = vec![("b@h".to_owned(), from.address)];
-    let members = Members { topology: "app".into(), source: Some("lan".into()), members, has_instance: true };
+    let members =
+        Members { topology: "app".into(), source: Some("lan".into()), members, are_instances: true };
     let bodies = [
         ("ping", Body::Ping(ping)),
         ("ack", Body::Ack(ack.clone())),

@@ -39,7 +39,7 @@ fn a_node_that_cannot_join_is_not_ready_and_says_so() {
             // Its only seed has a typo.
             (4, SECRET, "seeds = ['10.77.0.101']", "no seed answers"),
             // It reaches its seed, but a firewall blocks the member.
-            (5, SECRET, "seeds = ['10.77.0.2']", "none of the members"),
+            (5, SECRET, "seeds = ['10.77.0.2']", "members that can't be reached"),
         ]
         .map(|(machine, secret, seeds, warning)| {
             (machine, start(lab, machine, &plugins, &[secret, WEB, STRICT, seeds]), warning)
