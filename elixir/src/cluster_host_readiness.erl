@@ -78,7 +78,7 @@ handle_call({follow, Server}, _From, State) ->
     ok = gen_server:call(Server, subscribe, infinity),
     Members = gen_server:call(Server, members, infinity),
     Unfit = maps:from_keys([Node || #{name := Node} = Member <- Members, is_unfit(Member)], true),
-    {reply, ok, publish(State#state{unfit = Unfit})};
+    {reply, ok, publish(set_unfit(Unfit, State))};
 handle_call(is_asking, _From, #state{asking = Asking} = State) ->
     {reply, map_size(Asking) > 0, State};
 handle_call(child_changed, _From, State) ->
@@ -88,7 +88,7 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 handle_info({cluster_host, #{node := Node, member := Member}}, #state{unfit = Unfit} = State) ->
-    {noreply, publish(State#state{unfit = set(Node, is_unfit(Member), Unfit)})};
+    {noreply, publish(set_unfit(set(Node, is_unfit(Member), Unfit), State))};
 %% These two also arrive for this node, when it gets or loses its name.
 handle_info({nodeup, Node}, State) ->
     {noreply, publish(ask(Node, State))};
@@ -117,9 +117,15 @@ watch_child(#state{child = Earlier} = State) ->
     end.
 
 is_unfit(#{state := State}) when State =:= down; State =:= leaving -> true;
-%% A member that has never passed its check is still `discovered`.
-is_unfit(#{reason_code := check_failed}) -> true;
+%% A member that has never been up stays `discovered`, whatever is wrong with it.
+is_unfit(#{reason_code := Code}) -> lists:member(Code, [check_failed, unreachable, frozen]);
 is_unfit(_) -> false.
+
+%% cluster-host also stops advising against a node when it forgets it, and a dead machine stays connected for a minute.
+%% So only a new answer can bring a node back.
+set_unfit(Unfit, #state{unfit = Before, ready = Ready} = State) ->
+    Cleared = [Node || Node <- maps:keys(Before), not is_map_key(Node, Unfit)],
+    lists:foldl(fun ask/2, State#state{unfit = Unfit, ready = maps:without(Cleared, Ready)}, Cleared).
 
 %% Each question has its own process, because a paused node or a full connection would block this one.
 ask(Node, State) ->

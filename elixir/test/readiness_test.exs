@@ -25,6 +25,11 @@ defmodule ReadinessTest do
     nodes
   end
 
+  defp list_in(source, nodes) do
+    File.write!("#{source}.new", :cluster_host_json.encode(Enum.map(nodes, & &1.name)))
+    File.rename!("#{source}.new", source)
+  end
+
   test "a node is ready while its child runs and it doesn't drain, without the failure detector" do
     [a] = start_ready(~w(a))
     b = start_clustered("b", options([a]))
@@ -58,14 +63,35 @@ defmodule ReadinessTest do
     wait_for_ready(nodes, nodes)
   end
 
-  test "a member that the failure detector finds dead is not ready, although it is connected" do
-    [a, b] = start_ready(~w(a b), failure_detector: true)
+  @tag :tmp_dir
+  test "a dead node is not ready until it returns, although it stays connected", %{tmp_dir: directory} do
+    [a, b] = nodes = Enum.map(~w(a b), &start/1)
+    source = Path.join(directory, "nodes.json")
+    list_in(source, nodes)
+    shop = [strategy: "file", config: [path: source, interval: "100ms"], prune: [after: 0]]
+    options = [readiness: true, failure_detector: true, topologies: [shop: shop]]
+    for node <- nodes, do: start_tree(node, [{ClusterHost, options}, @child])
+    wait_for_ready(nodes, nodes)
     wait_until(fn -> call(a, ClusterHost, :explain, [b.name]) =~ "  alive at" end)
+
     paused = [b.pid, daemon(b)]
     on_exit(fn -> kill(paused) end)
     {_, 0} = System.cmd("kill", ["-STOP" | Enum.map(paused, &to_string/1)])
     wait_for_ready([a], [a])
+
+    killed = daemon(a)
+    kill([killed])
+    wait_until(fn -> daemon(a) not in [nil, killed] end)
+    assert ready(a) == [a.name]
+
+    list_in(source, [a])
+    wait_until(fn -> member(a, b) == nil end)
+    call(a, :sys, :get_state, [:cluster_host_readiness, :infinity])
+    assert ready(a) == [a.name]
     assert call(a, :erlang, :nodes, []) == [b.name]
+
+    {_, 0} = System.cmd("kill", ["-CONT" | Enum.map(paused, &to_string/1)])
+    wait_for_ready([a], nodes)
   end
 
   test "a node without the option or the package is ready, and a hidden one is not" do

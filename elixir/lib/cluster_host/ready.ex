@@ -20,7 +20,8 @@ defmodule ClusterHost.Ready do
 
     * A node with `readiness: true` is ready while this child runs. Leave the child out on a node that only sends requests.
     * Any other visible node is ready once it has booted, so a rolling deploy can introduce the option.
-    * A node that drains is not ready, and neither is a member that is `:down` or fails its check.
+    * A node that drains is not ready, and neither is a member that is `:down` or fails its check. To get back on the list,
+      it has to answer again, so a dead node doesn't return when its source drops it.
 
   [Route only to ready nodes](elixir.md#route-only-to-ready-nodes) has a recipe for a hash ring.
   """
