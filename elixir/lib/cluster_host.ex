@@ -67,6 +67,7 @@ defmodule ClusterHost do
   | Event | When | Measurements | Metadata |
   |---|---|---|---|
   | `[:cluster_host, type]`, for each `t:event_type/0` | A member changes. | | `t:event/0` |
+  | `[:cluster_host, :ready_changed]` | The result of `ready_nodes/0` changes. | | `t:ready_event/0` |
   | `[:cluster_host, :members]` | Every second. | `:total`, `:up`, `:down`, `:discovered`, `:leaving` | the instance's `:name`, by default `:cluster_host` |
   | `[:cluster_host, :disconnect_status]` | The result of `disconnect_status/1` changes. | the number of `:obstacles` | `t:disconnect_status/0` |
 
@@ -138,6 +139,9 @@ defmodule ClusterHost do
           optional(atom()) => term()
         }
 
+  @typedoc "A change to `ready_nodes/0`. `nodes` is the whole new list."
+  @type ready_event :: %{type: :ready_changed, nodes: [node()]}
+
   @typedoc "Whether `disconnect_after` is in effect, and which nodes prevent it."
   @type disconnect_status :: %{
           status: :off | :in_effect | :prevented,
@@ -186,7 +190,7 @@ defmodule ClusterHost do
   Returns the nodes that are ready for requests, in sorted order. This node is among them if it is ready.
 
   It reads an ETS table and calls no process, so you can use it on every request. It raises unless `ClusterHost` is running
-  with `readiness: true`. `ClusterHost.Ready` explains which nodes are ready.
+  with `readiness: true`. `ClusterHost.Ready` explains which nodes are ready, and `subscribe/1` tells you when the list changes.
   """
   @spec ready_nodes() :: [node()]
   def ready_nodes do
@@ -204,6 +208,11 @@ defmodule ClusterHost do
   `:node_left`, `:node_updated` and `:connect_failed`.
 
   An event or a member with a `reason` also has a stable `reason_code`, such as `:unreachable`, `:connection_lost` or `:draining`.
+
+  With `readiness: true`, you also get a `t:ready_event/0` whenever `ready_nodes/0` changes. Subscribe before you read the list,
+  so that you can't miss a change:
+
+      {:cluster_host, %{type: :ready_changed, nodes: [:"shop@10.0.0.1", :"shop@10.0.0.2"]}}
 
   Returns a monitor. Its `:DOWN` message means that `ClusterHost` was stopped, and that there are no further events.
   """

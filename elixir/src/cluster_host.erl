@@ -11,13 +11,14 @@
 -export([drain/0, drain/1, cancel_drain/0, cancel_drain/1, set_attributes/1, set_attributes/2]).
 -export([disconnect_status/0, disconnect_status/1, ready_nodes/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, code_change/3, terminate/2]).
--export_type([options/0, member/0, event/0]).
+-export_type([options/0, member/0, event/0, ready_event/0]).
 
 -type options() :: map() | [{atom(), term()}].
 %% The option `name` of `start_link`, or its result. `cluster_host` is the instance that started first.
 -type instance() :: supervisor:sup_ref().
 -type member() :: #{name := node(), state := discovered | up | down | leaving, atom() => term()}.
 -type event() :: #{type := atom(), node := node(), member := member() | nil, atom() => term()}.
+-type ready_event() :: #{type := ready_changed, nodes := [node()]}.
 
 %% Longest piece of a line that the port delivers.
 -define(LINE_BYTES, 65536).
@@ -231,6 +232,9 @@ handle_cast({result, Pid, Result}, State) ->
     {noreply, finish_request(Pid, Result, State)};
 handle_cast({stopping, Node}, #state{members = Members, stopped = Stopped} = State) when is_map_key(Node, Members) ->
     {noreply, State#state{stopped = Stopped#{Node => true}}};
+handle_cast({ready_changed, Nodes}, State) ->
+    broadcast(#{type => ready_changed, nodes => Nodes}, State),
+    {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
 
@@ -511,13 +515,15 @@ handle_message(_, State) ->
     State.
 
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
-    Translated = cluster_host_event:new(Event),
-    [Pid ! {?MODULE, Translated} || Pid <- maps:keys(State#state.subscribers)],
-    cluster_host_telemetry:notify(State#state.telemetry, maps:get(type, Translated), #{}, Translated),
+    broadcast(cluster_host_event:new(Event), State),
     case Member of
         nil -> forget(Node, State#state{members = maps:remove(Node, Members)});
         _ -> State#state{members = Members#{Node => Member}}
     end.
+
+broadcast(#{type := Type} = Event, #state{subscribers = Subscribers, telemetry = Telemetry}) ->
+    [Pid ! {?MODULE, Event} || Pid <- maps:keys(Subscribers)],
+    cluster_host_telemetry:notify(Telemetry, Type, #{}, Event).
 
 finish_request(Pid, Result, State) ->
     case maps:take(Pid, State#state.requests) of

@@ -26,14 +26,16 @@
     asking = #{} :: #{node() => pid()},
     %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
     unfit = #{} :: #{node() => true},
-    child :: reference() | undefined
+    child :: reference() | undefined,
+    %% The server `cluster_host`, which passes each new list on to its subscribers.
+    server :: pid() | undefined
 }).
 
 -spec start_link() -> {ok, pid()} | {error, term()}.
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
-%% Subscribes to the members of a server that has just started.
+%% Subscribes to the members of a server that has just started, and tells it about each change of the list.
 -spec follow(pid()) -> ok.
 follow(Server) ->
     gen_server:call(?MODULE, {follow, Server}, infinity).
@@ -69,6 +71,7 @@ child_changed() ->
 init([]) ->
     process_flag(trap_exit, true),
     ets:new(?MODULE, [named_table, {read_concurrency, true}]),
+    ets:insert(?MODULE, {nodes, []}),
     ok = net_kernel:monitor_nodes(true),
     %% The child is already running if only `ClusterHost` was restarted.
     State = watch_child(#state{}),
@@ -78,7 +81,9 @@ handle_call({follow, Server}, _From, State) ->
     ok = gen_server:call(Server, subscribe, infinity),
     Members = gen_server:call(Server, members, infinity),
     Unfit = maps:from_keys([Node || #{name := Node} = Member <- Members, is_unfit(Member)], true),
-    {reply, ok, publish(set_unfit(Unfit, State))};
+    %% The server may already have subscribers, which have missed any change since its start.
+    notify(Server, ready_nodes()),
+    {reply, ok, publish(set_unfit(Unfit, State#state{server = Server}))};
 handle_call(is_asking, _From, #state{asking = Asking} = State) ->
     {reply, map_size(Asking) > 0, State};
 handle_call(child_changed, _From, State) ->
@@ -165,9 +170,19 @@ answer_without_option(_) -> true.
 publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
     IsReady = Child =/= undefined andalso not is_map_key(node(), Unfit),
     Others = [Node || Node <- maps:keys(Ready), not is_map_key(Node, Unfit)],
-    ets:insert(?MODULE, {nodes, lists:sort([node() || IsReady] ++ Others)}),
+    Nodes = lists:sort([node() || IsReady] ++ Others),
+    case ready_nodes() of
+        Nodes ->
+            ok;
+        _ ->
+            ets:insert(?MODULE, {nodes, Nodes}),
+            notify(State#state.server, Nodes)
+    end,
     announce(IsReady),
     State.
+
+notify(undefined, _) -> ok;
+notify(Server, Nodes) -> gen_server:cast(Server, {ready_changed, Nodes}).
 
 %% The message carries no answer, so it doesn't matter in which order two of them arrive.
 announce(IsReady) ->

@@ -48,6 +48,47 @@ defmodule ReadinessTest do
     wait_for_ready([a, b], [a])
   end
 
+  test "subscribers hear each change of the list once, and the guide's ring follows it" do
+    [a] = start_ready(~w(a))
+    follow(a)
+
+    # This stands in for libring. Its ring is the list of nodes, and every node owns every key.
+    define(a, """
+    defmodule HashRing do
+      def new, do: []
+      def add_nodes([], nodes), do: nodes
+      def key_to_node(nodes, _key), do: nodes
+    end
+
+    #{ring_recipe()}
+    """)
+
+    start_child(a, %{id: :ring, start: {Shop.Ring, :start_link, [nil]}})
+    assert call(a, Shop.Ring, :node_for, [:key]) == [a.name]
+
+    b = start("b")
+    start_tree(b, [{ClusterHost, options([a])}, @child])
+    wait_for_ready([a], [a, b])
+    both = [a.name, b.name]
+
+    # This changes a member, but not the list.
+    :ok = call(a, ClusterHost, :set_attributes, [[role: :api]])
+
+    :ok = call(b, ClusterHost, :drain, [])
+    wait_for_ready([a], [a])
+    :ok = call(a, ClusterHost, :drain, [])
+
+    wait_until(fn -> {:ready_changed, []} in events(a) end)
+    assert Keyword.get_values(events(a), :ready_changed) == [both, [a.name], []]
+    wait_until(fn -> call(a, Shop.Ring, :node_for, [:key]) == [] end)
+  end
+
+  defp ring_recipe do
+    guide = File.read!(Path.join(System.fetch_env!("GUIDE_SOURCE"), "docs/guides/elixir.md"))
+    [recipe] = Regex.run(~r/^defmodule Shop.Ring do$.*?^end$/ms, guide)
+    recipe
+  end
+
   test "the list calls no process, and survives restarts of the daemon, the server and ClusterHost" do
     [a, b] = nodes = start_ready(~w(a b))
     for name <- [:cluster_host, :cluster_host_readiness], do: :ok = call(a, :sys, :suspend, [name])

@@ -13,6 +13,9 @@
     end
 
     @impl true
+    def handle_info({:cluster_host, %{type: :ready_changed, nodes: nodes}}, events),
+      do: {:noreply, [{:ready_changed, nodes} | events]}
+
     def handle_info({:cluster_host, event}, events), do: {:noreply, [{event.type, event.node} | events]}
 
     @impl true

@@ -23,7 +23,7 @@ defmodule ClusterHost.Ready do
     * A node that drains is not ready, and neither is a member that is `:down` or fails its check. To get back on the list,
       it has to answer again, so a dead node doesn't return when its source drops it.
 
-  [Route only to ready nodes](elixir.md#route-only-to-ready-nodes) has a recipe for a hash ring.
+  `ClusterHost.subscribe/1` reports each change of the list, and the guide has a [recipe for a hash ring](elixir.md#a-hash-ring-with-libring).
   """
 
   @typedoc """
