@@ -28,6 +28,7 @@ defmodule ClusterHost do
   | `failure_detector` | With `true`, a dead machine is `:down` after about a second. Its secret defaults to the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
   | `readiness` | With `true`, this node keeps the list of `ready_nodes/0`, and is ready only while `ClusterHost.Ready` runs. |
   | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
+  | `await_peer` | How long the start waits for another node to connect, in milliseconds and on top of `start_timeout`. Set it if your strategy only announces this node, as libcluster_postgres does. Default: 0. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
   | `plugin_directory` | Directory of plugin files. On Linux, build the release with `CLUSTER_HOST_LINKING=dynamic`. Default: none; without a program in this package, that of the installed program. |
 
@@ -85,6 +86,7 @@ defmodule ClusterHost do
           | {:failure_detector, boolean() | [failure_detector_option()]}
           | {:readiness, boolean()}
           | {:start_timeout, non_neg_integer()}
+          | {:await_peer, non_neg_integer()}
           | {:program, Path.t()}
           | {:plugin_directory, Path.t()}
           | {atom(), term()}
@@ -161,6 +163,9 @@ defmodule ClusterHost do
   It returns once each topology has its first answer, each node was connected or could not be reached, and `:global` has
   synchronized. So the next child sees the cluster's global names, and won't start a second copy of a singleton.
   After `start_timeout`, it logs a warning and returns anyway.
+
+  A strategy that only announces this node finds nobody to wait for. With such a strategy, set `await_peer: 5_000`: the start
+  then waits for another node to connect and for `:global`, and a cluster's first node starts alone after 5 s.
 
   A wrong configuration is an `ArgumentError`, also on a node without a name. If `cluster-host` cannot run on this system, the start
   of a node with a name is a `RuntimeError`, and a node without a name starts.

@@ -40,12 +40,15 @@
     {net_kernel, disconnect, []} => {erlang, disconnect_node, []}
 }).
 %% Options of this package, which cluster-host does not receive.
--define(OWN_OPTIONS, [name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie, source_prefix]).
+-define(OWN_OPTIONS, [
+    await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie, source_prefix
+]).
 %% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
 %% Options of a whole `ClusterHost`, which `ClusterHost.Strategy` takes from the `config` of its topology.
 -define(INSTANCE_OPTIONS, [
-    api, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness, secret, start_timeout
+    api, await_peer, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness, secret,
+    start_timeout
 ]).
 %% Options whose loss would stay unnoticed until a machine dies.
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
@@ -79,6 +82,8 @@ options(Argument) ->
     IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
     Given = maps:filter(IsSet, table([options], Argument)),
     maps:foreach(fun check_option/2, Given),
+    [invalid([await_peer], "has no effect with `start_timeout: 0`, which skips every wait; remove one of the two", [])
+     || #{await_peer := Ms, start_timeout := 0} <- [Given], Ms > 0],
     Environment = application:get_all_env(cluster_host),
     [invalid([Key], "has no effect in the environment of cluster_host without `topologies`, `seeds` or `query`; "
         "move it to the options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment,
@@ -106,8 +111,8 @@ check_option(Key, _) when not is_atom(Key) ->
     invalid([Key], "expected an atom as the key", []);
 check_option(disconnect_after, _) ->
     misplaced([disconnect_after]);
-check_option(start_timeout, Timeout) when not is_integer(Timeout); Timeout < 0 ->
-    invalid([start_timeout], "expected a number of milliseconds", []);
+check_option(Key, Ms) when Key =:= start_timeout; Key =:= await_peer ->
+    is_integer(Ms) andalso Ms >= 0 orelse invalid([Key], "expected a number of milliseconds", []);
 check_option(readiness, Value) when not is_boolean(Value) ->
     invalid([readiness], "expected true or false", []);
 check_option(name, Name) when not is_atom(Name), not is_tuple(Name) ->

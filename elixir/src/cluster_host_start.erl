@@ -2,8 +2,11 @@
 -module(cluster_host_start).
 -export([await/3]).
 
+-include_lib("kernel/include/logger.hrl").
+
 %% Time for a strategy's first timer to fire, and for answers to its first heartbeat. cluster-host gives gossip the same.
 -define(STRATEGY_MS, 100).
+-define(POLL_MS, 10).
 -define(UNTRIED, "each node was tried").
 -define(UNSYNCHRONIZED,
     "global had synchronized, so a global name may be registered twice; look for a connected node that is paused or unreachable"
@@ -13,7 +16,10 @@
 -spec await(pid(), map(), integer()) -> ok.
 await(_, #{start_timeout := 0}, _) ->
     ok;
-await(Instance, #{start_timeout := Timeout} = Options, Deadline) ->
+await(Instance, #{start_timeout := Timeout} = Options, FirstDeadline) ->
+    %% A cluster's first node waits in vain, so this time doesn't count toward `start_timeout`.
+    {Microseconds, ok} = timer:tc(fun() -> await_peer(Options) end),
+    Deadline = FirstDeadline + Microseconds div 1000,
     Steps = [
         {fun() -> await_strategies(Instance, Options) end, ?UNTRIED},
         {fun sync_global/0, ?UNSYNCHRONIZED},
@@ -22,6 +28,26 @@ await(Instance, #{start_timeout := Timeout} = Options, Deadline) ->
     case lists:dropwhile(fun({Step, _}) -> finishes(Step, Deadline) end, Steps) of
         [] -> ok;
         [{_, Goal} | _] -> logger:warning("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
+    end.
+
+%% A strategy that only announces this node lists nobody, so only time can tell a first node from one that the others
+%% are about to connect. One peer is enough, because `global` connects the rest.
+await_peer(#{await_peer := Ms} = Options) when Ms > 0 ->
+    Deadline = erlang:monotonic_time(millisecond) + Ms,
+    case cluster_host_config:is_alone(Options) orelse finishes(fun await_connection/0, Deadline) of
+        true -> ok;
+        false -> ?LOG_INFO("cluster-host: no node connected within ~b ms (await_peer), so this one starts alone", [Ms])
+    end;
+await_peer(_) ->
+    ok.
+
+await_connection() ->
+    case nodes() of
+        [] ->
+            timer:sleep(?POLL_MS),
+            await_connection();
+        _ ->
+            ok
     end.
 
 %% No step has a time limit of its own, so each one runs in a process that can be killed.

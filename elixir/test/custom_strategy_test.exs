@@ -67,6 +67,36 @@ defmodule CustomStrategyTest do
     assert call(b, :sys, :get_state, [:next]) == [:singleton]
   end
 
+  test "with await_peer, the start waits until a node connects, and for the global names behind it" do
+    a = start("a")
+    :yes = call(a, :global, :register_name, [:singleton, call(a, :erlang, :whereis, [:init])])
+    b = TestLibcluster.start("b")
+    next = {Agent, :start_link, [:global, :registered_names, [], [name: :next]]}
+    options = own(nodes: []) ++ [await_peer: @never, start_timeout: @never]
+    children = [{ClusterHost, options}, %{id: :next, start: next}]
+    starting = Task.async(fn -> start_tree(b, children) end)
+
+    # The strategy has found nobody. `a` responds only once the start has nothing else left to wait for.
+    wait_until(fn -> awaits_peer?(b) end)
+    assert call(a, :net_kernel, :connect_node, [b.name])
+    Task.await(starting, :infinity)
+    assert call(b, :sys, :get_state, [:next]) == [:singleton]
+  end
+
+  defp awaits_peer?(node) do
+    code = "Enum.map(Process.list(), &Process.info(&1, :current_stacktrace))"
+    inspect(call(node, Code, :eval_string, [code]), limit: :infinity) =~ ":await_connection"
+  end
+
+  test "with await_peer, a first node starts at the time limit, and a cluster of one doesn't wait" do
+    first = TestLibcluster.start("first")
+    :ok = call(first, :logger, :set_primary_config, [:level, :info])
+    start_child(first, ClusterHost.child_spec(own(nodes: []) ++ [await_peer: 100, start_timeout: @never]))
+    assert log(first) =~ "no node connected within 100 ms (await_peer)"
+
+    start_clustered("alone", query: :ignore, await_peer: @never)
+  end
+
   test "nodes that never answer don't hold up a strategy's init beyond start_timeout" do
     a = TestLibcluster.start("a")
     define(a, "defmodule Stuck do def connect(_), do: Process.sleep(:infinity) end")

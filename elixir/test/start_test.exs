@@ -142,6 +142,8 @@ defmodule StartTest do
            "readiness: needs visible"},
           {[topologys: []], "topologys: unknown key; did you mean `topologies`?"},
           {[start_timeout: "5s"], "start_timeout: expected a number"},
+          {[await_peer: true], "await_peer: expected a number"},
+          {[await_peer: 1, start_timeout: 0], "await_peer: has no effect with `start_timeout: 0`"},
           {[name: "x"], "name: expected an atom"},
           {[program: 5], "program: expected a path"},
           {[program: nil, topologys: []], "topologys: unknown key"},
