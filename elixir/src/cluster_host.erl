@@ -13,6 +13,8 @@
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, code_change/3, terminate/2]).
 -export_type([options/0, member/0, event/0, ready_event/0]).
 
+-include_lib("kernel/include/logger.hrl").
+
 -type options() :: map() | [{atom(), term()}].
 %% The option `name` of `start_link`, or its result. `cluster_host` is the instance that started first.
 -type instance() :: supervisor:sup_ref().
@@ -198,7 +200,7 @@ init({Given, Starter}) ->
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
     %% This is normal in development.
-    is_alive() orelse logger:info("this node has no name, so it is a cluster of one; to join others, start it with --name"),
+    is_alive() orelse ?LOG_INFO("this node has no name, so it is a cluster of one; to join others, start it with --name"),
     self() ! start,
     {ok, #state{
         starter = Starter,
@@ -396,8 +398,8 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
     Wait = min(?RESTART_MS_MIN bsl min(2 * Restarts, 16), ?RESTART_MS_MAX),
     case is_alone(State) of
         %% Tests and development may run on a platform without a program.
-        true -> Previous > 0 orelse logger:warning(Format ++ "; without it, this node has no members", Arguments);
-        false -> is_stopping() orelse logger:error(Format ++ "; next start in ~b ms", Arguments ++ [Wait])
+        true -> Previous > 0 orelse ?LOG_WARNING(Format ++ "; without it, this node has no members", Arguments);
+        false -> is_stopping() orelse ?LOG_ERROR(Format ++ "; next start in ~b ms", Arguments ++ [Wait])
     end,
     cluster_host_instance:started(State#state.starter),
     erlang:send_after(Wait, self(), start),
@@ -460,15 +462,17 @@ handle_line(Line, State) ->
         handle_message(cluster_host_json:decode(Line), State)
     catch
         error:Reason ->
-            logger:error("cannot handle a message of cluster-host: ~tp: ~ts", [Reason, Line]),
+            ?LOG_ERROR("cannot handle a message of cluster-host: ~tp: ~ts", [Reason, Line]),
             State
     end.
 
 handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text} = Line, State) ->
-    IsExpected = Level =:= <<"warn">> andalso is_map_key(maps:get(<<"node">>, Line, nil), State#state.stopped),
+    Node = maps:get(<<"node">>, Line, nil),
+    IsExpected = Level =:= <<"warn">> andalso is_map_key(Node, State#state.stopped),
+    Severity = case IsExpected of true -> info; false -> log_level(Level) end,
     %% These lines would fill the output of tests.
     IsNoise = Level =:= <<"info">> andalso is_alone(State),
-    IsNoise orelse logger:log(case IsExpected of true -> info; false -> log_level(Level) end, "cluster-host: ~ts", [Text]),
+    IsNoise orelse ?LOG(Severity, "cluster-host: ~ts", [Text], log_metadata(Node, State)),
     State;
 handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
     set_obstacles(Message, State#state{unanswered_ticks = 0});
@@ -563,6 +567,16 @@ continued(#state{ticked = Ticked, continued = Continued}) ->
 
 reason(killed, #state{guard = Guard}) when Guard =/= off -> <<"closed by disconnect_after">>;
 reason(Reason, _) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
+
+%% Names stay text, because a line can be about any name that a stranger has sent, and atoms are never freed. A line
+%% doesn't say which topology it's about, so that is known only if there is just one candidate.
+log_metadata(Node, #state{members = Members, functions = Functions}) ->
+    Topologies =
+        case Members of
+            #{Node := #{<<"topologies">> := [_ | _] = Own}} -> [Name || #{<<"name">> := Name} <- Own];
+            #{} -> maps:keys(cluster_host_secret:reveal(Functions)) -- [nil]
+        end,
+    maps:from_list([{node, Node} || Node =/= nil] ++ [{topology, Name} || [Name] <- [Topologies]]).
 
 log_level(Level) when Level =:= <<"trace">>; Level =:= <<"debug">> -> debug;
 log_level(<<"warn">>) -> warning;

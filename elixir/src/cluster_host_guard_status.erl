@@ -3,6 +3,8 @@
 -export([new/0, status/1, set_obstacles/3, warn/1]).
 -export_type([state/0, status/0]).
 
+-include_lib("kernel/include/logger.hrl").
+
 -type obstacle() :: #{node := node(), reason_code := atom(), reason := binary(), help := binary()}.
 -type status() :: #{status := off | in_effect | prevented, obstacles := [obstacle()]}.
 %% `off` means that the option is not set. `warned` has the risks that were logged.
@@ -40,7 +42,7 @@ obstacles(Sent) ->
 -spec warn(state()) -> state().
 warn(#{warned := Warned} = State) ->
     New = lists:filter(fun applies/1, [mnesia, distributed] -- Warned),
-    [logger:warning("cluster-host: disconnect_after ~ts; remove the option, or " ?GUIDE, [harm(Risk)]) || Risk <- New],
+    [?LOG_WARNING("cluster-host: disconnect_after ~ts; remove the option, or " ?GUIDE, [harm(Risk)]) || Risk <- New],
     State#{warned := New ++ Warned}.
 
 %% The schema is a replicated table too. Without a running Mnesia, the call would read the disk.

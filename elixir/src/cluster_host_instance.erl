@@ -6,6 +6,8 @@
 -export([start_link/1, server/1, started/1]).
 -export([init/1, start_server/1, start_libcluster/1]).
 
+-include_lib("kernel/include/logger.hrl").
+
 %% Time limit for the check of the configuration, which takes milliseconds.
 -define(CHECK_MS_MAX, 30000).
 -define(PLATFORM_HELP,
@@ -101,7 +103,7 @@ checked_options(Argument) ->
     Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
     cluster_host_config:check_functions_exist(Options),
     cluster_host_config:check_readiness(Options),
-    [logger:warning("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
+    [?LOG_WARNING("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
     Options.
 
 %% Returns the errors that cluster-host finds.
@@ -152,7 +154,7 @@ errors(Line, Options) ->
             Errors;
         #{<<"level">> := <<"warn">>, <<"text">> := Text} ->
             %% Otherwise, the process that starts next logs the same.
-            cluster_host_config:is_alone(Options) andalso logger:warning("cluster-host: ~ts", [Text]),
+            cluster_host_config:is_alone(Options) andalso ?LOG_WARNING("cluster-host: ~ts", [Text]),
             [];
         _ ->
             []

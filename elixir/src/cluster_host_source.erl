@@ -15,6 +15,7 @@
 -export_type([source/0]).
 
 -include_lib("kernel/include/file.hrl").
+-include_lib("kernel/include/logger.hrl").
 
 %% `name` is the topology's name in cluster-host, and `functions` are the ones that the user configured.
 -type source() :: #{name := binary(), directory := binary(), functions := cluster_host_config:functions()}.
@@ -261,11 +262,11 @@ publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = B
         Before ->
             ok;
         ok ->
-            logger:info("cluster-host: topologies.~ts: the list of nodes can be written again", [Name]);
+            ?LOG_INFO("cluster-host: topologies.~ts: the list of nodes can be written again", [Name], #{topology => Name});
         {error, Reason} ->
             Format = "cluster-host: topologies.~ts: cannot write the list of nodes in ~ts: ~ts; new nodes are not "
                 "connected until you repair this directory, or set TMPDIR to another one",
-            logger:error(Format, [Name, Directory, file:format_error(Reason)])
+            ?LOG_ERROR(Format, [Name, Directory, file:format_error(Reason)], #{topology => Name})
     end,
     State#state{last_write = Result}.
 

@@ -27,7 +27,7 @@ await(Instance, #{start_timeout := Timeout} = Options, FirstDeadline) ->
     ],
     case lists:dropwhile(fun({Step, _}) -> finishes(Step, Deadline) end, Steps) of
         [] -> ok;
-        [{_, Goal} | _] -> logger:warning("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
+        [{_, Goal} | _] -> ?LOG_WARNING("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
     end.
 
 %% A strategy that only announces this node lists nobody, so only time can tell a first node from one that the others

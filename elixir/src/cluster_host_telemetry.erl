@@ -4,6 +4,8 @@
 -export([start_link/0, notify/4]).
 -export([loop/1]).
 
+-include_lib("kernel/include/logger.hrl").
+
 %% Events that wait for a slow handler. Further ones are dropped.
 -define(WAITING_MAX, 10000).
 
@@ -19,7 +21,7 @@ start_link() ->
 notify(Pid, Name, Measurements, Metadata) ->
     case process_info(Pid, message_queue_len) of
         {_, Waiting} when Waiting >= ?WAITING_MAX ->
-            logger:warning("telemetry event dropped: ~ts; a handler of cluster_host does not return", [Name]);
+            ?LOG_WARNING("telemetry event dropped: ~ts; a handler of cluster_host does not return", [Name]);
         _ ->
             Pid ! {event, Name, Measurements#{system_time => erlang:system_time()}, Metadata},
             ok

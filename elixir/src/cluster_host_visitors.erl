@@ -5,6 +5,8 @@
 -module(cluster_host_visitors).
 -export([log/2]).
 
+-include_lib("kernel/include/logger.hrl").
+
 %% `global` keeps each report for this time, with a timer.
 -define(REPORT_KEPT_MS, 3600000).
 %% A connection that ends later has another cause.
@@ -19,7 +21,8 @@ log(Node, Members) ->
         "cluster-host: connection closed by global node=~ts visitor=~ts reason=\"the visitor is no member, and "
         "reaches only some nodes\" help=\"start it as a hidden node, with --hidden\"",
     Visitors = [Visitor || Visitor <- reporters([Node, node()]), not is_map_key(atom_to_binary(Visitor, utf8), Members)],
-    Log = fun(Visitor) -> has_package(Visitor) orelse logger:warning(Format, [Node, Visitor]) end,
+    Metadata = #{node => atom_to_binary(Node, utf8)},
+    Log = fun(Visitor) -> has_package(Visitor) orelse ?LOG_WARNING(Format, [Node, Visitor], Metadata) end,
     lists:foreach(fun(Visitor) -> spawn(fun() -> Log(Visitor) end) end, lists:usort(Visitors)).
 
 %% A pod that is not ready is no member either, and rightly reports each node that stops.

@@ -70,8 +70,16 @@ defmodule ClusterHost.Strategy do
         for [topologies, options] <- Tuple.to_list(:sys.get_state(supervisor, :infinity)),
             Keyword.keyword?(options),
             error <- dropped_from_topology(topologies, state) ++ dropped_from_supervisor(options),
-            do: :logger.error("cluster-host: ~ts", [error])
+            do: log_error(error, state)
       end)
+    end
+  end
+
+  # This respects the package's log level as Logger's macros would, without a dependency on Logger.
+  defp log_error(error, state) do
+    if :logger.allow(:error, __MODULE__) do
+      metadata = %{mfa: {__MODULE__, :log_error, 2}, topology: text(state.topology)}
+      :logger.error("cluster-host: ~ts", [error], metadata)
     end
   end
 
