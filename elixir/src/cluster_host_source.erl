@@ -50,6 +50,7 @@
     %% During the start: how long `connect` may wait, and from its first call on, until when.
     start = over :: {budget, non_neg_integer()} | {deadline, integer()} | over,
     start_timeout :: non_neg_integer(),
+    cleaner :: port() | undefined,
     last_write = ok :: ok | {error, term()}
 }).
 
@@ -172,12 +173,22 @@ outcomes(Server, Name) ->
 init({Hidden, StartTimeout}) ->
     process_flag(trap_exit, true),
     #{directory := Directory} = cluster_host_secret:reveal(Hidden),
-    %% A predecessor that was killed leaves its directory behind.
+    %% A predecessor that was killed may have left its list behind.
     _ = file:del_dir_r(Directory),
     ok = net_kernel:monitor_nodes(true),
     erlang:send_after(?REFRESH_MS, self(), refresh),
     Budget = min(?START_ATTEMPTS_MS_MAX, StartTimeout div 2),
-    {ok, publish(#state{source = Hidden, start = {budget, Budget}, start_timeout = StartTimeout})}.
+    Cleaner = start_cleaner(Directory),
+    {ok, publish(#state{source = Hidden, start = {budget, Budget}, start_timeout = StartTimeout, cleaner = Cleaner})}.
+
+%% `mix test` and `mix run` halt the node without stopping its processes, so `terminate` isn't enough. This shell removes
+%% the directory when its input closes, unless it receives a line first.
+start_cleaner(Directory) ->
+    try
+        open_port({spawn_executable, "/bin/sh"}, [{args, ["-c", "read -r line || rm -rf -- \"$0\"", Directory]}])
+    catch
+        error:_ -> undefined
+    end.
 
 handle_call({follow, Server}, _From, State) ->
     {reply, ok, State#state{server = Server}};
@@ -227,7 +238,9 @@ handle_info(end_start, State) ->
 handle_info(_, State) ->
     {noreply, State}.
 
-terminate(_Reason, #state{source = Hidden}) ->
+terminate(_Reason, #state{source = Hidden, cleaner = Cleaner}) ->
+    %% The cleaner could come too late, and remove the list of this process's successor.
+    try port_command(Cleaner, "\n") catch error:badarg -> false end,
     #{directory := Directory} = cluster_host_secret:reveal(Hidden),
     file:del_dir_r(Directory).
 

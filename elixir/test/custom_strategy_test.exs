@@ -190,6 +190,17 @@ defmodule CustomStrategyTest do
     assert File.ls!(directory) == []
   end
 
+  # That is how `mix test` ends.
+  @tag :tmp_dir
+  test "a node that halts leaves no directory behind", %{tmp_dir: directory} do
+    a = TestLibcluster.start("a", distributed: false, env: [{~c"TMPDIR", to_charlist(directory)}])
+    start_child(a, ClusterHost.child_spec(own(nodes: [])))
+    assert [_] = File.ls!(directory)
+
+    :peer.cast(a.peer, :erlang, :halt, [])
+    wait_until(fn -> File.ls!(directory) == [] end)
+  end
+
   describe "under Cluster.Supervisor" do
     defp ours(config, more \\ []),
       do: [
