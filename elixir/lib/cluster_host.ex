@@ -21,7 +21,7 @@ defmodule ClusterHost do
 
   | option | meaning |
   |---|---|
-  | `name` | Name of this instance, for the functions of this module. Without the argument, they use the instance that started first. |
+  | `name` | Name of this instance, for the functions of this module. Without the argument, they use the first instance that is running. |
   | `seeds` | Addresses of a few machines to [join through](#module-seeds). |
   | `cluster` | The cluster's name, such as `"production"`. Required with seeds. |
   | `secret` | A secret from `cluster-host keygen` for the failure detector and `authenticated_gossip`, in place of the cookie. It turns the failure detector on. |

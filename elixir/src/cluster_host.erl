@@ -16,7 +16,7 @@
 -include_lib("kernel/include/logger.hrl").
 
 -type options() :: map() | [{atom(), term()}].
-%% The option `name` of `start_link`, or its result. `cluster_host` is the instance that started first.
+%% The option `name` of `start_link`, or its result. `cluster_host` is the first instance that is running.
 -type instance() :: supervisor:sup_ref().
 -type member() :: #{name := node(), state := discovered | up | down | leaving, atom() => term()}.
 -type event() :: #{type := atom(), node := node(), member := member() | nil, atom() => term()}.

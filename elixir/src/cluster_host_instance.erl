@@ -10,6 +10,8 @@
 
 %% Time limit for the check of the configuration, which takes milliseconds.
 -define(CHECK_MS_MAX, 30000).
+%% The first server is registered as `cluster_host`, and each further one with this prefix and a number.
+-define(SERVER_PREFIX, "cluster_host_server_").
 -define(PLATFORM_HELP,
     "; the package has programs for Linux and macOS on x86_64 and aarch64: "
     "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`"
@@ -33,13 +35,23 @@ start_supervisor(Name, Hidden) when Name =:= nil; Name =:= cluster_host -> super
 start_supervisor(Name, Hidden) when is_atom(Name) -> supervisor:start_link({local, Name}, ?MODULE, Hidden);
 start_supervisor(Name, Hidden) -> supervisor:start_link(Name, ?MODULE, Hidden).
 
-%% Returns the server of an instance.
--spec server(supervisor:sup_ref()) -> pid() | cluster_host.
+%% Returns the server of an instance. `cluster_host` stands for the first instance, or for the next one if that has stopped.
+-spec server(supervisor:sup_ref()) -> pid() | atom().
 server(cluster_host) ->
-    cluster_host;
+    case whereis(cluster_host) of
+        undefined -> next_server();
+        Pid -> Pid
+    end;
 server(Instance) ->
     {cluster_host, Pid, _, _} = lists:keyfind(cluster_host, 1, supervisor:which_children(Instance)),
     Pid.
+
+%% If there is none, the caller exits with `noproc`, as for any server that isn't running.
+next_server() ->
+    case lists:sort([Name || Name <- registered(), lists:prefix(?SERVER_PREFIX, atom_to_list(Name))]) of
+        [] -> cluster_host;
+        [Name | _] -> Name
+    end.
 
 %% Ends the wait of `start_link`. Further calls have no effect.
 -spec started(reference()) -> ok.
@@ -64,17 +76,21 @@ init(Hidden) ->
 start_server(Hidden) ->
     #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
     Starter = alias([reply]),
-    %% The first instance is the one of the functions without a name.
-    Started =
-        case gen_server:start_link({local, cluster_host}, cluster_host, {Hidden, Starter}, []) of
-            {error, {already_started, _}} -> gen_server:start_link(cluster_host, {Hidden, Starter}, []);
-            Other -> Other
-        end,
+    Started = start_with_free_name(1, {Hidden, Starter}),
     [introduce(Pid, Options) || {ok, Pid} <- [Started]],
     [await_first_round(Pid, Starter, Timeout) || {ok, Pid} <- [Started]],
     unalias(Starter),
     receive {Starter, started} -> ok after 0 -> ok end,
     Started.
+
+start_with_free_name(Number, Argument) ->
+    case gen_server:start_link({local, server_name(Number)}, cluster_host, Argument, []) of
+        {error, {already_started, _}} -> start_with_free_name(Number + 1, Argument);
+        Started -> Started
+    end.
+
+server_name(1) -> cluster_host;
+server_name(Number) -> list_to_atom(?SERVER_PREFIX ++ integer_to_list(Number)).
 
 introduce(Server, Options) ->
     [cluster_host_readiness:follow(Server) || #{readiness := true} <- [Options]],

@@ -242,6 +242,12 @@ defmodule StartTest do
     assert others(a, [Jobs.Cluster]) == [:"two@127.0.0.1"]
     assert call(a, ClusterHost, :explain, [Jobs.Cluster, :"two@127.0.0.1"]) =~ "never connected"
     assert others(a, [unnamed]) == [:"three@127.0.0.1"]
+
+    # Without a name, the functions use the next instance while the first one is stopped.
+    :ok = call(a, Supervisor, :terminate_child, [:tests, ClusterHost])
+    assert others(a) == [:"two@127.0.0.1"]
+    {:ok, _} = call(a, Supervisor, :restart_child, [:tests, ClusterHost])
+    assert others(a) == [:"one@127.0.0.1"]
   end
 
   test "pairs with binary keys are a table, and so is an empty list" do
