@@ -4,7 +4,8 @@
 %%
 %%     escript install.escript APPLICATION
 %%
-%% `downloads.config` has the version, the address and the checksums. A package without that file already contains its program.
+%% `downloads.config` has the version, the address and the checksums. A package without that file already contains its program,
+%% which is only checked.
 %% `docs/guides/elixir.md` of cluster-host describes the variables.
 -mode(compile).
 
@@ -20,7 +21,7 @@ main([Application]) ->
     try
         case file:consult("downloads.config") of
             {ok, [Downloads]} -> install(filename:join(Application, "priv"), Downloads);
-            {error, enoent} -> ok
+            {error, enoent} -> check_included("priv/cluster-host")
         end
     catch
         throw:{failed, Text} ->
@@ -30,22 +31,51 @@ main([Application]) ->
 
 install(Priv, #{sha256 := Checksums} = Downloads) ->
     Platforms = lists:join(", ", lists:sort([Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name)])),
-    Chosen = variable(["CLUSTER_HOST_PLATFORM"], unset),
-    Platform = variable(["CLUSTER_HOST_PLATFORM"], platform()),
+    {Origin, Platform} = target(),
     case variable(["CLUSTER_HOST_PROGRAM"], unset) of
         Path when Path =/= unset ->
-            replace(Priv, [{"cluster-host", read("CLUSTER_HOST_PROGRAM", Path)}]);
+            Program = read("CLUSTER_HOST_PROGRAM", Path),
+            check_platform(Program, "CLUSTER_HOST_PROGRAM", "set it to a cluster-host-bundle for that platform"),
+            replace(Priv, [{"cluster-host", Program}]);
         unset when is_map_key(Platform, Checksums) ->
             install_archive(Priv, Platform ++ linking(Platform), Downloads);
-        unset when Chosen =:= "none" ->
+        unset when Platform =:= "none" ->
             replace(Priv, []);
-        unset when Chosen =:= unset ->
+        unset when Origin =:= this_machine ->
             Warning = "warning: cluster_host has no program for ~ts, only for ~ts; a node with a name will not start~n",
             io:format(standard_error, Warning, [Platform, Platforms]),
             replace(Priv, []);
+        unset when Origin =:= "CLUSTER_HOST_PLATFORM" ->
+            fail("CLUSTER_HOST_PLATFORM: there is no program for \"~ts\"; use ~ts or none", [Platform, Platforms]);
         unset ->
-            fail("CLUSTER_HOST_PLATFORM: there is no program for \"~ts\"; use ~ts or none", [Platform, Platforms])
+            Fix = "set CLUSTER_HOST_PROGRAM to your own build, or CLUSTER_HOST_PLATFORM=none if the target has cluster-host on its PATH",
+            fail("~s: there is no program for \"~ts\", only for ~ts; ~s", [Origin, Platform, Platforms, Fix])
     end.
+
+check_included(Path) ->
+    Fix = "replace " ++ filename:absname(Path) ++ " with a cluster-host-bundle for that platform",
+    case file:read_file(Path) of
+        {ok, Program} -> check_platform(Program, "the program in this package", Fix);
+        {error, _} -> ok
+    end.
+
+%% Refuses a program that is known not to run on the platform that the build asks for.
+check_platform(Program, Description, Fix) ->
+    {Origin, Platform} = target(),
+    Actual = program_platform(Program),
+    IsAsked = Origin =/= this_machine andalso Platform =/= "none",
+    case IsAsked andalso Actual =/= unknown andalso Actual =/= Platform of
+        true -> fail("~s is for ~s, but the build is for ~ts (~s); ~ts", [Description, Actual, Platform, Origin, Fix]);
+        false -> ok
+    end.
+
+%% Reads the processor from an ELF header's `e_machine`, or from a Mach-O header's `cputype`. Linux has the OS ABI 0 or 3.
+program_platform(<<16#7F, "ELF", _:3/binary, Abi, _/binary>>) when Abi =/= 0, Abi =/= 3 -> unknown;
+program_platform(<<16#7F, "ELF", _:14/binary, 62:16/little, _/binary>>) -> "x86_64-linux";
+program_platform(<<16#7F, "ELF", _:14/binary, 183:16/little, _/binary>>) -> "aarch64-linux";
+program_platform(<<16#FEEDFACF:32/little, 16#01000007:32/little, _/binary>>) -> "x86_64-macos";
+program_platform(<<16#FEEDFACF:32/little, 16#0100000C:32/little, _/binary>>) -> "aarch64-macos";
+program_platform(_) -> unknown.
 
 %% Returns the suffix of the archive. Only a dynamic program can load plugin files. Those for macOS are always dynamic.
 linking(Platform) ->
@@ -55,20 +85,24 @@ linking(Platform) ->
         Other -> fail("CLUSTER_HOST_LINKING: \"~ts\" is not valid; use static or dynamic", [Other])
     end.
 
-%% The programs for Linux are static by default, so the C library is no part of the platform.
-platform() ->
-    Processor =
-        case {hd(string:split(erlang:system_info(system_architecture), "-")), os:type()} of
-            {"arm", {unix, darwin}} -> "aarch64";
-            {"arm64", _} -> "aarch64";
-            {"amd64", _} -> "x86_64";
-            {Other, _} -> Other
-        end,
-    case os:type() of
-        {unix, darwin} -> Processor ++ "-macos";
-        {unix, System} -> Processor ++ "-" ++ atom_to_list(System);
-        {win32, _} -> Processor ++ "-windows"
+%% Returns what has chosen the platform of the build, and that platform. Nerves and other cross builds set TARGET_ARCH and
+%% TARGET_OS. They also set TARGET_ABI, but the programs for Linux are static by default, so the C library doesn't matter.
+target() ->
+    [Processor | _] = string:split(erlang:system_info(system_architecture), "-"),
+    {_, System} = os:type(),
+    Platform = platform(variable(["TARGET_ARCH"], Processor), variable(["TARGET_OS"], atom_to_list(System))),
+    case {variable(["CLUSTER_HOST_PLATFORM"], unset), variable(["TARGET_ARCH", "TARGET_OS"], unset)} of
+        {unset, unset} -> {this_machine, Platform};
+        {unset, _} -> {"TARGET_ARCH and TARGET_OS", Platform};
+        {Chosen, _} -> {"CLUSTER_HOST_PLATFORM", Chosen}
     end.
+
+platform(Processor, "darwin") -> platform(Processor, "macos");
+platform(Processor, "nt") -> platform(Processor, "windows");
+platform("arm", "macos") -> platform("aarch64", "macos");
+platform("arm64", System) -> platform("aarch64", System);
+platform("amd64", System) -> platform("x86_64", System);
+platform(Processor, System) -> Processor ++ "-" ++ System.
 
 install_archive(Priv, Platform, #{version := Version, repository := Repository, sha256 := Checksums}) ->
     Name = "cluster-host-bundle-" ++ Version ++ "-" ++ Platform,

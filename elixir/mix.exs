@@ -2,9 +2,18 @@ defmodule Mix.Tasks.Compile.ClusterHost do
   @moduledoc false
   use Mix.Task.Compiler
 
-  # rebar3 runs the same script.
+  @platform_variables ~w(CLUSTER_HOST_PLATFORM TARGET_ARCH TARGET_OS)
+
+  # A package that contains its program has nothing to do, unless the build names a platform.
   @impl true
   def run(_arguments) do
+    if File.exists?("downloads.config") or Enum.any?(@platform_variables, &System.get_env/1),
+      do: install(),
+      else: {:noop, []}
+  end
+
+  # rebar3 runs the same script.
+  defp install do
     escript = System.find_executable(Path.join(:code.root_dir(), "bin/escript"))
 
     case System.cmd(escript, ["install.escript", Mix.Project.app_path()]) do
@@ -26,7 +35,8 @@ defmodule ClusterHost.MixProject do
       app: :cluster_host,
       version: to_string(@properties[:vsn]),
       description: to_string(@properties[:description]),
-      elixir: "~> 1.13"
+      elixir: "~> 1.13",
+      compilers: [:cluster_host | Mix.compilers()]
     ] ++ hex(:file.consult("downloads.config"))
   end
 
@@ -37,7 +47,6 @@ defmodule ClusterHost.MixProject do
 
   defp hex({:ok, [%{repository: repository}]}) do
     [
-      compilers: [:cluster_host | Mix.compilers()],
       # Even with `only: :docs`, Mix would need Hex to load this project.
       deps: if(Mix.env() == :docs, do: [{:ex_doc, "~> 0.40", only: :docs, runtime: false}], else: []),
       name: "ClusterHost",

@@ -214,6 +214,38 @@ defmodule InstallTest do
     end
   end
 
+  test "a cross build gets the program for its target, or an error", %{root: root} do
+    mirror = [CLUSTER_HOST_MIRROR: "#{root}/assets"]
+
+    for {env, platform} <- [
+          {[TARGET_ARCH: "aarch64", TARGET_OS: "linux", TARGET_ABI: "musl"], "aarch64-linux"},
+          {[TARGET_ARCH: "amd64", TARGET_OS: "darwin"], "x86_64-macos"},
+          {[TARGET_ARCH: "arm", CLUSTER_HOST_PLATFORM: "x86_64-linux"], "x86_64-linux"}
+        ] do
+      assert install(root, env ++ mirror) == {"", 0}
+      assert installed(root) =~ "# #{platform}\n"
+    end
+
+    arm = [TARGET_ARCH: "arm", TARGET_OS: "linux"]
+    assert {output, 1} = install(root, arm ++ mirror)
+    assert output =~ ~s(TARGET_ARCH and TARGET_OS: there is no program for "arm-linux")
+
+    native = Application.app_dir(:cluster_host, "priv/cluster-host")
+    assert {output, 1} = install(root, [CLUSTER_HOST_PROGRAM: native] ++ arm)
+    assert output =~ "CLUSTER_HOST_PROGRAM is for #{@native}, but the build is for arm-linux"
+  end
+
+  test "a package that contains its program refuses a build for another platform", %{root: root} do
+    File.rm!("#{root}/package/downloads.config")
+    File.mkdir!("#{root}/package/priv")
+    File.ln_s!(Application.app_dir(:cluster_host, "priv/cluster-host"), "#{root}/package/priv/cluster-host")
+    assert install(root, CLUSTER_HOST_PLATFORM: @native) == {"", 0}
+    assert {_, 1} = install(root, CLUSTER_HOST_PLATFORM: "aarch64-macos")
+
+    assert {output, 1} = run(root, "package", ~w(mix compile), TARGET_ARCH: "riscv64", TARGET_OS: "linux")
+    assert output =~ "the program in this package is for #{@native}, but the build is for riscv64-linux"
+  end
+
   test "a platform without a program compiles with a warning", %{root: root} do
     config = "#{root}/package/downloads.config"
     File.write!(config, String.replace(File.read!(config), @native, "riscv64-linux"))
@@ -227,7 +259,7 @@ defmodule InstallTest do
   defp installed(root), do: File.read!("#{root}/app/priv/cluster-host")
 
   defp run(root, directory, [program | arguments], env) do
-    clean = Map.new(["MIX_ENV" | @variables], &{&1, nil})
+    clean = Map.new(~w(MIX_ENV TARGET_ARCH TARGET_OS) ++ @variables, &{&1, nil})
     env = for {name, value} <- [XDG_CACHE_HOME: "#{root}/cache"] ++ env, into: clean, do: {"#{name}", value}
     System.cmd(program, arguments, cd: Path.join(root, directory), env: env, stderr_to_stdout: true)
   end
