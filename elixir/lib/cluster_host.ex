@@ -121,12 +121,43 @@ defmodule ClusterHost do
   @typedoc "The option `name` of `start_link/1`, or the process that it returns."
   @type instance :: Supervisor.supervisor()
 
-  @typedoc "A node of the cluster, with the keys that the HTTP API of `cluster-host` describes."
+  @typedoc """
+  A node of the cluster, as in the HTTP API of `cluster-host`. `since` is when its state last changed, and `reason` says why
+  it isn't up. `evidence` is what the daemon needs to carry on after a restart.
+  """
   @type member :: %{
           required(:name) => node(),
+          required(:self) => boolean(),
           required(:state) => :discovered | :up | :down | :leaving,
-          optional(atom()) => term()
+          required(:since) => time(),
+          required(:incarnation) => non_neg_integer() | nil,
+          required(:addresses) => [String.t()],
+          required(:attributes) => %{optional(String.t()) => String.t()},
+          required(:topologies) => [member_topology()],
+          required(:reason) => String.t() | nil,
+          optional(:reason_code) => atom(),
+          optional(:help) => String.t(),
+          optional(:evidence) => %{optional(String.t()) => term()}
         }
+
+  @typedoc """
+  A topology that reports a member. `connection` is `"connecting"`, `"up"`, `"down"`, `"unknown"` or `"none"`, and `removed_at`
+  is when the topology will remove the member unless its strategy reports it again.
+  """
+  @type member_topology :: %{
+          required(:name) => String.t(),
+          required(:connection) => String.t(),
+          required(:since) => time(),
+          required(:removed_at) => time() | nil,
+          required(:reason) => String.t() | nil,
+          optional(:reason_code) => atom(),
+          optional(:help) => String.t(),
+          optional(:readiness) => String.t(),
+          optional(:silent) => boolean()
+        }
+
+  @typedoc "A time in UTC, which `DateTime.from_iso8601/1` can parse."
+  @type time :: String.t()
 
   @typedoc "What happened to a member. Later versions may add types, so give each subscriber a catch-all clause."
   @type event_type :: :node_discovered | :node_up | :node_down | :node_updated | :node_left | :connect_failed
@@ -138,7 +169,14 @@ defmodule ClusterHost do
           required(:member) => member() | nil,
           required(:reason) => String.t() | nil,
           optional(:reason_code) => atom(),
-          optional(atom()) => term()
+          optional(:help) => String.t(),
+          optional(:changed) => [String.t()],
+          optional(:topology) => String.t() | nil,
+          optional(:isolated) => boolean(),
+          optional(:at) => time(),
+          optional(:epoch) => String.t(),
+          optional(:cursor) => String.t(),
+          optional(:revision) => non_neg_integer()
         }
 
   @typedoc "A change to `ready_nodes/0`. `nodes` is the whole new list."

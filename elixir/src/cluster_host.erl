@@ -11,15 +11,55 @@
 -export([drain/0, drain/1, cancel_drain/0, cancel_drain/1, set_attributes/1, set_attributes/2]).
 -export([disconnect_status/0, disconnect_status/1, ready_nodes/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, code_change/3, terminate/2]).
--export_type([options/0, member/0, event/0, ready_event/0]).
+-export_type([options/0, instance/0, member/0, member_topology/0, event_type/0, event/0, ready_event/0]).
 
 -include_lib("kernel/include/logger.hrl").
 
 -type options() :: map() | [{atom(), term()}].
 %% The option `name` of `start_link`, or its result. `cluster_host` is the first instance that is running.
 -type instance() :: supervisor:sup_ref().
--type member() :: #{name := node(), state := discovered | up | down | leaving, atom() => term()}.
--type event() :: #{type := atom(), node := node(), member := member() | nil, atom() => term()}.
+%% Members and events have the keys of the HTTP API. Times are text in RFC 3339.
+-type member() :: #{
+    name := node(),
+    self := boolean(),
+    state := discovered | up | down | leaving,
+    since := binary(),
+    incarnation := non_neg_integer() | nil,
+    addresses := [binary()],
+    attributes := #{binary() => binary()},
+    topologies := [member_topology()],
+    reason := binary() | nil,
+    reason_code => atom(),
+    help => binary(),
+    evidence => #{binary() => term()}
+}.
+-type member_topology() :: #{
+    name := binary(),
+    connection := binary(),
+    since := binary(),
+    removed_at := binary() | nil,
+    reason := binary() | nil,
+    reason_code => atom(),
+    help => binary(),
+    readiness => binary(),
+    silent => boolean()
+}.
+-type event_type() :: node_discovered | node_up | node_down | node_updated | node_left | connect_failed.
+-type event() :: #{
+    type := event_type(),
+    node := node(),
+    member := member() | nil,
+    reason := binary() | nil,
+    reason_code => atom(),
+    help => binary(),
+    changed => [binary()],
+    topology => binary() | nil,
+    isolated => boolean(),
+    at => binary(),
+    epoch => binary(),
+    cursor => binary(),
+    revision => non_neg_integer()
+}.
 -type ready_event() :: #{type := ready_changed, nodes := [node()]}.
 
 %% Longest piece of a line that the port delivers.

@@ -157,6 +157,11 @@ test-elixir-real: debug setup-real
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
 	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
 
+# The first run takes minutes, so `.ci/run` leaves it out.
+.PHONY: dialyzer
+dialyzer: setup-real ## Check the types of the package for Elixir and Erlang, on OTP 29. Needs micromamba
+	PATH=$(REAL_BEAM):$$PATH scripts/elixir-dialyzer.sh "$(TARGET)/real/dialyzer"
+
 .PHONY: test-deploys
 test-deploys: ## Run long series of joins and rolling deploys with singletons and a hash ring, each next to a control
 	$(MAKE) test-elixir MIX_TEST_OPTIONS="--only deploys"
