@@ -301,6 +301,15 @@ fn nodes_that_reach_their_seed_but_none_of_the_members_say_so_and_wait() {
         }
         let expected = "a seed lists members that can't be reached, such as a@h, waits, db is unknown";
         assert_eq!(outlook(&cluster, blocked[0]), expected);
+        if count == 1 {
+            assert_eq!(outlook(&cluster, a), "no warning, ready, db is empty");
+        }
+
+        // Losing the seed as well doesn't make it any better.
+        cluster.crash(0);
+        cluster.run_for(seconds(20));
+        assert!(outlook(&cluster, blocked[0]).ends_with("waits, db is unknown"));
+        cluster.boot(0);
 
         cluster.heal();
         let is_well =
@@ -311,11 +320,15 @@ fn nodes_that_reach_their_seed_but_none_of_the_members_say_so_and_wait() {
 
 #[test]
 fn a_listed_node_that_has_just_died_holds_up_a_newcomer_only_briefly() {
-    let mut cluster = Cluster::new(1, 3, seeded(1));
-    cluster.run_for(seconds(10));
-    cluster.cut_power(2);
-    let new = start_with(&mut cluster, "new@h", &["10.0.0.1"]);
-    cluster.run_until(seconds(6), |it| outlook(it, new) == "no warning, ready, db is empty");
+    // With a watcher as the seed, the dead node is all that the newcomer hears of.
+    for (seed, limit) in [("seed@h", 2), ("watcher@nohost", 7)] {
+        let mut cluster = Cluster::new(1, 0, seeded(1));
+        let [_, dead] = [seed, "dead@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
+        cluster.run_for(seconds(10));
+        cluster.cut_power(dead);
+        let new = start_with(&mut cluster, "new@h", &["10.0.0.1"]);
+        cluster.run_until(seconds(limit), |it| outlook(it, new) == "no warning, ready, db is empty");
+    }
 }
 
 #[test]

@@ -1,8 +1,7 @@
 //! Notices two running daemons that use the same node name.
 //!
-//! The later incarnation is the member, and the earlier one changes nothing. That is right for a node that restarts,
-//! but if the earlier one keeps sending, a second machine has taken its name and its traffic, and somebody has to be
-//! told.
+//! A node that restarts replaces its earlier incarnation. But if two of them keep sending from different addresses, a
+//! second machine has taken the name, one of the two gets the other's traffic, and somebody has to be told.
 
 use std::{
     collections::BTreeMap,

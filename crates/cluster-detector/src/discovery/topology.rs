@@ -112,8 +112,8 @@ pub(super) struct Topology {
     silent_since: Option<Instant>,
     /// Whether any daemon has sent its list.
     has_list: bool,
-    /// Nodes that a list has named, but that have never answered us. Each has the number of the round that named it.
-    unreached: BTreeMap<NodeName, (Listed, usize)>,
+    /// Nodes that a seed has listed, but that have never answered us. Each has whether that was before the last sync.
+    unreached: BTreeMap<NodeName, (Listed, bool)>,
     /// Last reported status, and whether there were members then.
     reported: Option<(SeedStatus, bool)>,
 }
@@ -144,7 +144,7 @@ impl Topology {
     /// Applies a reload. A topology that gains or loses its seeds keeps only its members.
     pub(super) fn with_options(self, options: DiscoveryOptions, now: Instant) -> Self {
         if self.options.has_seeds == options.has_seeds {
-            Self { options, ..self }
+            Self { options, round_at: now, ..self }
         } else {
             Self { members: self.members, ..Self::new(self.name, options, now) }
         }
@@ -281,13 +281,13 @@ impl Topology {
 
             // A member that doesn't answer is the failure detector's business, and shows as `down`.
             let is_known = name == *detector.name() || self.members.contains_key(&NodeId::of(&name));
-            if !is_known && self.unreached.len() < CANDIDATES_MAX {
+            if !is_known && self.seeds.contains(from) && self.unreached.len() < CANDIDATES_MAX {
                 let listed = match page.are_instances {
                     _ if !self.allows(&name, address) => Listed::Excluded,
                     true => Listed::Instance,
                     false => Listed::Member,
                 };
-                self.unreached.insert(name, (listed, self.rounds));
+                self.unreached.insert(name, (listed, false));
             }
         }
     }
@@ -398,8 +398,11 @@ impl Topology {
         self.rounds = self.rounds.wrapping_add(1);
         self.silent_since.get_or_insert(now);
         self.watchers.retain(|_, (_, until)| now < *until);
-        // A node stays for one more round, so that it doesn't matter which of two seeds replies first.
-        self.unreached.retain(|_, (_, round)| self.rounds.wrapping_sub(*round) <= 1);
+        // A node stays for one more sync, so that it doesn't matter which of two seeds replies first. While the seeds
+        // are silent, their last list stands.
+        if !is_retry || self.seeds.includes_local(detector) {
+            self.unreached.retain(|_, (_, is_old)| !std::mem::replace(is_old, true));
+        }
 
         // With multicast, the daemon that we heard last stands in for a seed.
         if let Some((address, topology)) = self.heard.take() {
@@ -545,9 +548,9 @@ impl Topology {
             return None;
         }
 
-        let unreached = self.unreached_problem();
+        let unreached = self.unreached_problem(detector);
         if unreached.is_some() {
-            // The node may just have died, and then the next list won't have it.
+            // The nodes may just have died, and then the next list won't have them.
             self.round_at = self.round_at.min(now + JOIN_TIME);
         }
 
@@ -562,11 +565,9 @@ impl Topology {
 
         let has_seed = self.silent_since.is_none() || is_working_seed;
         let has_answer = has_seed || reaches_member;
-        let lacks_instance = self.unreached.values().any(|(listed, _)| match listed {
-            Listed::Instance => true,
-            Listed::Member => false,
-            Listed::Excluded => self.members.is_empty(),
-        });
+        // We don't know whether an excluded node is an instance, so we assume that it is.
+        let lacks_instance =
+            unreached.is_some() && self.unreached.values().any(|(listed, _)| *listed != Listed::Member);
         let status = SeedStatus {
             has_joined: has_answer && unreached.is_none(),
             awaits_peer: lacks_instance || (!has_answer && self.seeds.must_be_joined(detector)),
@@ -582,20 +583,26 @@ impl Topology {
         Some(status)
     }
 
-    /// Explains that the seeds list a node that isn't our member. It's only worth saying that `allow` excludes one if
-    /// that leaves no member at all.
-    fn unreached_problem(&self) -> Option<Reason> {
-        self.unreached.iter().find_map(|(name, (listed, _))| match listed {
-            Listed::Excluded => self.members.is_empty().then(|| {
-                Reason::new(format!("`allow` excludes the members that a seed lists, such as {name}"))
-                    .with_help("add their network to `allow`, which only matches IP addresses in node names")
-            }),
-            Listed::Instance | Listed::Member => Some(
+    /// Explains that the seeds list a cluster that we aren't part of.
+    ///
+    /// Machines behind the same firewall reach each other, so reaching one member isn't enough. But one such machine
+    /// must not degrade a healthy cluster either, so only the side that lacks a majority has a problem.
+    fn unreached_problem(&self, detector: &Detector) -> Option<Reason> {
+        let (excluded, silent): (Vec<_>, Vec<_>) =
+            self.unreached.iter().partition(|(_, (listed, _))| *listed == Listed::Excluded);
+
+        match (silent.first(), excluded.first()) {
+            (Some((name, _)), _) if silent.len() >= self.living(detector).len() => Some(
                 Reason::new(format!("a seed lists members that can't be reached, such as {name}")).with_help(
                     "allow the failure detector's port between all machines, and not just to the seeds",
                 ),
             ),
-        })
+            (_, Some((name, _))) if self.members.is_empty() => Some(
+                Reason::new(format!("`allow` excludes the members that a seed lists, such as {name}"))
+                    .with_help("add their network to `allow`, which only matches IP addresses in node names"),
+            ),
+            _ => None,
+        }
     }
 
     /// Explains that no seed has sent its list.
