@@ -141,7 +141,8 @@ impl Seeds {
 impl Seed {
     /// Returns the seed's address with its own port, or else with this many of the usual ones.
     fn addresses(self, first_port: u16, count: u16) -> impl Iterator<Item = SocketAddr> {
-        let ports = self.port.map_or(first_port..=first_port.saturating_add(count - 1), |port| port..=port);
+        let usual = first_port..=first_port.saturating_add(count - 1);
+        let ports = self.port.map_or(usual, |port| port..=port);
         ports.filter_map(move |port| Some(SocketAddr::new(self.ip?, port)))
     }
 }
