@@ -44,6 +44,8 @@ class ControlPlane:
 
         # For kubectl, and for the scripts that call it.
         self.environment = {"PATH": os.environ["PATH"], "HOME": str(DIRECTORY), "KUBECONFIG": str(KUBECONFIG)}
+        # kube-proxy runs nft, which needs its libraries if it was unpacked instead of installed.
+        self.environment["LD_LIBRARY_PATH"] = os.environ.get("LD_LIBRARY_PATH", "")
 
         write_credentials()
         self.tls = ssl.create_default_context(cafile=AUTHORITY)
