@@ -15,6 +15,7 @@ handle_info(poll, State) ->
 poll(#{config := Config, meta := Before, connect := Connect, disconnect := Disconnect, list_nodes := List} = State) ->
     Addresses = inet_res:lookup(proplists:get_value(query, Config), in, a),
     Found = [list_to_atom("shop@" ++ inet:ntoa(Address)) || Address <- Addresses] -- [node()],
+    [io:format(user, "dropped ~s~n", [Node]) || Node <- Before -- Found],
     %% libcluster's helpers call the two functions only for the nodes that `list_nodes` shows to need it.
     [call(Disconnect, [Node]) || Node <- call(List, []), lists:member(Node, Before -- Found)],
     [call(Connect, [Node]) || Node <- Found -- call(List, [])],

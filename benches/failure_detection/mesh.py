@@ -24,8 +24,9 @@ REPLY_SECONDS_MAX = 60
 STOP_SECONDS_MAX = 10
 # Time in which no connection may be lost after the mesh is complete. `global` needs a few round trips.
 QUIET_SECONDS = 0.7
+FIXED_PORT = 9000
 
-# At `time`, Erlang on `observer` sent `nodedown` for `subject`, or the package sent `node_down`.
+# At `time`, Erlang on `observer` sent `nodedown` for `subject`, the package sent `node_down`, or the source dropped it.
 Loss = namedtuple("Loss", "time observer subject")
 
 
@@ -43,6 +44,8 @@ class Variant:
     has_dns: bool = False
     # Whether a strategy for libcluster queries that server, instead of the built-in one.
     has_custom_strategy: bool = False
+    # Whether all nodes listen on one port, without epmd.
+    has_fixed_port: bool = False
 
 
 def build(directory, program):
@@ -73,12 +76,13 @@ class Mesh:
         self.network = Network(variant.size + variant.has_dns)
         self.dns = NameServer(self.network, variant.size, directory) if variant.has_dns else None
         self.processes, self.replies, self.losses, self.lines = {}, {}, [], []
-        self.reports = []
+        self.reports, self.drops = [], []
         self.requests = itertools.count()
         for node, machine in enumerate(self.network.machines):
             machine.run_nft("add table ip lab", "add chain ip lab faults { type filter hook input priority 0; }")
-            with self.network.inside(node):
-                spawn(["epmd"])
+            if not variant.has_fixed_port:
+                with self.network.inside(node):
+                    spawn(["epmd"])
         if variant.delay:
             delay = spawn([sys.executable, HERE / "delay.py", "tcp,udp", *map(str, variant.delay)], stdout=subprocess.PIPE)
             delay.stdout.readline()
@@ -89,6 +93,7 @@ class Mesh:
         self.kill(node)
         flags = "-noshell -start_epmd false +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -pa cluster_host/ebin"
         flags += " -proto_dist inet_tls -ssl_dist_optfile tls.conf" * self.variant.has_tls
+        flags += f" -erl_epmd_port {FIXED_PORT}" * self.variant.has_fixed_port
         command = ["erl", *flags.split(), "-name", self.names[node], "-setcookie", "netsplits", "-s", "netsplit_node", "main"]
         pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, bufsize=1)
         with self.network.inside(node):
@@ -96,6 +101,11 @@ class Mesh:
                 command, cwd=self.directory, start_new_session=True, preexec_fn=end_with_parent, **pipes
             )
         threading.Thread(target=self.read, args=(node, process), daemon=True).start()
+        if (reply := self.call(node, self.join_expression(node, kind))) != "true":
+            raise RuntimeError(f"{self.names[node]} does not start: {reply}; see {self.log.name}")
+
+    def join_expression(self, node, kind):
+        """Returns the Erlang expression with which a node joins the cluster."""
         gossip = "[{topologies, [{lab, [{strategy, authenticated_gossip}]}]}]"
         source = f'[{{query, <<"{QUERY}">>}}, {{interval, 1000}}]' if self.dns else gossip
         if self.variant.has_custom_strategy:
@@ -105,8 +115,7 @@ class Mesh:
             "unguarded": f"join(true, {source})",
             "plain": f"join_without_package({self.names})",
         }
-        if (reply := self.call(node, f"netsplit_node:{joins[kind]}")) != "true":
-            raise RuntimeError(f"{self.names[node]} does not start: {reply}; see {self.log.name}")
+        return f"netsplit_node:{joins[kind]}"
 
     def send_traffic(self, nodes):
         self.call_all(nodes, f"netsplit_node:send({self.names}, {self.variant.message_bytes})")
@@ -132,6 +141,8 @@ class Mesh:
                     self.losses.append(Loss(now(), node, self.names.index(name)))
                 case ["node_down", name] if name in self.names:
                     self.reports.append(Loss(now(), node, self.names.index(name)))
+                case ["dropped", name] if name in self.names:
+                    self.drops.append(Loss(now(), node, self.names.index(name)))
             self.lines.append(line)
             self.note(f"n{node} {line.rstrip()}")
 

@@ -1,7 +1,8 @@
 %% An Erlang node of netsplits.py. It evaluates each line `ID EXPRESSIONS` of its standard input, and prints
-%% `reply ID RESULT`. It also prints `nodedown NODE REASON` for Erlang's message, and `node_down NODE` for the package's.
+%% `reply ID RESULT`. It also prints `nodedown NODE REASON` for Erlang's message, and `node_down NODE` for the package's. `dropped NODE`
+%% means that the source no longer lists a node.
 -module(netsplit_node).
--export([main/0, join/2, is_member/1, join_without_package/1, send/2, is_complete/1, uses_global/0, daemon/0]).
+-export([main/0, join/2, is_member/1, join_without_package/1, join_with_libcluster/2, send/2, is_complete/1, uses_global/0, daemon/0]).
 
 main() ->
     register(sink, spawn(fun Drain() -> receive _ -> Drain() end end)),
@@ -28,7 +29,9 @@ evaluate(Text) ->
 print_losses() ->
     receive
         {nodedown, Node, Info} -> io:format(user, "nodedown ~s ~0tp~n", [Node, Info]);
-        {cluster_host, #{type := node_down, node := Node}} -> io:format(user, "node_down ~s~n", [Node]);
+        {cluster_host, #{type := Type, node := Node} = Event} ->
+            Type =:= node_down andalso io:format(user, "node_down ~s~n", [Node]),
+            [io:format(user, "dropped ~s~n", [Node]) || #{member := #{topologies := [#{removed_at := At}]}} <- [Event], At =/= nil];
         _ -> ok
     end,
     print_losses().
@@ -48,6 +51,12 @@ is_member(Node) ->
 join_without_package(Nodes) ->
     spawn(fun Connect() -> [net_kernel:connect_node(Node) || Node <- Nodes], timer:sleep(1000), Connect() end),
     true.
+
+%% Runs a strategy as libcluster does, with Erlang's own functions. So it disconnects a node as soon as it drops it.
+join_with_libcluster(Strategy, Config) ->
+    Functions = #{connect => {net_kernel, connect_node, []}, disconnect => {erlang, disconnect_node, []}, list_nodes => {erlang, nodes, [connected]}},
+    {ok, Pid} = Strategy:start_link([Functions#{config => Config}]),
+    unlink(Pid).
 
 %% Sends messages of this size to each node, connected or not. Each direction changes its pace, so that the timers
 %% of TCP differ.

@@ -43,6 +43,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         id: TCP,
         name: "tcp".into(),
         uses_addresses: true,
+        disconnects_dead_nodes: false,
         connections_persist: false,
         dials_max: 16,
         deadline: Duration::from_secs(5),

@@ -50,7 +50,8 @@ defmodule ClusterHost do
   > #### A short outage becomes a real netsplit {: .warning}
   >
   > With `disconnect_after: 3_000`, both sides of a 5 s outage carry on alone until they are connected again.
-  > If you can't afford that, use `failure_detector: true`, which closes no connection.
+  > If you can't afford that, use `failure_detector: true` alone. As under libcluster, an outage still becomes a netsplit
+  > once your source drops the node, unless you set `prune: "never"` in the topology.
 
   | If you use | What can happen | Remedy |
   |---|---|---|

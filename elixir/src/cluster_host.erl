@@ -357,7 +357,8 @@ correct(Members, #state{port = Port, unanswered_ticks = 0}) when is_port(Port) -
     Members;
 correct(Members, #state{functions = Hidden}) ->
     #{nil := Usual} = Functions = cluster_host_secret:reveal(Hidden),
-    IsUsual = lists:usort([maps:remove(source, Each) || Each <- maps:values(Functions)]) =:= [Usual],
+    Transport = fun(Each) -> maps:with([connect, list_nodes], Each) end,
+    IsUsual = lists:usort(lists:map(Transport, maps:values(Functions))) =:= [Transport(Usual)],
     Connected = maps:from_keys(nodes([this, connected]), true),
     Correct = fun
         (#{name := Name, state := up} = Member) when IsUsual, not is_map_key(Name, Connected) -> Member#{state := down};
@@ -552,7 +553,7 @@ handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
 handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) ->
     Functions = maps:get(maps:get(<<"label">>, Request, nil), cluster_host_secret:reveal(State#state.functions)),
     Server = self(),
-    Marked = with_setback(Request, State),
+    Marked = with_setback(Request#{is_guarded => cluster_host_guard_status:is_deciding(State#state.guard)}, State),
     Pid = spawn_link(fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end),
     State#state{requests = Requests#{Pid => Request}};
 handle_message(_, State) ->
@@ -571,6 +572,10 @@ broadcast(#{type := Type} = Event, #state{subscribers = Subscribers, telemetry =
 
 finish_request(Pid, Result, State) ->
     case maps:take(Pid, State#state.requests) of
+        %% A check says nothing about the next attempt to connect, which has to remember a lost connection.
+        {#{<<"id">> := Id, <<"type">> := <<"disconnect_if_dead">>}, Requests} ->
+            send(Result#{type => result, id => Id}, State),
+            State#state{requests = Requests};
         {#{<<"id">> := Id} = Request, Requests} ->
             send((maps:without([suspect, refusal], Result))#{type => result, id => Id}, State),
             Setback = maps:get(refusal, Result, is_map_key(suspect, Result)),

@@ -9,7 +9,11 @@
 -export_type([functions/0, path/0, translation/0]).
 
 %% A topology that libcluster runs also has a `source`, which decides whether a node may be connected.
--type functions() :: #{connect | disconnect | list_nodes => {module(), atom(), list()}, source => cluster_host_source:source()}.
+-type functions() :: #{
+    connect | list_nodes => {module(), atom(), list()},
+    disconnect => {module(), atom(), list()} | never,
+    source => cluster_host_source:source()
+}.
 %% Keys that lead to an option.
 -type path() :: [term()].
 %% What becomes of one topology. Without `topology` and `delegated`, it is idle.
@@ -378,6 +382,7 @@ topology(#{name := Name, topology := #{config := Config} = Topology} = Translati
     (maps:without([disconnect, list_nodes], Topology))#{connect => Connect, config := maps:merge(Config, Secret)}.
 
 check_function(_, _, {Module, Function, Arguments}) when is_atom(Module), is_atom(Function), is_list(Arguments) -> ok;
+check_function([topologies, <<"dns_cluster">>], disconnect, never) -> ok;
 check_function(_, connect, Connector) when not is_tuple(Connector), not is_function(Connector) -> ok;
 check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, function, arguments}", []).
 

@@ -3,6 +3,8 @@
 -export([run/2, call/2, tag/1, function_name/3]).
 -export_type([refusal/0]).
 
+-include_lib("kernel/include/logger.hrl").
+
 %% A node that answers at its port, but has refused the last `count` handshakes, as it does with a wrong cookie.
 -type refusal() :: #{address := term(), count := pos_integer(), at := integer(), error := binary()}.
 
@@ -23,6 +25,7 @@
 %%
 %% `suspect => true` in a request to connect means that one of the two nodes may have been paused. The result
 %% has this key if the node does not answer. Likewise, a `refusal` in a result belongs in the node's next request.
+%% `is_guarded => true` means that the vote of `disconnect_after` decides about dead machines.
 -spec run(map(), cluster_host_config:functions()) -> map().
 run(Request, Functions) ->
     try
@@ -42,6 +45,12 @@ operate(#{<<"type">> := <<"connect">>} = Request, #{connect := Connect}) ->
         true -> probe_and_connect(Node, Connect, Request);
         false -> connect(Node, Connect, unknown)
     end;
+operate(#{<<"type">> := <<"disconnect">>}, #{disconnect := never}) ->
+    #{retained => <<"like dns_cluster, the option `query` closes no connection">>};
+operate(#{<<"type">> := <<"disconnect_if_dead">>} = Request, #{disconnect := Disconnect}) ->
+    MayClose = Disconnect =/= never andalso not maps:get(is_guarded, Request, false),
+    MayClose andalso disconnect_if_dead(node_name(Request), Disconnect),
+    #{};
 operate(#{<<"type">> := <<"disconnect">>} = Request, #{disconnect := Disconnect}) ->
     case Disconnect =:= {erlang, disconnect_node, []} andalso prevents_partitions() of
         true ->
@@ -56,6 +65,17 @@ operate(#{<<"type">> := <<"test_connections">>, <<"timeout_ms">> := Timeout}, _)
     cluster_host_guard:test(Timeout);
 operate(#{<<"type">> := Type}, _) ->
     #{error => text("this version of the package cluster_host has no request ~ts", [Type])}.
+
+%% `global` then has the other nodes close their connections to the node as well. That does no harm, since it's dead.
+disconnect_if_dead(Node, Disconnect) ->
+    case cluster_host_probe:is_machine_dead(Node) of
+        true ->
+            Format = "cluster-host: connection closed node=~ts reason=\"its source has dropped it, and its machine does not answer\"",
+            ?LOG_WARNING(Format, [Node], #{node => atom_to_binary(Node, utf8)}),
+            call(Disconnect, [Node]);
+        false ->
+            ok
+    end.
 
 probe_and_connect(Node, Connect, Request) ->
     IsSuspect = maps:get(suspect, Request, false),

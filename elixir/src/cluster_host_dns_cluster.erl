@@ -10,6 +10,8 @@ take_topologies(#{resolver := _}) ->
 take_topologies(#{query := Query} = Options) ->
     Topology = #{
         strategy => dns,
+        %% dns_cluster never disconnects a node.
+        disconnect => never,
         config => #{
             query => queries(Query),
             resource_types => maps:get(resource_types, Options, nil),

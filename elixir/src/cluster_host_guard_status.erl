@@ -1,6 +1,6 @@
 %% Shows whether `disconnect_after` is in effect, and warns about parts of OTP that do not recover from its netsplits.
 -module(cluster_host_guard_status).
--export([new/0, status/1, set_obstacles/3, warn/1]).
+-export([new/0, status/1, is_deciding/1, set_obstacles/3, warn/1]).
 -export_type([state/0, status/0]).
 
 -include_lib("kernel/include/logger.hrl").
@@ -20,6 +20,11 @@ new() ->
 status(off) -> #{status => off, obstacles => []};
 status(#{obstacles := []}) -> #{status => in_effect, obstacles => []};
 status(#{obstacles := Obstacles}) -> #{status => prevented, obstacles => Obstacles}.
+
+%% Returns whether the nodes can vote on closing a connection. `unreachable` means that they have voted to keep one.
+-spec is_deciding(state()) -> boolean().
+is_deciding(off) -> false;
+is_deciding(#{obstacles := Obstacles}) -> lists:all(fun(#{reason_code := Code}) -> Code =:= unreachable end, Obstacles).
 
 %% Sets the obstacles that cluster-host has sent. A change is a telemetry event.
 -spec set_obstacles([map()] | not_running, pid(), state()) -> state().

@@ -1,10 +1,12 @@
-%% Finds out whether a node runs, and why it refuses a connection. Neither makes a connection of the Erlang
-%% distribution.
+%% Finds out whether a node runs, why it refuses a connection, and whether a connected node's machine is dead. None of
+%% this makes a connection of the Erlang distribution.
 %%
 %% The protocol is described at https://www.erlang.org/doc/apps/erts/erl_dist_protocol.html.
 -module(cluster_host_probe).
--export([probe/1, refusal/2]).
+-export([probe/1, refusal/2, is_machine_dead/1]).
 -export_type([result/0]).
+
+-include_lib("kernel/include/net_address.hrl").
 
 -type address() :: {inet:ip_address(), inet:port_number()}.
 %% `silent` means that the node may be paused. With `unknown`, the node uses a transport that cannot be
@@ -13,6 +15,12 @@
 
 %% Time limit of each step.
 -define(TIMEOUT_MS, 2000).
+%% How long a connected node has to answer before we try its machine too.
+-define(PROMPT_MS_MAX, 250).
+%% How long its machine has to answer. That covers one lost SYN, which TCP repeats after 1 s (RFC 6298, section 2.1).
+-define(MACHINE_MS_MAX, 1250).
+%% A check that takes this long proves nothing, because this node was paused.
+-define(CHECK_MS_MAX, 2000).
 %% Limit of the names in a reason.
 -define(NAMES_MAX, 6).
 %% The capabilities that OTP 24 to 29 require, without the flag of a visible node.
@@ -109,6 +117,77 @@ ask_name(Socket) ->
             false
     end.
 
+%% Returns whether neither a connected node nor its machine answers. If we can't tell, the machine counts as alive.
+%%
+%% A running node answers over the connection itself. For a paused one, its kernel still accepts or refuses new TCP
+%% connections. `machine.rs` in the connector `erlang` does the same.
+-spec is_machine_dead(node()) -> boolean().
+is_machine_dead(Node) ->
+    Started = erlang:monotonic_time(millisecond),
+    %% The connection's own address needs no name lookup, which fails for a node that DNS has dropped.
+    case net_kernel:node_info(Node, address) of
+        {ok, #net_address{address = {Ip, Port}, protocol = Protocol}} when Protocol =:= tcp; Protocol =:= tls ->
+            is_silent(Node, Ip, Port) andalso erlang:monotonic_time(millisecond) - Started < ?CHECK_MS_MAX;
+        _ ->
+            false
+    end.
+
+%% The peer's port is the node's own only if we opened the connection. And a paused node's backlog fills up, after which
+%% its port looks dead. So we try epmd's port as well, where even a refusal is a sign of life.
+is_silent(Node, Ip, PeerPort) ->
+    Tag = make_ref(),
+    Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
+    Attempts = [
+        fun() -> answers({Ip, PeerPort}) end,
+        fun() -> answers({Ip, epmd_port()}) end,
+        fun() -> answers_at_own_port(Node, Ip) end
+    ],
+    Listeners = [listen(Tag, fun() -> timer:sleep(?PROMPT_MS_MAX), Attempt() end) || Attempt <- Attempts],
+    IsSilent = receive {Tag, answered} -> false after ?PROMPT_MS_MAX + ?MACHINE_MS_MAX -> true end,
+    lists:foreach(fun(Pid) -> unlink(Pid), exit(Pid, kill) end, [Ping | Listeners]),
+    IsSilent.
+
+%% Runs a function in a process of its own, and tells the caller if it finds a sign of life, or fails.
+listen(Tag, Function) ->
+    Caller = self(),
+    spawn_link(fun() -> (try Function() catch _:_ -> true end) andalso (Caller ! {Tag, answered}) end).
+
+answers_at_own_port(Node, Ip) ->
+    [Name, Host] = string:split(atom_to_list(Node), "@"),
+    case net_kernel:epmd_module() of
+        erl_epmd ->
+            case erl_epmd:listen_port_please(Name, Host) of
+                {ok, 0} -> false;
+                {ok, FixedPort} -> answers({Ip, FixedPort})
+            end;
+        %% Without the port, we can't tell whether the machine is dead.
+        _ ->
+            case within(fun() -> custom_port(Name, Host, Ip) end, unknown, ?PROMPT_MS_MAX) of
+                {port, Port} -> answers({Ip, Port});
+                _ -> true
+            end
+    end.
+
+custom_port(Name, Host, Ip) ->
+    case epmd(address_please, [Name, Host, case tuple_size(Ip) of 4 -> inet; 8 -> inet6 end]) of
+        {ok, _, Port, _Version} ->
+            {port, Port};
+        _ ->
+            {port, Port, _Version} = epmd(port_please, [Name, Ip]),
+            {port, Port}
+    end.
+
+%% `erl` passes ERL_EPMD_PORT on as this argument.
+epmd_port() ->
+    case init:get_argument(epmd_port) of
+        {ok, [[Port | _] | _]} -> list_to_integer(Port);
+        error -> 4369
+    end.
+
+%% Returns `false` if a new TCP connection times out, or has no route.
+answers(Address) ->
+    not lists:member(with_socket(Address, fun(_) -> ok end), [{error, timeout}, {error, ehostunreach}, {error, enetunreach}]).
+
 with_socket({Ip, Port}, Function) ->
     Options = application:get_env(kernel, inet_dist_connect_options, []) ++ [binary, {packet, 2}, {active, false}],
     case gen_tcp:connect(Ip, Port, Options, ?TIMEOUT_MS) of
@@ -141,11 +220,14 @@ epmd(Function, Arguments) ->
 %% Runs a function that has no time limit of its own. Returns `Late` after the limit, and `unknown` if the
 %% function fails.
 within(Function, Late) ->
+    within(Function, Late, ?TIMEOUT_MS).
+
+within(Function, Late, Timeout) ->
     {Caller, Tag} = {self(), make_ref()},
     Pid = spawn_link(fun() -> Caller ! {Tag, try Function() catch _:_ -> unknown end} end),
     receive
         {Tag, Result} -> Result
-    after ?TIMEOUT_MS ->
+    after Timeout ->
         unlink(Pid),
         exit(Pid, kill),
         Late

@@ -129,7 +129,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-forming test-elixir-real test-netsplits test-pods test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-forming test-elixir-real test-netsplits test-failover test-pods test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -170,6 +170,10 @@ test-deploys: ## Run long series of joins and rolling deploys with singletons an
 test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns custom
 test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
+
+.PHONY: test-failover
+test-failover: debug setup-real ## Compare Erlang's failover with libcluster's rule when a source drops a node. Needs micromamba. Options: FAILOVER, such as --help
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/failover.py $(FAILOVER)
 
 .PHONY: test-pods
 test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Needs micromamba. Options: SCENARIOS, such as --help

@@ -15,6 +15,9 @@
 //! | `Up`, `Disconnecting` | the connector stops, or begins a new generation | `Unknown` if its connections persist, otherwise `Down` |
 //! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
 //! | `Unknown` | [`UNKNOWN_MAX`] passes | `Down` |
+//!
+//! While the connection to a [dropped](Demand::is_dropped) node is `Up`, the connector is asked again and again to
+//! close it if the machine is dead. That changes no state until the connector reports the end.
 
 use std::{
     collections::VecDeque,
@@ -40,6 +43,8 @@ pub const STABLE_AFTER: Duration = Duration::from_secs(10);
 /// How long a connection to a dead machine can survive. With the default `net_ticktime`, Erlang gives up within 75 s,
 /// so one that lasts longer has a live node at the other end.
 const DOUBT_MAX: Duration = Duration::from_secs(75);
+/// Time between two checks of a dropped node's machine. It adds to the failover time if the machine dies after the drop.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How many attempts `explain` shows: enough to spot a pattern, without using much memory per node.
 const ATTEMPTS_KEPT_MAX: usize = 8;
 
@@ -47,6 +52,8 @@ const ATTEMPTS_KEPT_MAX: usize = 8;
 #[derive(Debug, Clone)]
 pub(crate) struct Demand {
     pub(crate) wanted: Wanted,
+    /// Whether every source has dropped the node, so that the connection may close as soon as its machine is dead.
+    pub(crate) is_dropped: bool,
     pub(crate) addresses: Arc<[String]>,
     /// See [`Node::with_lease`](crate::Node::with_lease).
     pub(crate) lease: Option<Duration>,
@@ -164,6 +171,7 @@ pub(super) struct IndexKeys {
 pub(super) enum OperationKind {
     Connect,
     Disconnect,
+    DisconnectIfDead,
 }
 
 #[derive(Debug)]
@@ -177,6 +185,8 @@ pub(crate) struct Connection {
     /// Whether the last connection flapped. See [`STABLE_AFTER`].
     is_damped: bool,
     doubt: Option<Doubt>,
+    /// When to check the node's machine next. It's `None` unless the node is [dropped](Demand::is_dropped).
+    check_at: Option<Instant>,
     /// Failures and flaps since the last stable connection: the backoff's exponent.
     failures: u32,
     addresses: Arc<[String]>,
@@ -235,6 +245,7 @@ impl Connection {
             in_flight: None,
             is_damped: false,
             doubt: None,
+            check_at: None,
             failures: 0,
             addresses: Arc::default(),
             dialled: None,
@@ -276,12 +287,19 @@ impl Connection {
     }
 
     pub(super) fn handle_demand(&mut self, demand: Demand, now: Now) {
-        let Demand { wanted, addresses, lease, recovery, sighting } = demand;
+        let Demand { wanted, is_dropped, addresses, lease, recovery, sighting } = demand;
         self.wanted = wanted;
         self.lease = lease.unwrap_or_default();
 
         if wanted != Wanted::No {
             self.ownership = Ownership::Managed;
+        }
+        if is_dropped && self.ownership != Ownership::Unmanaged {
+            self.check_at.get_or_insert(now.instant);
+        } else {
+            // The node is listed again, so a check in flight must not close its connection.
+            self.check_at = None;
+            self.in_flight.take_if(|(_, kind)| *kind == OperationKind::DisconnectIfDead);
         }
         // If nothing has changed, keep sharing the allocation with `dialled`.
         if self.addresses != addresses {
@@ -341,7 +359,8 @@ impl Connection {
                 self.dialled = Some(Arc::clone(&self.addresses));
                 OperationKind::Connect
             }
-            // Only `Down` and `Disconnecting` are ever due.
+            State::Up => OperationKind::DisconnectIfDead,
+            // Of the other states, only `Disconnecting` is ever due.
             _ => OperationKind::Disconnect,
         };
 
@@ -362,6 +381,9 @@ impl Connection {
     pub(super) fn handle_outcome(&mut self, outcome: Outcome, context: &mut Context<'_>) {
         let kind = self.in_flight.take().map(|(_, kind)| kind);
         match (kind, self.state, outcome) {
+            (Some(OperationKind::DisconnectIfDead), ..) => {
+                self.check_at = Some(later(context.now.instant, CHECK_INTERVAL));
+            }
             (_, State::Connecting, Outcome::Done) => self.handle_up(context),
             // The connector itself is out of order, so the failure says nothing about the node.
             (_, State::Connecting, _) if !context.is_available => self.abort(context.now),
@@ -517,6 +539,7 @@ impl Connection {
     pub(super) fn index_keys(&self) -> IndexKeys {
         let due = match (self.state, self.is_dialled(), self.in_flight) {
             (State::Down { due }, true, None) | (State::Disconnecting { due }, _, None) => Some(due),
+            (State::Up, _, None) => self.check_at,
             _ => None,
         };
 

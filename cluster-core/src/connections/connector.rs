@@ -194,8 +194,15 @@ impl Connector {
                         let node = addresses.fold(Node::new(node.clone()), |node, at| node.address(at));
                         Effect::Connect { connector, operation, node, deadline }
                     }
-                    OperationKind::Disconnect => {
-                        Effect::Disconnect { connector, operation, node: node.clone(), deadline }
+                    kind => {
+                        let only_if_dead = kind == OperationKind::DisconnectIfDead;
+                        Effect::Disconnect {
+                            connector,
+                            operation,
+                            node: node.clone(),
+                            only_if_dead,
+                            deadline,
+                        }
                     }
                 })
             });

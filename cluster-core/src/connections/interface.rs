@@ -34,6 +34,9 @@ pub struct ConnectorSpec {
     /// Whether connections outlive the connector, as an Erlang node's do. After a restart, their state is unknown until
     /// the connector reports them. They are exempt from flap damping.
     pub connections_persist: bool,
+    /// Whether it can find out that a node's machine is dead, and close the connection then. It's asked to do so for
+    /// as long as a node that its sources have dropped stays connected.
+    pub disconnects_dead_nodes: bool,
     /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
     /// cluster faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,
@@ -150,6 +153,9 @@ pub enum Effect {
         operation: OperationId,
         /// The node.
         node: NodeName,
+        /// Whether to keep the connection unless the node's machine is dead. The outcome is then ignored, because the
+        /// connector reports the end of the connection itself.
+        only_if_dead: bool,
         /// How long the operation may take.
         deadline: Duration,
     },

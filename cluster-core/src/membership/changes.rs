@@ -228,13 +228,22 @@ impl Membership {
         recovery: Recovery,
     ) -> Demand {
         let sighting = self.records.get(node).and_then(Record::sighting);
-        let mut demand =
-            Demand { wanted: Wanted::No, addresses: Arc::default(), lease: None, recovery, sighting };
+        // The node counts as dropped until a source says otherwise, unless the connector couldn't act on it.
+        let is_dropped = self.connectors.get(&connector).is_some_and(|it| it.spec.disconnects_dead_nodes);
+        let mut demand = Demand {
+            wanted: Wanted::No,
+            is_dropped,
+            addresses: Arc::default(),
+            lease: None,
+            recovery,
+            sighting,
+        };
         let mut addresses = Vec::new();
 
         let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
         for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec.connector == Some(connector)) {
             demand.wanted = demand.wanted.max(decided.dial);
+            demand.is_dropped &= decided.is_dropped;
             demand.lease = demand.lease.max(reported.node.lease());
             for address in self.addresses(reported) {
                 if !addresses.iter().any(|known| known == address) {

@@ -44,6 +44,8 @@ pub(super) struct Decision {
 pub(super) struct SourceDecision {
     /// Whether the connector of the topology may dial the member.
     pub(super) dial: Wanted,
+    /// Whether the source no longer vouches for the member, so that its connection may close if its machine is dead.
+    pub(super) is_dropped: bool,
     pub(super) removed_at: Option<Now>,
     /// Whether the missing heartbeats count against the member.
     pub(super) is_silent: bool,
@@ -347,7 +349,20 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
         .or_else(|| if unanswered { Liveness::Unanswered.reason() } else { None });
 
     let is_silent = absence == Some(Absence::Silent);
-    SourceDecision { dial: dial(evidence, source), removed_at, is_silent, reason }
+    SourceDecision {
+        dial: dial(evidence, source),
+        is_dropped: is_dropped(source),
+        removed_at,
+        is_silent,
+        reason,
+    }
+}
+
+/// Rule 2: whether a source has dropped a member. libcluster disconnects a node at this point. Its sources can't say
+/// that a node isn't ready and leave it out instead, so that counts too.
+fn is_dropped(source: &Source<'_>) -> bool {
+    let is_missing = matches!(source.status.absence(), Some(Absence::Missing { others_since: Some(_) }));
+    !source.prune.never && (is_missing || source.service.readiness != Readiness::Ready)
 }
 
 fn is_connected(evidence: &Evidence<'_>) -> bool {

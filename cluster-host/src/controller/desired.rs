@@ -378,6 +378,7 @@ impl DesiredConnector {
             name: self.name.as_str().into(),
             uses_addresses: self.offer.as_ref().is_some_and(|offer| offer.uses_addresses),
             connections_persist: self.offer.as_ref().is_some_and(|offer| offer.connections_persist),
+            disconnects_dead_nodes: self.offer.as_ref().is_some_and(|offer| offer.disconnects_dead_nodes),
             dials_max: opts.dials_max.get(),
             deadline: opts.deadline.get(),
             retry: opts.retry.into(),

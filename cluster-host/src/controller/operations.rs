@@ -80,6 +80,9 @@ impl Controller {
             self.instances.get(&InstanceId::Connector(connector)).and_then(SupervisedInstance::running);
         let (request, deadline) = match effect {
             Effect::Connect { node, deadline, .. } => (Operation::Connect(node), deadline),
+            Effect::Disconnect { node, deadline, only_if_dead: true, .. } => {
+                (Operation::DisconnectIfDead(node), deadline)
+            }
             Effect::Disconnect { node, deadline, .. } => (Operation::Disconnect(node), deadline),
             Effect::List { deadline, .. } => (Operation::List, deadline),
             Effect::Cancel { .. } => {

@@ -34,7 +34,7 @@
 #endif
 
 #define LIBCLUSTER_ABI_MAJOR 2
-#define LIBCLUSTER_ABI_MINOR 0
+#define LIBCLUSTER_ABI_MINOR 1
 #define LIBCLUSTER_INTERFACE_C 2
 /* The plugin does not abort the process. */
 #define LIBCLUSTER_FLAG_PANIC_UNWIND 1
@@ -69,7 +69,7 @@ enum {
 };
 enum { LIBCLUSTER_STARTING = 0, LIBCLUSTER_RUNNING = 1, LIBCLUSTER_DEGRADED = 2, LIBCLUSTER_DENIED = 3 };
 enum { LIBCLUSTER_ERROR = 1, LIBCLUSTER_WARN = 2, LIBCLUSTER_INFO = 3, LIBCLUSTER_DEBUG = 4, LIBCLUSTER_TRACE = 5 };
-enum { LIBCLUSTER_CONNECT = 1, LIBCLUSTER_DISCONNECT = 2, LIBCLUSTER_LIST = 3 };
+enum { LIBCLUSTER_CONNECT = 1, LIBCLUSTER_DISCONNECT = 2, LIBCLUSTER_LIST = 3, LIBCLUSTER_DISCONNECT_IF_DEAD = 4 };
 enum {
     LIBCLUSTER_DONE = 0,
     LIBCLUSTER_UNREACHABLE = 1,
@@ -160,7 +160,8 @@ typedef struct libcluster_table {
     uint64_t functions; /* LIBCLUSTER_FUNCTIONS */
     const void *reserved LIBCLUSTER_OR_(nullptr);
     /* Writes a JSON list of objects with kind ("strategy", "connector"), name, description and schema. Connectors also have
-     * the booleans connections_persist, uses_addresses and tracks_local_node. Strategies may have announces_local_node.
+     * the booleans connections_persist, uses_addresses, tracks_local_node and disconnects_dead_nodes. Only with the last one
+     * do they receive LIBCLUSTER_DISCONNECT_IF_DEAD. Strategies may have announces_local_node.
      *
      * If "diagnoses" is true, the instance may be started with the key diagnose in its context. It contains the node (name,
      * addresses, attributes), if there is one. The instance must not announce, report or connect. It exits with FINISHED, and

@@ -72,6 +72,8 @@ pub trait Connector: Sized + 'static {
     /// Whether the connector reports the local node's state with [`ConnectorContext::local_up`]. If so, the local node
     /// isn't announced until that call.
     const TRACKS_LOCAL_NODE: bool = false;
+    /// Whether the connector implements [`Connector::disconnect_if_dead`].
+    const DISCONNECTS_DEAD_NODES: bool = false;
 
     /// Checks the config for errors that its types can't rule out.
     #[must_use]
@@ -93,6 +95,17 @@ pub trait Connector: Sized + 'static {
     ///
     /// If the connection has to stay open, return [`Outcome::Retained`] and the daemon won't ask again.
     fn disconnect(&self, node: &NodeName) -> impl Future<Output = Outcome>;
+
+    /// Checks whether a node's machine is dead. If so, closes the connection and reports that with
+    /// [`ConnectorContext::connection_down`]. For connectors that set [`Connector::DISCONNECTS_DEAD_NODES`].
+    ///
+    /// The daemon calls this as soon as its sources drop a connected node, which is well before
+    /// [`Connector::disconnect`]. It calls again half a second after each check, until the node is listed again or the
+    /// connection ends, and also after [`Outcome::Retained`].
+    fn disconnect_if_dead(&self, node: &NodeName) -> impl Future<Output = ()> {
+        let _: &NodeName = node;
+        std::future::ready(())
+    }
 
     /// Returns the names of all connected nodes, or `None` if the connector cannot list them.
     ///
@@ -174,6 +187,8 @@ pub enum Operation {
     Disconnect(NodeName),
     /// List all connections.
     List,
+    /// Disconnect from a node if its machine is dead.
+    DisconnectIfDead(NodeName),
 }
 
 /// A [`Connector`]'s handle to the daemon. It is cheap to clone.
@@ -228,18 +243,15 @@ impl Operation {
     /// Encodes the operation for the ABI's `submit`: its code, and the node in the format of [`Node::encode`].
     #[must_use]
     pub fn encode(&self) -> (OperationCode, Vec<u8>) {
+        let (code, node) = match self {
+            Self::Connect(node) => (OperationCode::CONNECT, node.clone()),
+            Self::Disconnect(name) => (OperationCode::DISCONNECT, Node::new(name.clone())),
+            Self::DisconnectIfDead(name) => (OperationCode::DISCONNECT_IF_DEAD, Node::new(name.clone())),
+            Self::List => return (OperationCode::LIST, Vec::new()),
+        };
         let mut record = Vec::new();
-        match self {
-            Self::Connect(node) => {
-                node.encode(&mut record);
-                (OperationCode::CONNECT, record)
-            }
-            Self::Disconnect(name) => {
-                Node::new(name.clone()).encode(&mut record);
-                (OperationCode::DISCONNECT, record)
-            }
-            Self::List => (OperationCode::LIST, record),
-        }
+        node.encode(&mut record);
+        (code, record)
     }
 
     /// Decodes an operation from its ABI code and record. Returns `None` if they are invalid.
@@ -253,6 +265,7 @@ impl Operation {
         match kind {
             OperationCode::CONNECT => Some(Self::Connect(node)),
             OperationCode::DISCONNECT => Some(Self::Disconnect(node.name().clone())),
+            OperationCode::DISCONNECT_IF_DEAD => Some(Self::DisconnectIfDead(node.name().clone())),
             _ => None,
         }
     }

@@ -122,6 +122,10 @@ async fn perform<C: Connector>(
     let outcome = match operation {
         Operation::Connect(node) => connector.connect(node).await,
         Operation::Disconnect(node) => connector.disconnect(node).await,
+        Operation::DisconnectIfDead(node) => {
+            connector.disconnect_if_dead(node).await;
+            Outcome::Done
+        }
         Operation::List => match connector.list().await {
             Ok(Some(nodes)) => {
                 let newest = ctx.newest_generation();

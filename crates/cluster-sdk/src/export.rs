@@ -150,6 +150,7 @@ impl ExportDef {
                     export.insert("connections_persist".to_owned(), json!(C::CONNECTIONS_PERSIST));
                     export.insert("uses_addresses".to_owned(), json!(C::USES_ADDRESSES));
                     export.insert("tracks_local_node".to_owned(), json!(C::TRACKS_LOCAL_NODE));
+                    export.insert("disconnects_dead_nodes".to_owned(), json!(C::DISCONNECTS_DEAD_NODES));
                 }
                 export
             },

@@ -31,7 +31,8 @@ pub struct ErlangConfig {
     #[serde(deserialize_with = "port")]
     pub port: Option<u16>,
     /// Whether to disconnect a running node that no strategy reports any more. Since OTP 25,
-    /// `prevent_overlapping_partitions` reacts to that by closing all other connections too. Default "auto".
+    /// `prevent_overlapping_partitions` reacts to that by closing all other connections too. With "never", the
+    /// connection also stays open if the node's machine is dead. Default "auto".
     pub disconnect_live: DisconnectLive,
     /// TLS settings, for nodes that run with `-proto_dist inet_tls`. Without them, connections aren't
     /// encrypted.

@@ -6,6 +6,7 @@
 
 mod attach;
 mod connected_nodes;
+mod machine;
 mod node_settings;
 mod node_watcher;
 mod pauses;
@@ -82,6 +83,7 @@ impl Connector for Erlang {
     type Config = ErlangConfig;
     const CONNECTIONS_PERSIST: bool = true;
     const TRACKS_LOCAL_NODE: bool = true;
+    const DISCONNECTS_DEAD_NODES: bool = true;
 
     fn validate(config: &ErlangConfig, local: &LocalNode) -> Vec<ConfigError> {
         config.errors(local)
@@ -120,6 +122,16 @@ impl Connector for Erlang {
         match reason_to_keep {
             Some(reason) => session.keep(node, reason),
             None => session.disconnect(node, &self.shared.names).await,
+        }
+    }
+
+    async fn disconnect_if_dead(&self, node: &NodeName) {
+        if self.shared.config.disconnect_live != DisconnectLive::Never
+            && let Ok(session) = self.shared.session().await
+            && session.is_machine_dead(node).await
+        {
+            tracing::warn!(%node, reason = "its source has dropped it, and its machine does not answer", "connection closed");
+            session.disconnect(node, &self.shared.names).await;
         }
     }
 

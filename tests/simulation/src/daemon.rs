@@ -110,6 +110,7 @@ impl Daemon {
                 id: TCP,
                 name: "tcp".into(),
                 uses_addresses: true,
+                disconnects_dead_nodes: false,
                 connections_persist: false,
                 dials_max: 3,
                 deadline: Duration::from_secs(2),

@@ -33,6 +33,8 @@ pub(super) const CONNECTOR: ConnectorId = ConnectorId(1);
 /// Heartbeats that a node sends within this time keep it alive.
 pub(super) const TTL: Duration = Duration::from_secs(30);
 
+const DEAD: &str = "its machine is dead";
+
 /// How the topology connects its nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Connect {
@@ -48,6 +50,10 @@ pub(super) struct Scenario {
     /// Nodes that accept connections, and those of them that close each one after 100 ms.
     reachable: BTreeSet<String>,
     closing: BTreeSet<String>,
+    /// Nodes whose machines are dead, although their connections are still open.
+    pub(super) dead: BTreeSet<String>,
+    /// Nodes that the connector refuses to disconnect while they run.
+    pub(super) kept: BTreeSet<String>,
     inputs: BTreeMap<(Duration, usize), ConnectorInput>,
     connect: Connect,
     has_heartbeats: bool,
@@ -82,6 +88,8 @@ impl Scenario {
             answers: BTreeMap::new(),
             reachable: BTreeSet::new(),
             closing: BTreeSet::new(),
+            dead: BTreeSet::new(),
+            kept: BTreeSet::new(),
             inputs: BTreeMap::new(),
             connect,
             has_heartbeats: false,
@@ -105,6 +113,7 @@ impl Scenario {
                 name: "connector".into(),
                 uses_addresses: self.connect == Connect::Tcp,
                 connections_persist: self.connect == Connect::Beam,
+                disconnects_dead_nodes: self.connect == Connect::Beam,
                 dials_max: 16,
                 deadline: Duration::from_secs(5),
                 retry: Backoff::CONNECT,
@@ -207,6 +216,19 @@ impl Scenario {
         self.is_missing_leaving = is_leaving;
         self.membership.set_missing_is_leaving(&topology(), is_leaving, self.now());
         self.follow();
+    }
+
+    /// A reload sets `prune = "never"`.
+    pub(super) fn never_prune(&mut self) {
+        let mut spec = self.spec(2_000);
+        spec.prune.never = true;
+        self.membership.change_topology(spec, self.now());
+    }
+
+    /// Whether the connector has a connection to a node, which need not be a member.
+    pub(super) fn is_connected(&self, node: &str) -> bool {
+        let connection = self.membership.connectors[&CONNECTOR].connections().get(&name(node));
+        connection.is_some_and(|it| it.reachability() == crate::connections::Reachability::Up)
     }
 
     pub(super) fn local_state(&self) -> &'static str {
@@ -501,17 +523,37 @@ impl Scenario {
         for effect in self.membership.take_effects() {
             match effect {
                 Effect::Connect { operation, node, .. } => self.answer(operation, short(node.name())),
-                Effect::Disconnect { operation, .. } => {
-                    self.schedule(1, ConnectorInput::Completed { operation, outcome: Outcome::Done });
+                Effect::Disconnect { operation, node, only_if_dead: true, .. } => {
+                    self.check_machine(operation, node)
+                }
+                Effect::Disconnect { operation, node, .. } => {
+                    let is_kept = self.kept.contains(short(&node));
+                    let outcome = if is_kept { Outcome::Retained("global".into()) } else { Outcome::Done };
+                    self.schedule(1, ConnectorInput::Completed { operation, outcome });
                 }
                 Effect::Cancel { operation, .. } => {
                     let is_answer = |input: &ConnectorInput| matches!(input, ConnectorInput::Completed { operation: answered, .. } if *answered == operation);
-                    self.inputs.retain(|_, input| !is_answer(input));
+                    let at = self.inputs.iter().find(|(_, input)| is_answer(input)).map(|((at, _), _)| *at);
+                    // A check that is cancelled closes nothing.
+                    let is_closing = |input: &ConnectorInput| matches!(input, ConnectorInput::Changed { state: Err(reason), .. } if reason.message() == DEAD);
+                    self.inputs.retain(|(due, _), input| {
+                        !(is_answer(input) || (Some(*due) == at && is_closing(input)))
+                    });
                 }
                 Effect::List { .. } => panic!("no lists are requested"),
             }
         }
         self.events.extend(self.membership.take_events());
+    }
+
+    /// A BEAM node closes a connection once the machine hasn't answered for 1.5 s.
+    fn check_machine(&mut self, operation: super::super::OperationId, node: NodeName) {
+        let is_dead = self.dead.contains(short(&node));
+        let millis = if is_dead { 1_500 } else { 1 };
+        if is_dead {
+            self.schedule(millis, ConnectorInput::Changed { generation: 1, node, state: Err(DEAD.into()) });
+        }
+        self.schedule(millis, ConnectorInput::Completed { operation, outcome: Outcome::Done });
     }
 
     /// An unreachable node does not answer at all.

@@ -27,6 +27,73 @@ const NINE: &str = "a b c d e f g h i";
 const INTERRUPTIONS: [fn(&mut Scenario); 2] = [Scenario::restart, |it| it.replace_strategy(false)];
 
 #[test]
+fn a_source_drops_a_dead_machine() {
+    // Kubernetes reports as not ready, or as terminating, what libcluster's sources leave out.
+    for list in ["a", "a b?", "a b!"] {
+        let mut cluster = Scenario::with(Beam, "a b");
+        cluster.dead.insert("b".into());
+        cluster.wait(20);
+        assert!(cluster.is_connected("b"), "a listed node's connection must stay");
+
+        cluster.list(list);
+        cluster.wait(2);
+        assert!(cluster.is_connected("a") && !cluster.is_connected("b"), "{list}");
+    }
+}
+
+#[test]
+fn a_machine_dies_after_its_source_has_dropped_it() {
+    for (seconds, members) in [(5, "a b"), (600, "a")] {
+        let mut cluster = Scenario::with(Beam, "a b");
+        cluster.kept.insert("b".into());
+        cluster.list("a");
+        cluster.wait(seconds);
+        cluster.check(members);
+        assert!(cluster.is_connected("b"));
+
+        cluster.dead.insert("b".into());
+        cluster.wait_ms(2_100);
+        assert!(!cluster.is_connected("b"), "after {seconds} s");
+    }
+}
+
+#[test]
+fn a_machine_dies_while_its_source_fails_or_is_empty() {
+    let faults: [fn(&mut Scenario); 4] = [
+        |it| it.fail("timeout"),
+        |it| it.list(""),
+        // Nor does a connection close if the source lists the node again during the check, or may not remove it.
+        |it| {
+            it.list("a");
+            it.wait(1);
+            it.list("a b");
+        },
+        |it| {
+            it.never_prune();
+            it.list("a");
+        },
+    ];
+    for fault in faults {
+        let mut cluster = Scenario::with(Beam, "a b");
+        cluster.dead.insert("b".into());
+        fault(&mut cluster);
+        cluster.wait(60);
+        assert!(cluster.is_connected("b"));
+    }
+}
+
+#[test]
+fn a_connection_stays_while_another_topology_lists_its_node_or_none_ever_did() {
+    let mut cluster = Scenario::with(Beam, "a b");
+    cluster.add_service("other", "a b");
+    cluster.report_connection("shell", Ok(()));
+    cluster.dead.extend(["b".into(), "shell".into()]);
+    cluster.list("a");
+    cluster.wait(60);
+    assert!(cluster.is_connected("b") && cluster.is_connected("shell"));
+}
+
+#[test]
 fn pods_terminate() {
     for connect in [NONE, Tcp] {
         let mut cluster = Scenario::with(connect, "a b c");

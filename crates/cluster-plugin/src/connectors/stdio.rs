@@ -179,6 +179,7 @@ impl Connector for Stdio {
     const NAME: &'static str = "stdio";
     type Config = StdioConfig;
     const CONNECTIONS_PERSIST: bool = true;
+    const DISCONNECTS_DEAD_NODES: bool = true;
 
     fn validate(_config: &StdioConfig, _local: &LocalNode) -> Vec<ConfigError> {
         let message = "is only available in a process that was started with cluster-host run --stdio";
@@ -205,6 +206,10 @@ impl Connector for Stdio {
 
     async fn disconnect(&self, node: &NodeName) -> Outcome {
         self.request("disconnect", Some(node)).await.0.into()
+    }
+
+    async fn disconnect_if_dead(&self, node: &NodeName) {
+        self.request("disconnect_if_dead", Some(node)).await;
     }
 
     async fn list(&self) -> Result<Option<Vec<NodeName>>> {

@@ -131,6 +131,7 @@ fn a_description_keeps_its_keys() {
         connections_persist: kind == ExportKind::Connector,
         uses_addresses: kind == ExportKind::Connector,
         tracks_local_node: kind == ExportKind::Connector,
+        disconnects_dead_nodes: false,
     };
     check("description", &[export(ExportKind::Strategy), export(ExportKind::Connector)]);
 }

@@ -16,7 +16,7 @@ pub const MAGIC: [u8; 16] = *b"libcluster-rs\0\x01\n";
 /// It also appears in [`SYMBOL_PREFIX`]. Version 1 went through several layouts and was never released.
 pub const ABI_MAJOR: u32 = 2;
 /// The ABI's minor version. Plugins with a different one still load.
-pub const ABI_MINOR: u32 = 0;
+pub const ABI_MINOR: u32 = 1;
 /// The prefix of the exported symbol, which is followed by the crate name.
 pub const SYMBOL_PREFIX: &str = "libcluster_plugin_v2__";
 /// The part of the symbol prefix that all major versions share.

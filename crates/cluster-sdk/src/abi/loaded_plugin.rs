@@ -87,6 +87,9 @@ pub struct Export {
     /// Whether a connector reports the state of the local node.
     #[serde(default)]
     pub tracks_local_node: bool,
+    /// Whether a connector can close the connections to dead machines.
+    #[serde(default)]
+    pub disconnects_dead_nodes: bool,
     /// Whether a strategy sends the local node's description to the other nodes.
     #[serde(default)]
     pub announces_local_node: bool,

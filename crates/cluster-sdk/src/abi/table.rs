@@ -200,6 +200,9 @@ codes! {
         DISCONNECT = 2,
         /// List the connections.
         LIST = 3,
+        /// Disconnect from a node if its machine is dead. Since ABI 2.1, and only for a connector that describes itself
+        /// with `disconnects_dead_nodes`.
+        DISCONNECT_IF_DEAD = 4,
     }
     /// The result of an operation.
     OutcomeCode {
@@ -294,8 +297,8 @@ pub struct HostTable {
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct PluginTable {
     /// Writes a JSON list of objects with `kind`, `name`, `description`, `schema` and `diagnoses`. Connectors
-    /// also have `connections_persist`, `uses_addresses` and `tracks_local_node`. Strategies may have
-    /// `announces_local_node`.
+    /// also have `connections_persist`, `uses_addresses`, `tracks_local_node` and `disconnects_dead_nodes`.
+    /// Strategies may have `announces_local_node`.
     pub describe: unsafe extern "C" fn(sink: Sink) -> Code,
     /// Writes the errors in a config, as a JSON list of objects with `path` and `message`. If it returns anything but
     /// [`Code::OK`], it writes an error message instead.

@@ -16,6 +16,7 @@ use tokio::{
 
 use super::{
     connected_nodes::{ConnectedNodes, ConnectionChanges},
+    machine,
     node_settings::NodeSettings,
     node_watcher::{self, NodeEvent},
     pauses::Pauses,
@@ -372,6 +373,11 @@ impl BeamSession {
 
     async fn diagnose(&self, node: &NodeName) -> Option<String> {
         diagnose(&self.info.dialer, node, self.name(), &self.info.cookie).await
+    }
+
+    /// Whether the machine at the other end of a connection is dead. See [`machine`].
+    pub(super) async fn is_machine_dead(&self, node: &NodeName) -> bool {
+        machine::is_dead(&self.rpc, &self.info.dialer, node).await
     }
 
     pub(super) async fn disconnect(&self, node: &NodeName, names: &SentNames) -> Outcome {

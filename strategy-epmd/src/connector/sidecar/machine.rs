@@ -1,0 +1,76 @@
+//! Finds out whether the machine at the other end of a connection is dead.
+//!
+//! A running node answers over the connection itself. For a paused one, its kernel still accepts or refuses new TCP
+//! connections. `cluster_host_probe.erl` in the Elixir package does the same.
+
+use std::{
+    io::ErrorKind,
+    net::{IpAddr, SocketAddr},
+    pin::pin,
+    time::Duration,
+};
+
+use cluster_sdk::NodeName;
+use tokio::{
+    net::TcpStream,
+    time::{Instant, timeout},
+};
+
+use crate::dist::{dial::Dialer, rpc::Rpc, term::Term};
+
+/// How long the node has to answer before we try its machine too.
+const PROMPT_MAX: Duration = Duration::from_millis(250);
+/// How long its machine has to answer. That covers one lost SYN, which TCP repeats after 1 s (RFC 6298, section 2.1).
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_250);
+/// Timeout for the calls to the local node. A check that takes this long proves nothing, because we were paused.
+const CHECK_MAX: Duration = Duration::from_secs(2);
+
+/// Whether neither the node nor its machine answers. If we can't tell, the machine counts as alive.
+pub(super) async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
+    let started = Instant::now();
+    let name = Term::atom(node.as_str());
+    // The connection's own address needs no name lookup, which fails for a node that DNS has dropped.
+    let info =
+        rpc.call("net_kernel", "node_info", vec![name.clone(), Term::atom("address")], CHECK_MAX).await;
+    let Some(peer) = info.ok().as_ref().and_then(peer_address) else { return false };
+
+    let arguments = vec![name, Term::atom("erlang"), Term::atom("node"), Term::List(Vec::new())];
+    let mut ping = pin!(rpc.call("erpc", "call", arguments, CHECK_MAX));
+    if timeout(PROMPT_MAX, &mut ping).await.is_ok() {
+        return false;
+    }
+
+    // The peer's port is the node's own only if we opened the connection. And a paused node's backlog fills up, after
+    // which its port looks dead. So we try epmd's port as well, where even a refusal is a sign of life.
+    let at = |port| is_silent(SocketAddr::new(peer.ip(), port));
+    let ports =
+        async { tokio::join!(at(peer.port()), at(dialer.port.unwrap_or(peer.port())), at(dialer.epmd_port)) };
+    tokio::select! {
+        biased;
+        _answer = ping => false,
+        silent = ports => silent == (true, true, true) && started.elapsed() < CHECK_MAX,
+    }
+}
+
+/// Whether a new TCP connection times out, or has no route.
+async fn is_silent(address: SocketAddr) -> bool {
+    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    match connected {
+        Ok(Ok(_)) => false,
+        Ok(Err(error)) => matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable),
+        Err(_elapsed) => true,
+    }
+}
+
+/// Parses `{ok, #net_address{address = {Ip, Port}}}`. Returns `None` for a transport that isn't based on TCP.
+fn peer_address(info: &Term) -> Option<SocketAddr> {
+    let [_, address, _, protocol, _] = info.as_tuple()?.get(1)?.as_tuple()? else { return None };
+    let [ip, port] = address.as_tuple()? else { return None };
+    let number = |term: &Term| u16::try_from(term.as_integer()?).ok();
+    let parts = ip.as_tuple()?.iter().map(number).collect::<Option<Vec<_>>>()?;
+    let ip = match parts[..] {
+        [a, b, c, d] => format!("{a}.{b}.{c}.{d}").parse().ok()?,
+        _ => IpAddr::from(<[u16; 8]>::try_from(parts).ok()?),
+    };
+    matches!(protocol.as_atom()?, "tcp" | "tls").then_some(SocketAddr::new(ip, number(port)?))
+}
