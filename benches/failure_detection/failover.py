@@ -16,8 +16,9 @@ import time
 from collections import defaultdict
 from contextlib import ExitStack
 from dataclasses import dataclass
+from math import sqrt
 from pathlib import Path
-from statistics import median
+from statistics import mean, median, variance
 
 from cluster import end_with_parent, now, spawn
 from mesh import FIXED_PORT, Mesh, Variant, build, pause, resume, wait_until
@@ -28,10 +29,12 @@ from setups import DETECTOR_PORT, ROOT
 
 # How much later than the control's our `nodedown` may come, with and without the failure detector.
 DELAY_SECONDS_MAX = {True: 2, False: 6}
+COMPARED_RUNS_MIN = 10
 # A member is removed 10 s after the drop, and its connection has to survive that too.
 REMOVAL_SECONDS = 13
 # More connections than fit into a node's backlog.
 BACKLOG_FILLERS = 200
+TLS_FILES = dict(certfile="node.pem", keyfile="node.key", cacertfile="ca.pem")
 
 
 @dataclass(frozen=True)
@@ -56,6 +59,7 @@ SETUPS = {
     "heartbeats-detector": Setup("Heartbeats, failure detector", source="heartbeats", has_detector=True),
     "tls": Setup("DNS, TLS, no epmd, full connections", has_tls=True, has_fixed_port=True, message_bytes=50_000),
     "sidecar": Setup("DNS, sidecar", runner="sidecar"),
+    "sidecar-tls": Setup("DNS, sidecar, TLS, full connections", runner="sidecar", has_tls=True, message_bytes=50_000),
     "query": Setup("dns_cluster's `query`", source="query", never_closes=True),
     "no-pruning": Setup("DNS, `prune: false`", never_closes=True),
     "sidecar-never": Setup('DNS, sidecar, `disconnect_live = "never"`', runner="sidecar", never_closes=True),
@@ -92,12 +96,16 @@ class FailoverMesh(Mesh):
 
     def start_sidecar(self, node):
         config = self.dns.directory / f"{node}.toml"
+        tls = ", ".join(f'{option} = "{self.directory}/{file}"' for option, file in TLS_FILES.items())
         config.write_text(f"""
             node.name = "{self.names[node]}"
             [topologies.lab]
             strategy = "dns"
             config = {{ query = "{QUERY}", polling_interval = "1s" }}
-            connect.erlang = {{ cookie_env = "COOKIE", disconnect_live = "{'never' if self.variant.never_closes else 'auto'}" }}
+            [topologies.lab.connect.erlang]
+            cookie_env = "COOKIE"
+            disconnect_live = "{'never' if self.variant.never_closes else 'auto'}"
+            {f'tls = {{ {tls} }}' if self.variant.has_tls else ''}
         """)
         command = ["env", "COOKIE=netsplits", self.directory / "cluster_host/priv/cluster-host", "run", "--config", config]
         with self.network.inside(node):
@@ -328,19 +336,20 @@ def run_fault(mesh, name):
     mesh.repair()
     mesh.dns.omit()
     has_healed = bool(mesh.wait_until_complete(HEALING_SECONDS_MAX))
-    is_hurt = any({loss.observer, loss.subject} <= {*run.healthy} for loss in mesh.losses)
+    lost = {frozenset([loss.observer, loss.subject]) for loss in mesh.losses}
+    hurt = sum(pair <= {*run.healthy} for pair in lost)
     if not has_healed and mesh.variant.runner != "libcluster":
         run.problems.append("the cluster does not heal")
     # After a netsplit, `global` can hurt the healthy nodes under any rule, so there the control sets the limit.
-    if is_hurt and name not in ("outage", "close_call") and mesh.variant.runner != "libcluster":
+    if hurt and name not in ("outage", "close_call") and mesh.variant.runner != "libcluster":
         run.problems.append("healthy nodes lost a connection")
-    mesh.note(f"victims {run.victims}, problems {run.problems}, hurt {is_hurt}")
+    mesh.note(f"victims {run.victims}, problems {run.problems}, hurt {hurt}")
     has_closed = mesh.has_lost(run.healthy, run.victims)
-    return dict(fault=name, problems=run.problems, is_hurt=is_hurt, has_closed=has_closed, has_healed=has_healed, closing=run.closing_seconds)
+    return dict(fault=name, problems=run.problems, hurt=hurt, has_closed=has_closed, has_healed=has_healed, closing=run.closing_seconds)
 
 
 def compare_with_control(groups):
-    """Returns a line for each setup that is slower than its goal, or hurts healthy nodes more often than its control."""
+    """Returns a line for each setup that is slower than its goal, or costs healthy nodes more connections than its control."""
     problems = []
     for (name, setup), records in groups.items():
         control = groups.get((name, f"{SETUPS[setup].source}-control"))
@@ -350,18 +359,18 @@ def compare_with_control(groups):
             delay = median(it["closing"] for it in records) - median(it["closing"] for it in control)
             if delay > DELAY_SECONDS_MAX[SETUPS[setup].has_detector]:
                 problems.append(f"{name} ({setup}): `nodedown` comes {delay:.1f} s after the control's")
-        # Being hurt is a matter of chance, so a few runs prove nothing.
-        ours, theirs = (sum(it["is_hurt"] for it in group) / len(group) for group in (records, control))
-        if len(records) >= 20 and ours > theirs:
-            problems.append(f"{name} ({setup}): healthy nodes lose connections in {ours:.0%} of the runs, and the control's in {theirs:.0%}")
+        # The damage is a matter of chance, so only a difference of two standard errors counts.
+        ours, theirs = ([it["hurt"] for it in group] for group in (records, control))
+        if len(records) >= COMPARED_RUNS_MIN and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
+            problems.append(f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}")
     return problems
 
 
 def print_table(groups):
-    print("\n| Fault | Setup | Runs | Connections closed | Healthy nodes lost one | Until `nodedown`: median, worst |")
+    print("\n| Fault | Setup | Runs | Runs that closed | Connections lost between healthy nodes | Until `nodedown`: median, worst |")
     print("|---|---|---|---|---|---|")
     for (name, setup), records in sorted(groups.items(), key=lambda item: list(FAULTS).index(item[0][0])):
-        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "is_hurt"))
+        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "hurt"))
         times = [it["closing"] for it in records if it["closing"] is not None]
         closing = f"{median(times):.2f} s, {max(times):.2f} s" if times else "–"
         print(f"| {FAULTS[name].label} | {SETUPS[setup].label} | {len(records)} | {counts} | {closing} |")

@@ -44,6 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         name: "tcp".into(),
         uses_addresses: true,
         disconnects_dead_nodes: false,
+        uses_attributes: Vec::new(),
         connections_persist: false,
         dials_max: 16,
         deadline: Duration::from_secs(5),

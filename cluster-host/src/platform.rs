@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use nix::unistd::{Gid, Uid, User};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
@@ -22,6 +23,24 @@ const MACOS_FILES_MAX: u64 = 10_240;
 /// Returns the path of the running program. On Linux, it stays valid if the file is replaced.
 pub(crate) fn this_program() -> io::Result<PathBuf> {
     if IS_LINUX { Ok("/proc/self/exe".into()) } else { env::current_exe()?.canonicalize() }
+}
+
+/// Makes a command run as another user. On Linux, it also gets that user's groups, and this process switches too.
+pub(crate) fn switch_user(command: &mut Command, uid: Uid, gid: Gid) -> io::Result<()> {
+    let user = User::from_uid(uid)?;
+    command.env("HOME", user.as_ref().map_or_else(|| "/".into(), |user| user.dir.clone()));
+
+    // `Command` would drop all supplementary groups, through which the daemon may read its secrets.
+    #[cfg(target_os = "linux")]
+    {
+        use nix::unistd::{initgroups, setgid, setuid};
+        initgroups(&std::ffi::CString::new(user.map(|user| user.name).unwrap_or_default())?, gid)?;
+        setgid(gid)?;
+        setuid(uid)?;
+    }
+    std::os::unix::process::CommandExt::gid(command, gid.as_raw());
+    std::os::unix::process::CommandExt::uid(command, uid.as_raw());
+    Ok(())
 }
 
 /// Reads a variable from the environment of this process. A value that isn't UTF-8 counts as unset.

@@ -71,13 +71,15 @@ fn plugins_lists_each_file_without_loading_it() {
     write(&directory.path().join("bad.so"), b"text");
     let root = directory.path().to_str().unwrap();
     let list = plugins(&["--plugins", root]).replace(root, "DIR");
-    let [builtin, bad, good] = *list.lines().collect::<Vec<_>>() else { panic!("{list}") };
+    let [builtin, bad, good, "", _, version] = *list.lines().collect::<Vec<_>>() else { panic!("{list}") };
     assert_eq!(builtin, format!("(built in): cluster-plugin {VERSION}: connectors tcp, exec, stdio"));
     assert_eq!(
         bad,
         "DIR/bad.so: rejected: not a shared library: it starts with \"text\"; remove it from the plugin directory"
     );
     assert!(good.starts_with(&format!("DIR/good.so: plugin-faulty {VERSION}: strategies ")), "{good}");
+    let hash = ContentHash::of_bytes(&fs::read(directory.path().join("good.so")).unwrap());
+    assert_eq!(version.trim(), format!("plugin-faulty {VERSION}: sha256 = \"{hash}\""));
 
     let json: Value = serde_json::from_str(&plugins(&["--json", "--plugins", root])).unwrap();
     let [builtin, bad, good] = json["plugins"].as_array().unwrap().as_slice() else { panic!("{json}") };
@@ -132,7 +134,8 @@ async fn a_host_applies_the_pins_of_its_configuration() {
         let mut registry = scan();
         let pinned = config(&format!("[plugins.fixed]\nsha256 = '{hash}'"));
         let applied = host.handle().apply(pinned, &mut registry).await.unwrap();
-        assert_eq!(applied.restarted.len(), 1);
+        // A pin whose version is missing leaves the strategy running.
+        assert_eq!(applied.restarted.len(), 1 - missing);
         assert_eq!(registry.missing_pins().len(), missing);
     }
     host.stop().await;

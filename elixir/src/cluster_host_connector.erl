@@ -72,10 +72,16 @@ disconnect_if_dead(Node, Disconnect) ->
         true ->
             Format = "cluster-host: connection closed node=~ts reason=\"its source has dropped it, and its machine does not answer\"",
             ?LOG_WARNING(Format, [Node], #{node => atom_to_binary(Node, utf8)}),
-            call(Disconnect, [Node]);
+            close(Node, Disconnect);
         false ->
             ok
     end.
+
+%% With TLS and a full send buffer, `erlang:disconnect_node/1` blocks `net_kernel` until the tick (OTP 29.0.1).
+close(Node, {erlang, disconnect_node, []}) ->
+    [exit(Controller, kill) || {Other, Controller} <- erlang:system_info(dist_ctrl), Other =:= Node];
+close(Node, Disconnect) ->
+    call(Disconnect, [Node]).
 
 probe_and_connect(Node, Connect, Request) ->
     IsSuspect = maps:get(suspect, Request, false),

@@ -21,6 +21,8 @@
 -define(MACHINE_MS_MAX, 1250).
 %% A check that takes this long proves nothing, because this node was paused.
 -define(CHECK_MS_MAX, 2000).
+%% A harmless request. epmd logs an error for a connection that sends none.
+-define(EPMD_NAMES, 110).
 %% Limit of the names in a reason.
 -define(NAMES_MAX, 6).
 %% The capabilities that OTP 24 to 29 require, without the flag of a visible node.
@@ -138,14 +140,25 @@ is_silent(Node, Ip, PeerPort) ->
     Tag = make_ref(),
     Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
     Attempts = [
-        fun() -> answers({Ip, PeerPort}) end,
-        fun() -> answers({Ip, epmd_port()}) end,
+        fun() -> answers({Ip, PeerPort}, <<>>) end,
+        fun() -> answers({Ip, epmd_port()}, <<?EPMD_NAMES>>) end,
         fun() -> answers_at_own_port(Node, Ip) end
     ],
-    Listeners = [listen(Tag, fun() -> timer:sleep(?PROMPT_MS_MAX), Attempt() end) || Attempt <- Attempts],
-    IsSilent = receive {Tag, answered} -> false after ?PROMPT_MS_MAX + ?MACHINE_MS_MAX -> true end,
-    lists:foreach(fun(Pid) -> unlink(Pid), exit(Pid, kill) end, [Ping | Listeners]),
+    IsSilent = is_silent_for(?PROMPT_MS_MAX, Tag) andalso
+        begin
+            [listen(Tag, Attempt) || Attempt <- Attempts],
+            is_silent_for(?MACHINE_MS_MAX, Tag)
+        end,
+    %% The attempts have their own time limits.
+    unlink(Ping),
+    exit(Ping, kill),
     IsSilent.
+
+is_silent_for(Ms, Tag) ->
+    receive
+        {Tag, answered} -> false
+    after Ms -> true
+    end.
 
 %% Runs a function in a process of its own, and tells the caller if it finds a sign of life, or fails.
 listen(Tag, Function) ->
@@ -158,12 +171,12 @@ answers_at_own_port(Node, Ip) ->
         erl_epmd ->
             case erl_epmd:listen_port_please(Name, Host) of
                 {ok, 0} -> false;
-                {ok, FixedPort} -> answers({Ip, FixedPort})
+                {ok, FixedPort} -> answers({Ip, FixedPort}, <<>>)
             end;
         %% Without the port, we can't tell whether the machine is dead.
         _ ->
             case within(fun() -> custom_port(Name, Host, Ip) end, unknown, ?PROMPT_MS_MAX) of
-                {port, Port} -> answers({Ip, Port});
+                {port, Port} -> answers({Ip, Port}, <<>>);
                 _ -> true
             end
     end.
@@ -185,8 +198,9 @@ epmd_port() ->
     end.
 
 %% Returns `false` if a new TCP connection times out, or has no route.
-answers(Address) ->
-    not lists:member(with_socket(Address, fun(_) -> ok end), [{error, timeout}, {error, ehostunreach}, {error, enetunreach}]).
+answers(Address, Request) ->
+    Result = with_socket(Address, fun(Socket) -> Request =:= <<>> orelse gen_tcp:send(Socket, Request) end),
+    not lists:member(Result, [{error, timeout}, {error, ehostunreach}, {error, enetunreach}]).
 
 with_socket({Ip, Port}, Function) ->
     Options = application:get_env(kernel, inet_dist_connect_options, []) ++ [binary, {packet, 2}, {active, false}],

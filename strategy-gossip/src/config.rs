@@ -1,14 +1,14 @@
 //! Options of the strategies `gossip` and `authenticated_gossip`.
 
 use std::{
-    net::Ipv4Addr,
+    net::{IpAddr, Ipv4Addr},
     num::{NonZeroU16, NonZeroU32},
     path::PathBuf,
     time::Duration,
 };
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, LocalNode, Secret,
+    ConfigDuration, ConfigError, LocalNode, Secret, StrategyProperties,
     config::{OneOrMany, one_or_many},
     schemars::JsonSchema,
     serde::Deserialize,
@@ -33,7 +33,8 @@ pub struct Config {
     /// multicast or broadcast. To pick an interface, use `multicast_if`.
     pub if_addr: Ipv4Addr,
     /// Address of the interface for multicast, such as "10.0.0.5". Set it on machines with several networks
-    /// or no default route. 127.0.0.1 ignores other machines. Default: chosen by the routing table.
+    /// or no default route. 127.0.0.1 ignores other machines. Default: that of `interface` in `[node]`, or
+    /// else chosen by the routing table.
     pub multicast_if: Option<Ipv4Addr>,
     /// Multicast groups for heartbeats, or the broadcast address with `broadcast_only`. The default covers
     /// libcluster both since and before version 3.3.
@@ -120,6 +121,41 @@ pub(crate) const DEFAULT_GROUPS: [Ipv4Addr; 2] =
     [Ipv4Addr::new(233, 252, 1, 32), Ipv4Addr::new(230, 1, 1, 251)];
 
 impl Config {
+    /// Fills in the default that depends on the local node, so that multicast uses the node's own network.
+    pub(crate) fn for_node(&self, local: &LocalNode) -> Self {
+        let mut config = self.clone();
+        if let Some(IpAddr::V4(address)) = local.interface
+            && self.if_addr.is_unspecified()
+            && !self.broadcast_only
+        {
+            config.multicast_if.get_or_insert(address);
+        }
+        config
+    }
+
+    pub(crate) fn properties(&self, kind: StrategyKind, local: &LocalNode) -> StrategyProperties {
+        let mut properties = StrategyProperties::default();
+        properties.is_peer_to_peer = true;
+        properties.is_loopback_only = self.is_loopback_only();
+        properties.is_unauthenticated = self.secret.is_empty() && kind == StrategyKind::Gossip;
+        if !self.secret.is_empty() || properties.is_unauthenticated {
+            return properties;
+        }
+
+        properties.cookie_file = self.secrets(kind).first().and_then(Secret::path).map(PathBuf::from);
+        properties.cookie_env.clone_from(&self.cookie_env);
+
+        // A service that isn't written in Erlang has no reason to have a cookie.
+        let has_named_cookie = self.cookie_file.is_some() || self.cookie_env.is_some();
+        if !has_named_cookie && local.attributes.contains_key("service") {
+            let warning = ConfigError::new("", "without `secret`, the key is the Erlang cookie of this user");
+            let help =
+                "create a file with 'cluster-host keygen FILE', and write secret = { file = \"FILE\" }";
+            properties.warnings.push(warning.with_help(help));
+        }
+        properties
+    }
+
     /// Returns the sources of the secrets: `secret`, or the Erlang cookie. Empty if datagrams are not
     /// protected.
     pub(crate) fn secrets(&self, kind: StrategyKind) -> Vec<Secret> {

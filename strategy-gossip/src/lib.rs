@@ -36,7 +36,9 @@ mod timestamps;
 
 pub use config::Config;
 
-use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy, export_plugin};
+use cluster_sdk::{
+    Check, ConfigError, Context, LocalNode, Result, Strategy, StrategyProperties, export_plugin,
+};
 
 use crate::config::StrategyKind;
 
@@ -57,12 +59,16 @@ impl Strategy for Gossip {
         config.errors(StrategyKind::Gossip, local)
     }
 
+    fn properties(config: &Config, local: &LocalNode) -> StrategyProperties {
+        config.for_node(local).properties(StrategyKind::Gossip, local)
+    }
+
     async fn run(config: Config, ctx: Context) -> Result<()> {
-        runtime::run(config, StrategyKind::Gossip, &ctx).await
+        runtime::run(config.for_node(&ctx.local()), StrategyKind::Gossip, &ctx).await
     }
 
     async fn diagnose(config: &Config, local: &LocalNode) -> Vec<Check> {
-        runtime::diagnosis::diagnose(config, StrategyKind::Gossip, local).await
+        runtime::diagnosis::diagnose(&config.for_node(local), StrategyKind::Gossip, local).await
     }
 }
 
@@ -75,12 +81,16 @@ impl Strategy for AuthenticatedGossip {
         config.errors(StrategyKind::Authenticated, local)
     }
 
+    fn properties(config: &Config, local: &LocalNode) -> StrategyProperties {
+        config.for_node(local).properties(StrategyKind::Authenticated, local)
+    }
+
     async fn run(config: Config, ctx: Context) -> Result<()> {
-        runtime::run(config, StrategyKind::Authenticated, &ctx).await
+        runtime::run(config.for_node(&ctx.local()), StrategyKind::Authenticated, &ctx).await
     }
 
     async fn diagnose(config: &Config, local: &LocalNode) -> Vec<Check> {
-        runtime::diagnosis::diagnose(config, StrategyKind::Authenticated, local).await
+        runtime::diagnosis::diagnose(&config.for_node(local), StrategyKind::Authenticated, local).await
     }
 }
 

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError,
+    ConfigDuration, ConfigError, LocalNode,
     config::{OneOrMany, one_or_many},
     schemars::JsonSchema,
     serde::{Deserialize, Deserializer, de},
@@ -24,7 +24,7 @@ const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 pub struct KubernetesConfig {
     /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to `[node].service` if
     /// that is set.
-    pub kubernetes_node_basename: String,
+    pub kubernetes_node_basename: Option<String>,
     /// Label selector, such as "app=myapp,tier in (web,api)". It matches EndpointSlices, which carry their
     /// Service's labels, or pods in lookup mode "pods". Required unless `kubernetes_service_name` selects a
     /// Service.
@@ -167,6 +167,16 @@ fn polling_interval() -> ConfigDuration {
 }
 
 impl KubernetesConfig {
+    /// Fills in the default that depends on the local node. The other pods must get the same kind of name as this one.
+    pub(crate) fn for_node(&self, local: &LocalNode) -> Self {
+        let basename = self.kubernetes_node_basename.as_ref().or_else(|| local.attributes.get("service"));
+        Self { kubernetes_node_basename: basename.cloned(), ..self.clone() }
+    }
+
+    pub(crate) fn basename(&self) -> &str {
+        self.kubernetes_node_basename.as_deref().unwrap_or_default()
+    }
+
     /// Returns the errors that deserialization can't catch.
     pub(crate) fn errors(&self) -> Vec<ConfigError> {
         let mut errors = self.name_errors();
@@ -222,8 +232,11 @@ impl KubernetesConfig {
     /// Returns the errors of options that are parts of node names.
     fn name_errors(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
-        let basename = &self.kubernetes_node_basename;
-        if basename.is_empty() || basename.contains('@') || basename.chars().any(char::is_whitespace) {
+        let basename = self.basename();
+        if self.kubernetes_node_basename.is_none() {
+            let help = "write the part of the node names before the @, or set `service` in [node]";
+            errors.push(ConfigError::new("kubernetes_node_basename", "is required").with_help(help));
+        } else if basename.is_empty() || basename.contains('@') || basename.chars().any(char::is_whitespace) {
             let message = format!(
                 "{basename:?} cannot be the first part of a node name; write the part before the @, for example \"myapp\""
             );

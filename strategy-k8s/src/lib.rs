@@ -37,7 +37,7 @@ mod watcher;
 
 use std::rc::Rc;
 
-use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy};
+use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy, StrategyProperties};
 use futures_util::future::{join, join_all};
 use tokio::{sync::mpsc, time::sleep};
 
@@ -62,15 +62,34 @@ impl Strategy for Kubernetes {
     const NAME: &'static str = "kubernetes";
     type Config = KubernetesConfig;
 
-    fn validate(config: &KubernetesConfig, _local: &LocalNode) -> Vec<ConfigError> {
-        config.errors()
+    fn validate(config: &KubernetesConfig, local: &LocalNode) -> Vec<ConfigError> {
+        config.for_node(local).errors()
     }
 
-    async fn diagnose(config: &KubernetesConfig, _local: &LocalNode) -> Vec<Check> {
-        diagnosis::diagnose(config).await
+    fn properties(config: &KubernetesConfig, _local: &LocalNode) -> StrategyProperties {
+        let mut properties = StrategyProperties::default();
+        // kube-proxy stops using a pod as soon as its Service does.
+        properties.missing_is_leaving = true;
+
+        let help = match config.include() {
+            Include::All => return properties,
+            // Only the pod's readiness probe counts here, so changing the Service wouldn't help.
+            Include::Serving => "set `include = \"all\"` in `config`",
+            Include::Ready => {
+                "set `include = \"all\"` in `config`, or set `publishNotReadyAddresses: true` in the headless Service"
+            }
+        };
+        properties.lists_only_ready =
+            Some(ConfigError::new("", "this strategy reports only ready pods").with_help(help));
+        properties
+    }
+
+    async fn diagnose(config: &KubernetesConfig, local: &LocalNode) -> Vec<Check> {
+        diagnosis::diagnose(&config.for_node(local)).await
     }
 
     async fn run(config: KubernetesConfig, ctx: Context) -> Result<()> {
+        let config = config.for_node(&ctx.local());
         let environment = PodEnvironment::read();
         let (client_config, clients) = create_clients_with_retry(&config, &environment, &ctx).await;
         let own = OwnPod {

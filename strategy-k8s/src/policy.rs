@@ -37,7 +37,7 @@ impl Policy {
     pub(crate) fn new(config: &KubernetesConfig, environment: &PodEnvironment, own: OwnPod) -> Self {
         let domain = config.domain(environment.cluster_domain.as_deref());
         let naming = Naming {
-            basename: config.kubernetes_node_basename.as_str().into(),
+            basename: config.basename().into(),
             mode: config.mode,
             service: config.kubernetes_service_name.as_deref().unwrap_or_default().into(),
             domain: domain.into(),

@@ -192,6 +192,8 @@ pub(crate) struct Connection {
     addresses: Arc<[String]>,
     /// The addresses last dialed, which reveal that a node has moved. An inbound connection has none.
     dialled: Option<Arc<[String]>>,
+    /// Whether an attribute that the connector uses has changed since the last attempt began. This counts as a move.
+    has_new_attributes: bool,
     /// Time of the last transition between up and down, to detect flaps and outdated lists.
     last_transition: Option<Instant>,
     /// When the running connector saw the current outage begin. A silent node's removal is timed from here.
@@ -249,6 +251,7 @@ impl Connection {
             failures: 0,
             addresses: Arc::default(),
             dialled: None,
+            has_new_attributes: false,
             last_transition: None,
             down_since: None,
             lease: Duration::ZERO,
@@ -342,6 +345,10 @@ impl Connection {
         }
     }
 
+    pub(super) fn handle_new_attributes(&mut self) {
+        self.has_new_attributes = true;
+    }
+
     /// Starts the operation that is due, and returns its kind. `has_heartbeat` tells whether a heartbeat has arrived
     /// since a given time. An attempt that lacks one waits for [`Connection::resume`].
     pub(super) fn start(
@@ -357,6 +364,7 @@ impl Connection {
             State::Down { .. } => {
                 self.state = State::Connecting;
                 self.dialled = Some(Arc::clone(&self.addresses));
+                self.has_new_attributes = false;
                 OperationKind::Connect
             }
             State::Up => OperationKind::DisconnectIfDead,
@@ -405,6 +413,7 @@ impl Connection {
                     // Forget the dialed addresses, or a node that has moved would be disconnected over and over.
                     self.state = State::Up;
                     self.dialled = None;
+                    self.has_new_attributes = false;
                     self.failures = 0;
                     if !context.spec.connections_persist {
                         // Otherwise, `reconcile` would try to end the connection again and again.
@@ -495,7 +504,8 @@ impl Connection {
     /// Makes the transitions that follow from the demand and the clock. It runs after every input.
     pub(super) fn reconcile(&mut self, context: &mut Context<'_>) {
         let now = context.now;
-        let has_moved = context.spec.uses_addresses && self.is_dialled() && self.has_moved();
+        let has_moved = self.is_dialled()
+            && (self.has_new_attributes || (context.spec.uses_addresses && self.has_moved()));
         // If we can't tell whether a connection leads to the current incarnation, we replace it. One that persists is
         // spared, because the application uses it and it may still work.
         let is_outdated = !context.spec.connections_persist

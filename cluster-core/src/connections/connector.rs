@@ -132,6 +132,11 @@ impl Connector {
         self.update(node, now, |connection, _| connection.handle_demand(demand, now));
     }
 
+    /// Reconnects a node, because an attribute that the connector [uses](ConnectorSpec::uses_attributes) has changed.
+    pub(crate) fn reconnect(&mut self, node: &NodeName, now: Now) {
+        self.update(node, now, |connection, _| connection.handle_new_attributes());
+    }
+
     /// Forgets a connection without ending it, and cancels its operation.
     pub(crate) fn remove(&mut self, node: &NodeName) {
         if let Some(connection) = self.connections.remove(node) {

@@ -31,6 +31,8 @@ pub struct ConnectorSpec {
     pub name: Arc<str>,
     /// Whether it dials addresses, so that a node must be reconnected when its address changes.
     pub uses_addresses: bool,
+    /// The attributes that it connects by, so that a node must be reconnected when one of them changes.
+    pub uses_attributes: Vec<String>,
     /// Whether connections outlive the connector, as an Erlang node's do. After a restart, their state is unknown until
     /// the connector reports them. They are exempt from flap damping.
     pub connections_persist: bool,
@@ -140,7 +142,7 @@ pub enum Effect {
         connector: ConnectorId,
         /// Identifies the operation in its outcome.
         operation: OperationId,
-        /// The node, with its addresses.
+        /// The node, with its addresses, and the member's attributes and incarnation.
         node: Node,
         /// How long the operation may take.
         deadline: Duration,

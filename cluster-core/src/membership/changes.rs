@@ -309,8 +309,17 @@ impl Membership {
             None => set(&mut self.overview.reach.contested, node, false),
         }
 
-        // Skip an update that the removal is about to supersede in this same step. Going up or down still counts.
         let old = self.members.get(node);
+        if let Some((old, new)) = old.zip(member.as_ref()) {
+            let has_changed = |key: &String| old.attributes.get(key) != new.attributes.get(key);
+            for connector in self.connectors.values_mut() {
+                if connector.spec.uses_attributes.iter().any(has_changed) {
+                    connector.reconnect(node, now);
+                }
+            }
+        }
+
+        // Skip an update that the removal is about to supersede in this same step. Going up or down still counts.
         let is_only_update = old.zip(member.as_ref()).is_some_and(|(old, new)| old.is_up() == new.is_up());
         if !(is_removed && is_only_update) {
             self.emit_changes(member, Change { node, cause, now });

@@ -508,7 +508,17 @@ impl Membership {
             // and the daemon's own connections tell it that.
             connector.is_draining = is_draining || (is_terminating && connector.spec.connections_persist);
             connector.start_due(now, heartbeat_filter(&self.topologies, *id, now));
-            self.effects.extend(connector.take_effects());
+            for mut effect in connector.take_effects() {
+                if let Effect::Connect { node, .. } = &mut effect
+                    && let Some(member) = self.members.get(node.name())
+                {
+                    *node = node.clone().with_attributes(member.attributes.iter());
+                    if let Some(incarnation) = member.incarnation {
+                        *node = node.clone().with_incarnation(incarnation);
+                    }
+                }
+                self.effects.push(effect);
+            }
         }
 
         self.publish_statuses(now);

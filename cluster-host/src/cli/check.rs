@@ -93,6 +93,7 @@ struct Summary<'a> {
 }
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    args.daemon.drop_root(Some(&args.config))?;
     // A problem with the plugin directory is only reported if a topology needs a plugin.
     let mut registry = plugins::registry(&args.daemon.directories(Some(&args.config))?)?;
     let format = match (args.json, io::stdout().is_terminal()) {

@@ -1,21 +1,25 @@
 //! Locates the daemon's config file and plugins, for commands run without `--config`.
 
-use std::{
-    os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use cluster_client::{Address, Client, Instance};
 
+use cluster_plugin::check_protected;
+use nix::unistd::Uid;
+use tokio::net::UnixStream;
+
+use super::user::Account;
 use crate::config::SYSTEM_DIRECTORY;
 
 const CONFIG_DEFAULT: &str = "cluster.toml";
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Files {
     /// `None` if only the running daemon can be checked.
     pub(super) config: Option<PathBuf>,
     pub(super) plugins: Vec<PathBuf>,
+    /// The user of the running daemon, if these are the files that it has named.
+    pub(super) account: Option<Account>,
 }
 
 impl Files {
@@ -26,18 +30,24 @@ impl Files {
             && let Ok(daemon) = client.daemon().await
         {
             // A daemon reached over TCP may be on another machine.
-            let is_here = matches!(client.address(), Address::Unix(_));
+            let account = account_at(client.address()).await;
             return match daemon.config_file.map(PathBuf::from) {
-                Some(path) if is_here && is_trusted(&path) => Self {
-                    config: Some(path),
-                    plugins: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
-                },
-                Some(_) => Self { config: local, plugins: Vec::new() },
-                None => Self { config: None, plugins: Vec::new() },
+                // Root switches to the daemon's user before it reads the file.
+                Some(path)
+                    if account.is_some_and(|it| Uid::effective().is_root() || is_trusted(&path, it)) =>
+                {
+                    Self {
+                        config: Some(path),
+                        plugins: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
+                        account,
+                    }
+                }
+                Some(_) => Self { config: local, ..Self::default() },
+                None => Self::default(),
             };
         }
         if local.is_none() && client.is_some_and(|it| it.address() != Client::local(instance).address()) {
-            return Self { config: None, plugins: Vec::new() };
+            return Self::default();
         }
         let of_service = |name: &str| Path::new(SYSTEM_DIRECTORY).join(name);
         let config = match instance {
@@ -45,13 +55,18 @@ impl Files {
             None if local.is_none() && of_service(CONFIG_DEFAULT).exists() => of_service(CONFIG_DEFAULT),
             None => CONFIG_DEFAULT.into(),
         };
-        Self { config: Some(config), plugins: Vec::new() }
+        Self { config: Some(config), ..Self::default() }
     }
 }
 
-/// `doctor` runs the commands in a config file, often as root, so another user must not be able to choose them.
-pub(super) fn is_trusted(file: &Path) -> bool {
-    let user = rustix::process::geteuid().as_raw();
-    let is_own = |path: &Path| path.symlink_metadata().is_ok_and(|it| it.uid() == 0 || it.uid() == user);
-    is_own(file) && file.parent().is_some_and(is_own)
+/// Returns the user that the daemon at a Unix socket runs as.
+async fn account_at(address: &Address) -> Option<Account> {
+    let Address::Unix(socket) = address else { return None };
+    let peer = UnixStream::connect(socket).await.ok()?.peer_cred().ok()?;
+    Some(Account::new(peer.uid(), peer.gid()))
+}
+
+/// Whether this process may act on a path that a daemon has named, without giving that daemon's user its own rights.
+pub(super) fn is_trusted(path: &Path, daemon: Account) -> bool {
+    daemon.uid.is_root() || daemon.uid == Uid::effective() || check_protected(path).is_ok()
 }

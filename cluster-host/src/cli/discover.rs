@@ -2,7 +2,7 @@
 
 mod show;
 
-use std::{io::Write, process::ExitCode};
+use std::{io::Write, path::Path, process::ExitCode};
 
 use anyhow::{Result, anyhow};
 use cluster_plugin::{DryRun, DryRunResult, Plugin, open_plugin};
@@ -43,7 +43,7 @@ pub(super) struct DiscoverArgs {
     config: Option<String>,
     #[command(flatten)]
     daemon: DaemonArgs,
-    /// Cluster name, for the gossip strategies
+    /// Cluster name, for strategies whose nodes announce themselves
     #[arg(long, value_name = "NAME", default_value = CLUSTER_DEFAULT)]
     cluster: String,
     /// How long to wait for a result
@@ -62,6 +62,8 @@ pub(super) struct DiscoverArgs {
 /// # Errors
 /// Fails if the strategy can't be loaded, its options can't be read, or writing to `out` fails.
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    args.daemon
+        .drop_root(args.config.as_deref().and_then(|config| config.strip_prefix('@')).map(Path::new))?;
     logging::init(LogFormat::default(), args.log_level.clone())?;
     let config = match &args.config {
         Some(text) => config::inline(text, &platform::variable).map_err(|reason| anyhow!(reason))?,

@@ -30,6 +30,7 @@ mod status;
 mod stdio;
 pub mod strategies;
 mod topologies;
+mod user;
 mod wait;
 
 use std::{

@@ -9,12 +9,14 @@ mod new;
 mod store;
 mod test;
 mod trial;
+mod versions;
 
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
 use cluster_plugin::{ContentHash, InspectedPlugin, PluginFile, PluginManifest, RejectedPlugin};
 use cluster_sdk::ExportKind;
+use serde::Serialize;
 
 pub(super) use self::{
     daemons::DaemonArgs,
@@ -105,10 +107,19 @@ pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     }
 }
 
+/// The output of `plugins list --json`.
+#[derive(Serialize)]
+struct Listing<P> {
+    #[serde(flatten)]
+    plugins: P,
+    versions: Vec<versions::Version>,
+}
+
 fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let registry = args.daemon.registry(args.config.as_deref())?;
+    let versions = versions::installed(registry.directories());
     if args.json {
-        print_json(out, &plugin_list(&registry, None))?;
+        print_json(out, &Listing { plugins: plugin_list(&registry, None), versions })?;
         return Ok(ExitCode::SUCCESS);
     }
     for builtin in registry.builtins() {
@@ -128,6 +139,13 @@ fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     }
     if let Some(problem) = registry.directory_error() {
         writeln!(out, "{problem}")?;
+    }
+
+    if !versions.is_empty() {
+        writeln!(out, "\ninstalled versions of third-party plugins, and the pins that select them:")?;
+    }
+    for versions::Version { plugin, version, sha256 } in &versions {
+        writeln!(out, "{plugin} {version}: sha256 = \"{sha256}\"")?;
     }
     Ok(ExitCode::SUCCESS)
 }

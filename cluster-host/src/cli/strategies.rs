@@ -70,6 +70,10 @@ struct OfferRow<'a> {
 /// # Errors
 /// Fails if the directory can't be read, the plugin can't be loaded, or writing to `out` fails.
 pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    // Only describing a strategy runs its plugin.
+    if args.name.is_some() {
+        args.daemon.drop_root(None)?;
+    }
     let registry = args.daemon.registry(None)?;
     match &args.name {
         None => list(&registry, args.json, out),

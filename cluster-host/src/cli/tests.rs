@@ -109,7 +109,7 @@ fn topologies_are_a_table_with_details_below() {
         gossip
           b@h: its strategy does not report it any more; it is removed in 8s unless it is reported again
           unmanaged connections: x@h
-          counters: datagrams_bad=4
+          counters: datagrams_bad=4 pages=2
     "#]]
         .assert_eq(&printed(|out| topologies::print(out, &topologies, now(), Colour::Never)));
 }

@@ -1,12 +1,14 @@
 //! Warnings about settings that are allowed, but probably not intended.
 
 use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+use cluster_plugin::CONNECTOR_DEFAULT;
+use cluster_sdk::ConfigError;
 
 use super::{
     Config, ConnectConfig, ConnectorConfig, Diagnostic, LoadedConfig, TopologyConfig,
     installation::warn_about_installation,
     node::{ROLE_HELP, role_like_tag},
-    secrets::{KEYGEN_HELP, warn_about_secrets},
+    secrets::warn_about_secrets,
     topology,
 };
 use crate::net::host_and_port;
@@ -43,14 +45,19 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     warn_about_hooks(&loaded.config, &mut warn);
     for (index, (name, topology)) in topologies.iter().enumerate() {
         let path = topology::path(name);
+        for warning in &topology.properties.warnings {
+            let ConfigError { path, message, help, .. } = warning.clone().within(&format!("{path}.config"));
+            warn(&path, message, &help.unwrap_or_default());
+        }
+        // A node that needs other members to become ready would deadlock with them.
         let min_members = loaded.config.ready.min_members;
         if min_members > 1
-            && let Some((cause, help)) = ready_only_source(topology)
+            && let Some(ConfigError { message: cause, help, .. }) = &topology.properties.lists_only_ready
         {
             let message = format!(
                 "`ready.min_members` is {min_members}, but {cause}, so all pods may wait for each other"
             );
-            warn(&path, message, help);
+            warn(&path, message, help.as_deref().unwrap_or_default());
         }
         if topology.has_seeds() && !topology.failure_detector {
             let message = "has no effect, because members that are learned from seeds are always watched";
@@ -76,7 +83,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
             topologies.iter().take(index).find(|(_, other)| shares_heartbeats(topology, other))
         {
             let message = format!(
-                "this topology and {other} have the same members, because they have the same port and secret"
+                "this topology and {other} have the same members, because they have the same strategy and options"
             );
             let help = "give each cluster its own `port`; for several services, use one topology, and set `service` in [node]";
             warn(&format!("{path}.config"), message, help);
@@ -156,25 +163,12 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
         && !node.attributes.contains_key(SERVICE_ATTRIBUTE);
     for (name, topology) in &loaded.config.topologies {
         let path = topology::path(name);
-        let is_gossip = topology.is_gossip();
-        if is_unnamed && is_gossip && topology.connect == ConnectConfig::None {
+        let is_peer_to_peer = topology.properties.is_peer_to_peer;
+        if is_unnamed && is_peer_to_peer && topology.connect == ConnectConfig::None {
             let message = format!(
-                "gossip does not send the name {name}, so each daemon serves this node under the name of its own topology"
+                "heartbeats do not carry the name {name}, so each daemon serves this node under the name of its own topology"
             );
             warn(&path, message, "set `service` in [node]");
-        }
-        let has_key =
-            ["secret", "cookie_file", "cookie_env"].iter().any(|key| topology.config.get(key).is_some());
-        if node.service.is_some()
-            && topology.strategy_name() == "authenticated_gossip"
-            && !has_key
-            && loaded.config.secret.is_empty()
-        {
-            warn(
-                &path,
-                "without `secret`, the key is the Erlang cookie of this user".to_owned(),
-                KEYGEN_HELP,
-            );
         }
         let has_default =
             topology.connect == ConnectConfig::default() && !loaded.is_written(&format!("{path}.connect"));
@@ -187,7 +181,7 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
             );
         }
         if let Some(address) = node.loopback_address()
-            && (topology.has_remote_seed() || (is_gossip && !topology.is_loopback_only()))
+            && (topology.has_remote_seed() || (is_peer_to_peer && !topology.is_loopback_only()))
         {
             let message =
                 format!("topology {name} announces {address} to other machines, which cannot reach it");
@@ -200,64 +194,31 @@ fn warn_about_service(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, 
 /// machine can relay the proof to another node.
 fn exposes_erlang_nodes(topology: &TopologyConfig) -> bool {
     let has_tls = |connector: &ConnectorConfig| connector.config.get("tls").is_some();
-    topology.strategy_name() == "gossip"
-        && topology.config.get("secret").is_none()
+    topology.properties.is_unauthenticated
         && topology
             .connect
             .connector()
-            .is_some_and(|connector| connector.name == "erlang" && !has_tls(connector))
+            .is_some_and(|connector| connector.name == CONNECTOR_DEFAULT && !has_tls(connector))
 }
 
 /// Returns whether any machine can send heartbeats that decide which nodes get connected.
 fn accepts_any_sender(topology: &TopologyConfig) -> bool {
-    topology.strategy_name() == "gossip"
+    topology.properties.is_unauthenticated
         && topology.connect != ConnectConfig::None
-        && topology.config.get("secret").is_none()
         && topology.allow.is_none()
 }
 
-/// Returns whether two topologies accept the same gossip heartbeats.
+/// Returns whether two topologies accept the same heartbeats.
 fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
-    let is_equal = |key| topology.config.get(key) == other.config.get(key);
-    topology.is_gossip()
+    topology.properties.is_peer_to_peer
         && topology.strategy == other.strategy
         && topology.allow == other.allow
         && !(topology.has_seeds() && other.has_seeds())
-        && ["port", "secret", "cookie_file", "cookie_env", "if_addr"].into_iter().all(is_equal)
+        && topology.config == other.config
 }
 
 fn needs_second_connector(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
     topology.connect != ConnectConfig::None
         && topology.connect == other.connect
         && !topology.shares_connector(other)
-}
-
-/// If a strategy may report only nodes that are ready, returns why, and how to change that. A node that needs other
-/// members to become ready would deadlock with them.
-fn ready_only_source(topology: &TopologyConfig) -> Option<(&'static str, &'static str)> {
-    let option = |key| topology.config.get(key).and_then(|value| value.as_str());
-    match topology.strategy_name() {
-        "kubernetes" => {
-            let help = match option("include") {
-                Some("all") => return None,
-                // In this mode, "all" is the default.
-                None if option("kubernetes_ip_lookup_mode") == Some("pods") => return None,
-                // Only the pod's readiness probe counts here, so changing the Service wouldn't help.
-                Some("serving") => "set `include = \"all\"` in `config`",
-                _ => {
-                    "set `include = \"all\"` in `config`, or set `publishNotReadyAddresses: true` in the headless Service"
-                }
-            };
-            Some(("this strategy reports only ready pods", help))
-        }
-        "dns" => Some((
-            "the name may be a headless Service, which has addresses only for ready pods",
-            "if it is one, set `publishNotReadyAddresses: true` in it",
-        )),
-        "kubernetes_dns" | "kubernetes_dns_srv" => Some((
-            "a headless Service has addresses only for ready pods",
-            "set `publishNotReadyAddresses: true` in the headless Service",
-        )),
-        _ => None,
-    }
 }

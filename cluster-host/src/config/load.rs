@@ -1,7 +1,13 @@
 //! Loads a configuration. The general settings, each topology and each hook are parsed separately.
 //! Parsing a part stops at its first error, but that doesn't hide the errors of the other parts.
 
-use std::{collections::BTreeMap, fs::File, io::Read as _, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::{self, Read},
+    path::Path,
+    sync::LazyLock,
+};
 
 use cluster_core::TopologyName;
 use cluster_plugin::PluginRegistry;
@@ -21,6 +27,9 @@ use super::{
 
 /// The maximum size of a config file.
 pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
+/// The variable that names a config file which root has opened as this process's standard input, before it switched to
+/// a user who may not be able to open it.
+pub(crate) const INHERITED_FILE: &str = "CLUSTER_HOST_INHERITED_FILE";
 
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
@@ -179,6 +188,7 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
         return vec![error.with_help(reason.help().map(str::to_owned)).about_plugin()];
     }
     loaded.config.apply_to(registry, Some(loaded.file()));
+    loaded.config.ask_for_properties(registry);
     loaded.plugin_warnings = validate::plugin_warnings(loaded, registry);
     loaded.unannounced = validate::unannounced(&loaded.config, registry);
     validate(loaded, registry)
@@ -319,13 +329,10 @@ impl ConfigParser {
         let is_watcher = node.is_none();
         let expansion = node.map(|node| short_form::expand(node, &self.hints)).unwrap_or_default();
         self.lacks_address = expansion.lacks_address;
-        let service = value.pointer("/node/service").cloned();
+        let has_service = value.pointer("/node/service").is_some();
         if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
             for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
-                expansion.select_interface(topology);
-                if let Some(service) = &service {
-                    short_form::complete_topology(topology, service);
-                } else if is_watcher && !topology.contains_key("strategy") {
+                if has_service || (is_watcher && !topology.contains_key("strategy")) {
                     topology.entry("connect").or_insert_with(|| "none".into());
                 }
             }
@@ -418,7 +425,14 @@ fn take(value: &mut Value, key: &str, has_type: fn(&Value) -> bool) -> Option<Va
 
 /// Returns a file's text, or why it can't be used.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
-    let file = File::open(path).map_err(|error| format!("cannot open the file: {error}"))?;
+    static INHERITED: LazyLock<Result<String, String>> = LazyLock::new(|| read_text(io::stdin()));
+    if std::env::var_os(INHERITED_FILE).is_some_and(|inherited| inherited == path) {
+        return INHERITED.clone();
+    }
+    read_text(File::open(path).map_err(|error| format!("cannot open the file: {error}"))?)
+}
+
+fn read_text(file: impl Read) -> Result<String, String> {
     let mut bytes = Vec::new();
     file.take(CONFIG_BYTES_MAX + 1)
         .read_to_end(&mut bytes)

@@ -75,7 +75,7 @@ pub use self::{
 pub(crate) use self::{
     failure_detector::advertised_address,
     inline::inline,
-    load::{check_json, load_plugin_settings, pin_and_validate, read, unset_variables},
+    load::{INHERITED_FILE, check_json, load_plugin_settings, pin_and_validate, read, unset_variables},
     node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
     settings::SYSTEM_DIRECTORY,
     state::state_home,

@@ -117,7 +117,7 @@ pub struct ConnectRetry {
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Prune {
     policy: PrunePolicy,
-    is_leaving: Option<bool>,
+    pub(super) is_leaving: Option<bool>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -129,7 +129,8 @@ struct PruneTable {
     /// Longer wait for when the source returns no nodes at all, which is usually a fault.
     hold: ConfigDuration,
     /// Mark a node `leaving` as soon as a non-empty result omits it. Set this if the source drops nodes
-    /// before they stop, as Nomad does, but not for Consul. Default: `true` only for `kubernetes`.
+    /// before they stop, as Nomad does, but not for Consul. Default: up to the strategy; among ours, `true` only
+    /// for `kubernetes`.
     leaving: Option<bool>,
 }
 
@@ -207,12 +208,6 @@ impl Prune {
     #[must_use]
     pub const fn policy(self) -> PrunePolicy {
         self.policy
-    }
-
-    /// Whether a node counts as `leaving` once the strategy stops listing it.
-    pub(crate) fn is_leaving(self, strategy: &str) -> bool {
-        // kube-proxy stops using a pod as soon as its Service does.
-        self.is_leaving.unwrap_or(strategy == "kubernetes" && !self.policy.never)
     }
 }
 

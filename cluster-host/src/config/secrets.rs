@@ -17,7 +17,7 @@ const SECRET_BYTES_MIN: usize = 16;
 const PUBLISHED: &str = "a long random string";
 /// Strategy options that hold a credential issued by another system.
 const CREDENTIAL_KEYS: [&str; 3] = ["password", "bearer", "token"];
-pub(super) const KEYGEN_HELP: &str =
+const KEYGEN_HELP: &str =
     "create a file with 'cluster-host keygen FILE', and write secret = { file = \"FILE\" }";
 const OTHERS_READ: u32 = 0o004;
 
@@ -60,10 +60,7 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&st
         }
     }
     for (name, topology) in &loaded.config.topologies {
-        if !loaded.config.secret.is_empty()
-            && topology.strategy_name() == "gossip"
-            && topology.config.get("secret").is_none()
-        {
+        if !loaded.config.secret.is_empty() && topology.properties.is_unauthenticated {
             let message = "the cluster secret does not protect this strategy".to_owned();
             warn(&key_path(&topology::path(name), "strategy"), message, "use `authenticated_gossip`");
         }
@@ -86,15 +83,8 @@ fn cookies(loaded: &LoadedConfig) -> Vec<(String, Secret)> {
         cookies.push(("failure_detector.secret".to_owned(), default_cookie()));
     }
     for (name, topology) in &loaded.config.topologies {
-        if topology.strategy_name() == "authenticated_gossip" && topology.config.get("secret").is_none() {
-            let option = |key| topology.config.get(key)?.as_str();
-            let named =
-                option("cookie_env").map(Secret::env).or_else(|| option("cookie_file").map(Secret::file));
-            cookies.push((
-                format!("{}.config.secret", topology::path(name)),
-                named.unwrap_or_else(default_cookie),
-            ));
-        }
+        let path = format!("{}.config.secret", topology::path(name));
+        cookies.extend(topology.cookie().map(|cookie| (path, cookie)));
     }
     cookies
 }

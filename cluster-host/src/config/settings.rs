@@ -20,7 +20,7 @@ use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
     TopologyConfig, node,
 };
-use crate::net::{AccessConfig, ListenAddress, TlsConfig};
+use crate::net::{AccessConfig, ListenAddress, TlsConfig, host_and_port};
 
 /// The directory that holds the systemd services' config files and secret.
 pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
@@ -123,6 +123,12 @@ impl Config {
             local.name = Some(node.name.clone());
             local.addresses.clone_from(&node.addresses);
             local.attributes.clone_from(&node.attributes);
+            if node.interface.is_some() {
+                // The selected address has become the node's address, or else the host in its name.
+                let host =
+                    node.addresses.first().map_or(node.name.host(), |address| host_and_port(address).0);
+                local.interface = host.parse().ok();
+            }
         }
         let advertised =
             self.advertised().map(|address| (ADVERTISE_ATTRIBUTE.to_owned(), address.to_string()));
@@ -139,6 +145,17 @@ impl Config {
         if !self.secret.is_empty() {
             let paths = self.secret.iter().filter_map(|it| it.path().or(file));
             registry.protect_secret(paths.map(Path::to_owned).collect());
+        }
+    }
+
+    /// Asks each topology's strategy how its source behaves.
+    pub(super) fn ask_for_properties(&mut self, registry: &PluginRegistry) {
+        let local = self.local_node(0);
+        for topology in self.topologies.values_mut() {
+            if let Some(plugin) = topology.open_strategy(registry) {
+                topology.properties =
+                    plugin.properties(topology.strategy_name(), &topology.config.to_value(), &local);
+            }
         }
     }
 

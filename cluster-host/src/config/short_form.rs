@@ -1,7 +1,7 @@
 //! Derives the name, address and check in `[node]` from `service` and `port`, so that one file works on every machine,
 //! and a topology from the top-level `seeds`. Values of the wrong type are left for the parser to report.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::IpAddr;
 
 use cluster_core::SERVICE_ATTRIBUTE;
 use cluster_sdk::config::{ConfigError, key_path};
@@ -26,8 +26,6 @@ pub(super) struct Expansion {
     pub(super) lacks_address: bool,
     /// The node's address, if it was derived from a network interface.
     pub(super) derived: Option<DerivedAddress>,
-    /// The IPv4 address that `interface` selected.
-    selected: Option<Ipv4Addr>,
 }
 
 /// Adds the derived keys to the `[node]` table.
@@ -39,9 +37,6 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
 
     let mut expansion = Expansion::default();
     let host = expansion.host(node, hints);
-    if node.contains_key("interface") {
-        expansion.selected = host.parse().ok();
-    }
     if let Some(service) = node.get("service").cloned() {
         let basename = service.as_str().filter(|it| is_service_name(it)).unwrap_or("unknown");
         node.entry("name").or_insert_with(|| format!("{basename}@{host}").into());
@@ -84,30 +79,7 @@ pub(super) fn expand_seeds(config: &mut Value) -> Result<bool, ConfigError> {
     }
 }
 
-/// Adds the defaults that follow from `service` to a topology.
-pub(super) fn complete_topology(topology: &mut Map<String, Value>, service: &Value) {
-    topology.entry("connect").or_insert_with(|| "none".into());
-
-    // The other pods must get the same kind of name as this one.
-    if topology.get("strategy").and_then(Value::as_str) == Some("kubernetes")
-        && let Some(Value::Object(options)) = topology.get_mut("config")
-    {
-        options.entry("kubernetes_node_basename").or_insert_with(|| service.clone());
-    }
-}
-
 impl Expansion {
-    /// Makes gossip send its multicasts on the selected interface.
-    pub(super) fn select_interface(&self, topology: &mut Map<String, Value>) {
-        if matches!(topology.get("strategy").and_then(Value::as_str), Some("gossip" | "authenticated_gossip"))
-            && let Some(address) = self.selected
-            && let Value::Object(options) = topology.entry("config").or_insert_with(|| json!({}))
-            && !["if_addr", "broadcast_only"].iter().any(|key| options.contains_key(*key))
-        {
-            options.entry("multicast_if").or_insert_with(|| json!(address));
-        }
-    }
-
     /// Returns the node's host: the one in `addresses`, an IP address in `name`, or this machine's address.
     fn host(&mut self, node: &Map<String, Value>, hints: &AddressHints) -> String {
         let text = |key| node.get(key).and_then(Value::as_str);

@@ -26,7 +26,17 @@ fn check(text: &str, expected: &Expect) {
 
 #[track_caller]
 fn check_warnings(text: &str, expected: &Expect) {
-    expected.assert_eq(&lines(&warnings(&parse(text).unwrap())));
+    expected.assert_eq(&lines(&warnings_of(text)));
+}
+
+/// Returns the warnings of a configuration, including those that follow from its strategies' properties.
+fn warnings_of(text: &str) -> Vec<Diagnostic> {
+    let plugins =
+        [strategy_dns::plugin(), strategy_epmd::plugin(), strategy_gossip::plugin(), strategy_k8s::plugin()];
+    let registry = plugins.into_iter().try_fold(PluginRegistry::new(), PluginRegistry::with_builtin).unwrap();
+    let mut loaded = parse(text).unwrap();
+    loaded.config.ask_for_properties(&registry);
+    warnings(&loaded)
 }
 
 #[test]
@@ -68,9 +78,9 @@ fn reads_all_options_and_their_defaults() {
     expect![[r#"
         shop ApiConfig { listen: Some(Tcp(127.0.0.1:4444)), probe_listen: None, token_file: None, tls: None, allow_writes: false, allow_plaintext: false }
         Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None, roles: {} })
-        a.b: TopologyConfig { strategy: Some("dns"), config: {}, connect: None, failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
-        c: TopologyConfig { strategy: Some("epmd"), config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false }
-        full: TopologyConfig { strategy: Some("gossip"), config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, has_cluster_secret: false }
+        a.b: TopologyConfig { strategy: Some("dns"), config: {}, connect: None, failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
+        c: TopologyConfig { strategy: Some("epmd"), config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, has_cluster_secret: false, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
+        full: TopologyConfig { strategy: Some("gossip"), config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, has_cluster_secret: false, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -348,19 +358,6 @@ fn a_relative_path_starts_at_the_directory_of_the_file() {
 }
 
 #[test]
-fn the_service_is_the_default_basename_of_pods() {
-    for (options, expected) in [("", "web"), (", kubernetes_node_basename = 'api'", "api")] {
-        let text = format!(
-            "node = {{ service = 'web', addresses = ['10.0.0.5:80'] }}\n\
-             topologies.pods = {{ strategy = 'kubernetes', config = {{ kubernetes_service_name = 'nodes'{options} }} }}"
-        );
-        let config = Config::parse(Path::new("host.toml"), &text, &|_| None).unwrap().config;
-        let topology = config.topologies.values().next().unwrap();
-        assert_eq!(topology.config.get("kubernetes_node_basename").unwrap(), expected);
-    }
-}
-
-#[test]
 fn reports_errors_in_the_plugins_section() {
     check(
         "[plugins.desks]\nsha256 = 'abc'\n",
@@ -472,7 +469,13 @@ fn reads_the_conditions_of_readiness() {
 #[test]
 fn warns_if_all_nodes_may_wait_for_each_other() {
     let topology = |strategy: &str, config: &str| {
-        format!("[topologies.t]\nstrategy = \"{strategy}\"\nconfig = {{ {config} }}\n")
+        let required = match strategy {
+            "dns" => "query = 'nodes', node_basename = 'app'",
+            "kubernetes_dns" => "service = 'nodes', application_name = 'app'",
+            "kubernetes_dns_srv" => "service = 'nodes', application_name = 'app', namespace = 'shop'",
+            _ => "",
+        };
+        format!("[topologies.t]\nstrategy = \"{strategy}\"\nconfig = {{ {required}{config} }}\n")
     };
     let three = "ready.min_members = 3\n";
     check_warnings(
@@ -493,7 +496,7 @@ fn warns_if_all_nodes_may_wait_for_each_other() {
             host.toml:2: warning: topologies.t: `ready.min_members` is 3, but a headless Service has addresses only for ready pods, so all pods may wait for each other; set `publishNotReadyAddresses: true` in the headless Service
         "#]],
     );
-    let warns = |text: &str| !warnings(&parse(text).unwrap()).is_empty();
+    let warns = |text: &str| !warnings_of(text).is_empty();
     for (head, strategy, config, expected) in [
         (three, "kubernetes", "include = \"serving\"", true),
         (three, "kubernetes", "include = \"ready\", kubernetes_ip_lookup_mode = \"pods\"", true),

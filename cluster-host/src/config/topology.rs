@@ -3,8 +3,8 @@
 use std::num::NonZeroUsize;
 
 use cluster_core::{Allow, Reason, TopologyName};
-use cluster_plugin::PluginRegistry;
-use cluster_sdk::{ConfigError, ExportKind, config::key_path};
+use cluster_plugin::{PluginHandle, PluginRegistry, open_plugin};
+use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -61,6 +61,9 @@ pub struct TopologyConfig {
     /// Whether `config` contains the secret of the cluster, which only a shipped plugin may receive.
     #[serde(skip)]
     has_cluster_secret: bool,
+    /// What the strategy says about its source. Until its plugin is asked, these are the defaults.
+    #[serde(skip)]
+    pub(crate) properties: StrategyProperties,
 }
 
 /// `seeds`: where a topology gets the addresses of the daemons that it joins through.
@@ -98,8 +101,15 @@ impl TopologyConfig {
         self.strategy.as_deref().unwrap_or("seeds")
     }
 
-    pub(crate) fn is_gossip(&self) -> bool {
-        matches!(self.strategy_name(), "gossip" | "authenticated_gossip")
+    /// Whether a node counts as `leaving` once the strategy stops listing it.
+    pub(crate) fn missing_is_leaving(&self) -> bool {
+        self.prune.is_leaving.unwrap_or(self.properties.missing_is_leaving && !self.prune.policy().never)
+    }
+
+    /// Returns the Erlang cookie that serves as the strategy's secret, if one does.
+    pub(super) fn cookie(&self) -> Option<Secret> {
+        let file = self.properties.cookie_file.as_ref().map(Secret::file);
+        file.or_else(|| self.properties.cookie_env.as_ref().map(Secret::env))
     }
 
     /// Whether the members are learned from seeds.
@@ -130,10 +140,9 @@ impl TopologyConfig {
         Allow::try_new(self.allow.as_deref()).unwrap_or_default()
     }
 
-    /// Whether gossip stays on this machine.
+    /// Whether the topology stays on this machine.
     pub(crate) fn is_loopback_only(&self) -> bool {
-        self.config.get("multicast_if").and_then(Value::as_str).is_some_and(is_loopback_host)
-            && !self.has_remote_seed()
+        self.properties.is_loopback_only && !self.has_remote_seed()
     }
 
     /// Whether the list of seeds has any address other than loopback.
@@ -197,6 +206,13 @@ impl TopologyConfig {
             Ok(source) if self.has_cluster_secret => registry.check_shipped(source),
             _ => Ok(()),
         }
+    }
+
+    /// Opens the strategy's plugin. If that fails, [`validate`](super::validate) says why.
+    pub(super) fn open_strategy(&self, registry: &PluginRegistry) -> Option<PluginHandle> {
+        let source = registry.find(ExportKind::Strategy, self.strategy.as_deref()?).ok()?;
+        self.check_recipient(registry).ok()?;
+        open_plugin(registry, source, &self.opts.isolation, &self.config.to_value()).ok()
     }
 
     /// Returns whether two topologies share a connector, which takes the same `connect` and connection options.

@@ -2,13 +2,14 @@
 
 use cluster_core::{Reason, TopologyName};
 use cluster_plugin::{
-    LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, connectors::stdio, open_plugin,
+    CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, connectors::stdio,
+    open_plugin,
 };
-use cluster_sdk::{ConfigError, ExportKind, LocalNode, config::key_path, host::PluginError};
+use cluster_sdk::{ConfigError, ExportKind, LocalNode, Secret, config::key_path, host::PluginError};
 
 use super::{
     Config, ConnectorConfig, Diagnostic, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig,
-    secrets, topology,
+    failure_detector::default_cookie, secrets, topology,
 };
 
 /// Loads the plugins that a configuration needs, and returns the errors they find in their options.
@@ -57,7 +58,7 @@ pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnos
 fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
     loaded.config.failure_detector.as_ref()?.disconnect_after?;
     let topologies = || loaded.config.topologies.values();
-    let (message, help) = if topologies().any(|topology| topology.connect.name() == "erlang") {
+    let (message, help) = if topologies().any(|topology| topology.connect.name() == CONNECTOR_DEFAULT) {
         (
             "the connector \"erlang\" does not support it",
             "use the package for Elixir and Erlang, or remove this option",
@@ -89,15 +90,10 @@ pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<Top
 /// Whether a topology's strategy only lists nodes, and doesn't announce the local one. A plugin that can't be asked
 /// has an error of its own.
 fn only_lists(topology: &TopologyConfig, registry: &PluginRegistry) -> bool {
-    let announces = || {
-        let name = topology.strategy.as_deref()?;
-        let source = registry.find(ExportKind::Strategy, name).ok()?;
-        topology.check_recipient(registry).ok()?;
-        let plugin =
-            open_plugin(registry, source, &topology.opts.isolation, &topology.config.to_value()).ok()?;
-        Some(plugin.describe().ok()?.iter().any(|export| export.name == name && export.announces_local_node))
+    let Some(Ok(exports)) = topology.open_strategy(registry).map(|plugin| plugin.describe()) else {
+        return false;
     };
-    announces() == Some(false)
+    !exports.iter().any(|export| export.name == topology.strategy_name() && export.announces_local_node)
 }
 
 /// Warns wherever a topology doesn't get the plugin that its operator may expect.
@@ -237,16 +233,20 @@ impl Validator<'_> {
     }
 }
 
-/// Returns the Erlang cookie option on which a strategy and its connector disagree. This matters because
-/// `authenticated_gossip` uses the cookie if it has no secret.
+/// If a strategy uses another Erlang cookie than the `erlang` connector, returns the option that names one of them.
 fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> Option<&'static str> {
-    let uses_cookie =
-        topology.strategy_name() == "authenticated_gossip" && topology.config.get("secret").is_none();
-    let differs = |option: &&str| topology.config.get(option) != connector.config.get(option);
-    if !uses_cookie || connector.name != "erlang" {
+    let of_strategy = topology.cookie()?;
+    let option = |key| connector.config.get(key)?.as_str();
+    let named = option("cookie_file").map(Secret::file).or_else(|| option("cookie_env").map(Secret::env));
+    let of_connector = named.unwrap_or_else(default_cookie);
+    if connector.name != CONNECTOR_DEFAULT || of_strategy == of_connector {
         return None;
     }
-    ["cookie_file", "cookie_env"].into_iter().find(differs)
+    Some(if of_strategy.path().is_some() && of_connector.path().is_some() {
+        "cookie_file"
+    } else {
+        "cookie_env"
+    })
 }
 
 /// Returns why a plugin cannot be loaded, and how to fix it.

@@ -43,6 +43,7 @@ impl Controller {
         if let Some(node) = &desired.config.node {
             self.apply_checks(node);
             let node = desired.config.local_node(0);
+            self.ctx.local_node.set_interface(node.interface);
             self.ctx.local_node.set_attributes(&node.addresses, &node.attributes);
         }
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.config.failure_detector) {
@@ -163,11 +164,7 @@ impl Controller {
         // A later reload can bring a topology back while its removal is still pending.
         let was_removed = self.active.removals.remove(name).is_some();
         self.membership.change_topology(desired.spec(name, connector), now);
-        self.membership.set_missing_is_leaving(
-            name,
-            desired.config.prune.is_leaving(desired.config.strategy_name()),
-            now,
-        );
+        self.membership.set_missing_is_leaving(name, desired.config.missing_is_leaving(), now);
         if change == TopologyChange::Source || was_removed {
             self.membership.replace_source(name, now);
         }

@@ -82,10 +82,12 @@ impl Controller {
                 }
             }
             Command::Compare(desired, answer) => {
+                let desired = desired.keeping(&self.active.topologies);
                 let possible = self.active.can_become(&desired.config);
                 let _gone = answer.send(possible.map(|()| self.active.diff(&desired)));
             }
             Command::Apply(desired, answer) => {
+                let desired = desired.keeping(&self.active.topologies);
                 let possible = self.active.can_become(&desired.config);
                 let diff = possible.map(|()| {
                     let diff = self.apply(&desired);

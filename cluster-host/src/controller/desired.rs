@@ -1,7 +1,7 @@
 //! The desired state: a configuration whose plugins have been found and checked. Building it starts nothing
 //! and changes nothing.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use cluster_client::Isolation;
 use cluster_core::{
@@ -81,7 +81,7 @@ pub enum StartError {
 }
 
 /// A configuration with the plugins that it needs.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct DesiredState {
     pub(crate) config: Config,
     pub(crate) topologies: BTreeMap<TopologyName, DesiredTopology>,
@@ -89,7 +89,7 @@ pub(crate) struct DesiredState {
 }
 
 /// A topology with its strategy. `connector` is an index into [`DesiredState::connectors`].
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct DesiredTopology {
     pub(crate) config: TopologyConfig,
     /// `None` if the topology has only seeds.
@@ -99,6 +99,8 @@ pub(crate) struct DesiredTopology {
     /// Whether the nodes announce themselves, through the strategy or through seeds.
     pub(crate) has_heartbeats: bool,
     pub(crate) uses_failure_detector: bool,
+    /// See [`LocalNode::interface`]. A strategy reads it only when it starts.
+    pub(super) interface: Option<IpAddr>,
 }
 
 /// A connector, shared by all topologies with the same `connect`.
@@ -140,13 +142,13 @@ struct PluginRef<'a> {
 
 impl DesiredState {
     /// Finds and checks a configuration's plugins.
-    pub(crate) fn new(config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
+    pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
         config.apply_to(registry, None);
         let resolver = Resolver { registry, local: config.local_node(0) };
         let mut desired =
             Self { config: Config::default(), topologies: BTreeMap::new(), connectors: Vec::new() };
 
-        for (name, topology) in &config.topologies {
+        for (name, topology) in &mut config.topologies {
             topology
                 .check_recipient(registry)
                 .map_err(|reason| StartError::NotShipped(name.clone(), reason))?;
@@ -165,6 +167,11 @@ impl DesiredState {
                 return Err(StartError::Options { topology: name.clone(), errors: vec![error] });
             }
 
+            if let Some(ResolvedPlugin { plugin, .. }) = &plugin {
+                topology.properties =
+                    plugin.properties(strategy.name, &strategy.config.to_value(), &resolver.local);
+            }
+
             let connector = desired.connector(&resolver, name, topology)?;
             let uses_failure_detector = topology.is_watched() && config.failure_detector.is_some();
             let connector_isolation =
@@ -176,12 +183,32 @@ impl DesiredState {
                 connector_isolation,
                 has_heartbeats: announces == Some(true) || topology.has_seeds(),
                 uses_failure_detector,
+                interface: resolver.local.interface,
             };
             desired.topologies.insert(name.clone(), part);
         }
 
         desired.config = config;
         Ok(desired)
+    }
+
+    /// Returns this state with the running strategy, and its old options, wherever a pin has arrived before its plugin.
+    /// Stopping it would take this node out of its cluster.
+    pub(super) fn keeping(&self, running: &BTreeMap<TopologyName, DesiredTopology>) -> Self {
+        let mut kept = self.clone();
+        for (name, topology) in &mut kept.topologies {
+            if let Some(old) = running.get(name)
+                && topology.code_id() == Some(CodeId::Missing)
+                && old.code_id() != Some(CodeId::Missing)
+            {
+                let DesiredTopology { connector, connector_isolation, .. } = *topology;
+                let connect = topology.config.connect.clone();
+                *topology = DesiredTopology { connector, connector_isolation, ..old.clone() };
+                topology.config.connect = connect;
+                kept.config.topologies.insert(name.clone(), topology.config.clone());
+            }
+        }
+        kept
     }
 
     /// Whether any connector [attaches](DesiredConnector::attaches) to the local node.
@@ -302,7 +329,7 @@ impl DesiredTopology {
         let config = &self.config;
         DiscoveryOptions {
             has_seeds: config.has_seeds(),
-            learns: config.has_seeds() || (config.is_gossip() && config.failure_detector),
+            learns: config.has_seeds() || (config.properties.is_peer_to_peer && config.failure_detector),
             is_loopback_only: config.is_loopback_only(),
             allow: config.allow(),
         }
@@ -377,6 +404,11 @@ impl DesiredConnector {
             id,
             name: self.name.as_str().into(),
             uses_addresses: self.offer.as_ref().is_some_and(|offer| offer.uses_addresses),
+            uses_attributes: self
+                .offer
+                .as_ref()
+                .map(|offer| offer.uses_attributes.clone())
+                .unwrap_or_default(),
             connections_persist: self.offer.as_ref().is_some_and(|offer| offer.connections_persist),
             disconnects_dead_nodes: self.offer.as_ref().is_some_and(|offer| offer.disconnects_dead_nodes),
             dials_max: opts.dials_max.get(),

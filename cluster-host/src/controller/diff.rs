@@ -8,7 +8,6 @@ use std::{
 };
 
 use cluster_core::{NodeName, Snapshot, TopologyName, membership::ConnectorId};
-use cluster_plugin::CodeId;
 
 use super::desired::{DesiredConnector, DesiredState, DesiredTopology};
 use crate::{
@@ -37,8 +36,8 @@ pub struct ConfigDiff {
     pub added: Vec<TopologyName>,
     /// Topologies whose source has changed: the strategy, its config, `seeds = true` or `allow`.
     pub changed: Vec<TopologyName>,
-    /// Topologies whose strategy restarts with the same config, because its plugin file or its isolation
-    /// changed.
+    /// Topologies whose strategy restarts with the same config, because its plugin file, its isolation or the
+    /// node's interface changed.
     pub restarted: Vec<TopologyName>,
     /// Topologies whose options, list of seeds or connector changed. Their strategy keeps running.
     pub adjusted: Vec<TopologyName>,
@@ -109,8 +108,7 @@ fn node_name(config: &Config) -> Option<&NodeName> {
 #[derive(Debug, Default)]
 pub(super) struct ActiveState {
     config: Config,
-    /// Each topology's source, and the code that its strategy runs.
-    sources: BTreeMap<TopologyName, (String, Option<CodeId>)>,
+    pub(super) topologies: BTreeMap<TopologyName, DesiredTopology>,
     pub(super) connectors: BTreeMap<ConnectorId, DesiredConnector>,
     /// How many connector IDs have been handed out. They are never reused.
     connectors_count: u32,
@@ -210,16 +208,15 @@ impl ActiveState {
 
     /// Returns how a topology differs from the active one.
     pub(super) fn diff_topology(&self, name: &TopologyName, desired: &DesiredTopology) -> TopologyChange {
-        let (Some(old), Some((source, code_id))) = (self.config.topologies.get(name), self.sources.get(name))
-        else {
-            return TopologyChange::Added;
-        };
-        let new = &desired.config;
-        if *source != desired.fingerprint() {
+        let Some(old) = self.topologies.get(name) else { return TopologyChange::Added };
+        if old.fingerprint() != desired.fingerprint() {
             TopologyChange::Source
-        } else if *code_id != desired.code_id() || old.opts.isolation != new.opts.isolation {
+        } else if old.code_id() != desired.code_id()
+            || old.config.opts.isolation != desired.config.opts.isolation
+            || old.interface != desired.interface
+        {
             TopologyChange::Restarted
-        } else if old != new {
+        } else if old.config != desired.config {
             TopologyChange::Adjusted
         } else {
             TopologyChange::None
@@ -228,11 +225,7 @@ impl ActiveState {
 
     /// Records that a configuration has been applied, along with the IDs of its connectors.
     pub(super) fn set(&mut self, desired: &DesiredState, connectors: Vec<ConnectorId>) {
-        self.sources = desired
-            .topologies
-            .iter()
-            .map(|(name, topology)| (name.clone(), (topology.fingerprint(), topology.code_id())))
-            .collect();
+        self.topologies.clone_from(&desired.topologies);
         self.config = desired.config.clone();
         self.wanted = connectors.into_iter().collect();
     }

@@ -351,6 +351,11 @@ impl LocalNodeTracker {
         }
     }
 
+    /// Sets [`LocalNode::interface`].
+    pub(super) fn set_interface(&mut self, address: Option<std::net::IpAddr>) {
+        self.local.interface = address;
+    }
+
     /// Sets [`LocalNode::detector_port`].
     pub(super) fn set_detector_port(&mut self, port: Option<u16>) {
         self.local.detector_port = port;

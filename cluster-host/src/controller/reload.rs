@@ -31,7 +31,7 @@ use super::{
     dry_run::dry_run,
 };
 use crate::{
-    config::{self, Diagnostic},
+    config::{self, Config, Diagnostic},
     net::FileId,
     platform,
     status::Counters,
@@ -62,6 +62,8 @@ pub(crate) struct ConfigReloader {
 struct LastSeen {
     /// The active configuration's plugins.
     registry: Arc<PluginRegistry>,
+    /// The active configuration, with what its strategies have said about themselves.
+    config: Config,
     /// The state of the files at the last reload, even if it was refused.
     read: Fingerprint,
 }
@@ -130,18 +132,24 @@ struct ValidatedConfig {
 impl ConfigReloader {
     pub(crate) fn new(
         config: &Path,
-        node: Option<NodeName>,
+        active: &Config,
         registry: Arc<PluginRegistry>,
         meters: Arc<Counters>,
     ) -> Self {
         let read = Fingerprint::new(config, &registry);
-        let seen = Mutex::new(LastSeen { registry, read });
+        let seen = Mutex::new(LastSeen { registry, config: active.clone(), read });
+        let node = active.node.as_ref().map(|node| node.name.clone());
         Self { config: config.to_owned(), node, meters, seen, refused: watch::Sender::new(false) }
     }
 
     /// Returns the active configuration's plugins.
     pub(crate) async fn registry(&self) -> Arc<PluginRegistry> {
         Arc::clone(&self.seen.lock().await.registry)
+    }
+
+    /// Returns the active configuration.
+    pub(crate) async fn active(&self) -> Config {
+        self.seen.lock().await.config.clone()
     }
 
     /// Reloads whenever the config file or a plugin changes. Only returns if watching fails.
@@ -187,7 +195,9 @@ impl ConfigReloader {
             let (registry, checked) = self.check(&seen.registry).await?;
             self.meters.plugins(&registry);
             let ValidatedConfig { desired, warnings } = checked?;
+            let config = desired.config.clone();
             let changes = send_command(commands, |answer| Command::Apply(desired, answer)).await?;
+            seen.config = config;
             let plugin_files = file_changes(&seen.registry, &registry);
             seen.registry = Arc::new(registry);
             Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })

@@ -27,7 +27,7 @@ use crate::{
         ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
         STOP_MAX, StartError, Stop, incarnation_at,
     },
-    net::Listener,
+    net::{ListenAddress, Listener},
     platform,
     state::{EventWriter, RestoredState, StateLimits, StoreKey},
     status::{Counters, HostStatus, ReadinessCheck},
@@ -139,6 +139,11 @@ impl HostBuilder {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
         let (now, mut random) = (clock::now(), fastrand::Rng::new());
         let counters = Arc::new(Counters::new(now.wall, &config.cluster));
+        for listener in &api {
+            if let ListenAddress::Unix(path) = listener.address() {
+                registry.protect_socket(path);
+            }
+        }
         let servers = Servers::bind(&config, api, probes)?;
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
@@ -173,9 +178,13 @@ impl HostBuilder {
         let events = saved.into_event_writer(random.fork())?;
         let (commands, requests) = mpsc::channel(COMMANDS_MAX);
         let registry = Arc::new(registry);
-        let node = desired.config.node.as_ref().map(|node| node.name.clone());
         let reloader = file.map(|file| {
-            Arc::new(ConfigReloader::new(&file, node, Arc::clone(&registry), Arc::clone(&counters)))
+            Arc::new(ConfigReloader::new(
+                &file,
+                &desired.config,
+                Arc::clone(&registry),
+                Arc::clone(&counters),
+            ))
         });
         let handle = HostHandle {
             log: events.log().clone(),

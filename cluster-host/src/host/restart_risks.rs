@@ -6,11 +6,12 @@ use std::path::Path;
 
 use cluster_client::SecretHolder;
 use cluster_core::{Readiness, Snapshot};
+use cluster_plugin::LookupErrorCause;
 use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
 
 use crate::{
-    config::{self, Config, ConfigErrors, address::DerivedAddress},
+    config::{self, Config, ConfigErrors, TopologyConfig, address::DerivedAddress},
     controller::ConfigReloader,
     platform,
     state::StateHealth,
@@ -65,8 +66,23 @@ pub(super) async fn of_files(reloader: &ConfigReloader) -> Findings {
 
 async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     let file = reloader.config.clone();
-    let read = spawn_blocking(move || read_files(&file)).await;
-    let (config, findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
+    let active = reloader.active().await;
+    let read = spawn_blocking(move || read_files(&file, &active)).await;
+    let (config, mut findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
+
+    // An earlier version of such a plugin may still be running, which hides the problem.
+    let registry = reloader.registry().await;
+    let mut errors = config
+        .topologies
+        .values()
+        .flat_map(TopologyConfig::components)
+        .filter_map(|(kind, name)| registry.find(kind, name).err());
+    if let Some(error) = errors.find(|error| error.cause == LookupErrorCause::NotInstalled) {
+        findings
+            .risks
+            .push(risk(format!("{}, so the daemon would start without it", error.message), &error.help));
+    }
+    drop(errors);
 
     if let (Some(next), Some(node)) = (config.node, &reloader.node)
         && next.name != *node
@@ -82,11 +98,15 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     Ok(findings)
 }
 
-fn read_files(file: &Path) -> Result<(Config, Findings), Check> {
+fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check> {
     let fails =
         |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
     let loaded = Config::load(file, &platform::variable);
-    let loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
+    let mut loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
+    // Some warnings depend on what the strategies say about themselves, and asking them again would be expensive.
+    for (name, topology) in &mut loaded.config.topologies {
+        topology.properties = active.topologies.get(name).map(|it| it.properties.clone()).unwrap_or_default();
+    }
     let warnings = config::warnings(&loaded)
         .into_iter()
         .map(|warning| Check::warn("config", warning.to_string(), WARNING_HELP))

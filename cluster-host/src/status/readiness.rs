@@ -10,7 +10,7 @@ use cluster_core::{Health, Member, MemberState, NodeName, Readiness, Reason, Sna
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::config::{Config, ReadyConfig};
+use crate::config::{Config, ReadyConfig, TopologyConfig};
 
 /// How many topologies the reasons name at most.
 const NAMED_MAX: usize = 5;
@@ -91,7 +91,7 @@ impl ReadinessCheck {
         state.has_node = has_node;
         state.expects_listing = has_node
             && !config.topologies.is_empty()
-            && config.topologies.values().all(|it| it.prune.is_leaving(it.strategy_name()));
+            && config.topologies.values().all(TopologyConfig::missing_is_leaving);
     }
 
     /// Checks whether the host is ready.

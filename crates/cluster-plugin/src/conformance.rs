@@ -109,8 +109,14 @@ fn load(
     }
 
     let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|reason| failure(&reason.at(path)))?;
-    let launcher =
-        Launcher::new(program, Source::File(&inspected), ProcessConfig::default(), config, Vec::new());
+    let launcher = Launcher::new(
+        program,
+        Source::File(&inspected),
+        ProcessConfig::default(),
+        config,
+        Vec::new(),
+        Vec::new(),
+    );
     // Any other problem with the description is left for the next check to explain.
     if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
         return Err(failure(&error));

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use cluster_sdk::{
-    ConfigError, ExportKind, LocalNode, Operation, StopReason,
+    ConfigError, ExportKind, LocalNode, Operation, StopReason, StrategyProperties,
     host::{Export, HostCallbacks, InstanceArgs, LoadedPlugin, NotRunning, PluginError, RunningInstance},
 };
 use serde_json::Value;
@@ -37,6 +37,11 @@ pub trait Plugin: fmt::Debug + Send + Sync {
         config: &Value,
         local: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError>;
+
+    /// Returns a strategy's properties. A plugin that can't tell, such as one built for ABI 2.0, has the defaults.
+    fn properties(&self, _name: &str, _config: &Value, _local: &LocalNode) -> StrategyProperties {
+        StrategyProperties::default()
+    }
 
     /// Starts a strategy or connector. Its calls go to `host`.
     ///
@@ -87,6 +92,10 @@ impl Plugin for LoadedPlugin {
         local: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError> {
         Self::validate(self, kind, name, config, local)
+    }
+
+    fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
+        Self::properties(self, name, config, local).unwrap_or_default()
     }
 
     fn start(

@@ -63,7 +63,7 @@ pub use error::LoadError;
 pub use handle::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use inspect::{
     CodeId, ContentHash, ExportId, FileId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX,
-    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, inspect, inspect_content,
+    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, check_protected, inspect, inspect_content,
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::{MissingPlugin, open_plugin};

@@ -86,8 +86,15 @@ pub fn open_plugin(
     match program {
         Some(program) => {
             let hidden = registry.hidden.clone();
-            let launcher =
-                crate::subprocess::Launcher::new(program, source, isolation.process(), config, hidden)?;
+            let sockets = registry.own_sockets.clone();
+            let launcher = crate::subprocess::Launcher::new(
+                program,
+                source,
+                isolation.process(),
+                config,
+                hidden,
+                sockets,
+            )?;
             Ok(Arc::new(launcher))
         }
         None => Ok(Arc::new(crate::loader::load(source)?)),

@@ -65,6 +65,8 @@ pub struct PluginRegistry {
     pub(crate) has_secret: bool,
     /// Paths that plugin processes can't read.
     pub(crate) hidden: Vec<PathBuf>,
+    /// The sockets of the daemon's API.
+    pub(crate) own_sockets: Vec<PathBuf>,
     /// The program that plugin processes execute.
     program: Option<PathBuf>,
     /// Whether every plugin file runs in a process of its own, whatever its configuration says.
@@ -142,6 +144,7 @@ impl PluginRegistry {
             shipped: ShippedList::new(self.shipped.path()),
             builtins: self.builtins.clone(),
             program: self.program.clone(),
+            own_sockets: self.own_sockets.clone(),
             ..Self::scan_all(&self.directories)
         }
     }
@@ -193,6 +196,11 @@ impl PluginRegistry {
     pub fn hide(&mut self, paths: Vec<PathBuf>) {
         self.hidden.retain(|path| !paths.contains(path));
         self.hidden.extend(paths);
+    }
+
+    /// Keeps plugin processes from connecting to a socket of the daemon, even if their configuration names it.
+    pub fn protect_socket(&mut self, path: &Path) {
+        self.own_sockets.push(path.to_owned());
     }
 
     /// Checks that a plugin may receive the cluster secret. Call [`PluginRegistry::protect_secret`] first.

@@ -58,7 +58,7 @@ enum {
     LIBCLUSTER_STOPPING = 9,     /* the instance has ended, or is stopping */
     LIBCLUSTER_EXHAUSTED = 10    /* the system has no resources, such as a thread */
 };
-enum { LIBCLUSTER_STRATEGY = 1, LIBCLUSTER_CONNECTOR = 2 };
+enum { LIBCLUSTER_STRATEGY = 1, LIBCLUSTER_CONNECTOR = 2, LIBCLUSTER_PROPERTIES = 3 };
 enum { LIBCLUSTER_RESET = 0, LIBCLUSTER_APPLY = 1 };
 enum { LIBCLUSTER_COMPLETE = 0, LIBCLUSTER_PARTIAL = 1 };
 enum {
@@ -161,7 +161,8 @@ typedef struct libcluster_table {
     const void *reserved LIBCLUSTER_OR_(nullptr);
     /* Writes a JSON list of objects with kind ("strategy", "connector"), name, description and schema. Connectors also have
      * the booleans connections_persist, uses_addresses, tracks_local_node and disconnects_dead_nodes. Only with the last one
-     * do they receive LIBCLUSTER_DISCONNECT_IF_DEAD. Strategies may have announces_local_node.
+     * do they receive LIBCLUSTER_DISCONNECT_IF_DEAD. The list uses_attributes names the attributes that they connect by.
+     * Strategies may have announces_local_node.
      *
      * If "diagnoses" is true, the instance may be started with the key diagnose in its context. It contains the node (name,
      * addresses, attributes), if there is one. The instance must not announce, report or connect. It exits with FINISHED, and
@@ -169,7 +170,8 @@ typedef struct libcluster_table {
      * help. */
     uint32_t (*describe)(libcluster_sink sink);
     /* Writes the errors of a config, as a JSON list of objects with path and message. If the code is not OK, writes an
-     * error message. */
+     * error message. If kind is LIBCLUSTER_PROPERTIES, it may write a strategy's properties instead, as a JSON object with
+     * the keys in docs/internals/abi.md. Any other answer stands for the defaults. */
     uint32_t (*validate)(uint32_t kind, libcluster_bytes name, libcluster_bytes config, libcluster_bytes local,
                          libcluster_sink sink);
     /* Starts an instance on its own thread. For INVALID, writes the same list as validate. */

@@ -69,6 +69,9 @@ pub trait Connector: Sized + 'static {
     const CONNECTIONS_PERSIST: bool = false;
     /// Whether the connector connects by address. If so, a node is reconnected when its addresses change.
     const USES_ADDRESSES: bool = false;
+    /// The attributes that the connector connects by, such as a public key. If one of them changes, the node is
+    /// disconnected and connected again. A change of any other attribute doesn't affect its connection.
+    const USES_ATTRIBUTES: &'static [&'static str] = &[];
     /// Whether the connector reports the local node's state with [`ConnectorContext::local_up`]. If so, the local node
     /// isn't announced until that call.
     const TRACKS_LOCAL_NODE: bool = false;
@@ -89,6 +92,9 @@ pub trait Connector: Sized + 'static {
     fn start(config: Self::Config, ctx: ConnectorContext) -> impl Future<Output = Result<Self>>;
 
     /// Connects to a node. Return [`Outcome::Done`] if it is already connected.
+    ///
+    /// The node has the member's addresses, attributes and incarnation. The other methods only use names, so if your
+    /// connections [persist](Connector::CONNECTIONS_PERSIST), save whatever else you need to find them after a restart.
     fn connect(&self, node: &Node) -> impl Future<Output = Outcome>;
 
     /// Disconnects from a node. Return [`Outcome::Done`] if it isn't connected.

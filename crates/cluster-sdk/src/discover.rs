@@ -2,7 +2,7 @@
 
 use std::{future::Future, time::Duration};
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use cluster_core::{Backoff, NodeName, Reason, View};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::{
     abi::table::HealthCode, config::ConfigError, context::Context, diagnosis::Check,
-    error_reason::error_reason, local::LocalNode,
+    error_reason::error_reason, local::LocalNode, properties::StrategyProperties,
 };
 
 /// A strategy that polls its source. The implementing type holds any state between lookups, such as a client.
@@ -55,12 +55,24 @@ pub trait Discover: Sized + 'static {
     type Config: DeserializeOwned + JsonSchema;
     /// The default time from the end of one lookup to the start of the next, like libcluster's `polling_interval`.
     const INTERVAL: Duration = Duration::from_secs(5);
+    /// The default time limit for one lookup.
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// Returns the time between lookups. Override this to make it configurable.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {
         let _: &Self::Config = config;
         Self::INTERVAL
+    }
+
+    /// Returns the time limit for one lookup. Override this if your options allow a longer one.
+    ///
+    /// A lookup that takes longer is dropped and counts as failed. Since that may leave a connection in any state, the
+    /// next lookup gets a [new](Discover::new) strategy.
+    #[must_use]
+    fn timeout(config: &Self::Config) -> Duration {
+        let _: &Self::Config = config;
+        Self::TIMEOUT
     }
 
     /// Checks the config for errors that its types can't rule out.
@@ -70,7 +82,14 @@ pub trait Discover: Sized + 'static {
         Vec::new()
     }
 
-    /// Creates the strategy's state each time it starts. Don't contact the source here.
+    /// Same as [`Strategy::properties`](crate::Strategy::properties).
+    #[must_use]
+    fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
+        let _: (&Self::Config, &LocalNode) = (config, local);
+        StrategyProperties::default()
+    }
+
+    /// Creates the strategy's state each time it starts, and after a lookup has timed out. Don't contact the source here.
     ///
     /// # Errors
     /// Returning an error ends this instance, and the daemon restarts it with exponential backoff.
@@ -109,6 +128,7 @@ pub trait Discover: Sized + 'static {
 pub(crate) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result<()> {
     let mut strategy = D::new(&config)?;
     let interval = D::interval(&config);
+    let time_limit = D::timeout(&config);
     let default = Backoff::default();
     let backoff = Backoff { first: default.first.min(interval), cap: default.cap.max(interval) };
     let mut failures: u32 = 0;
@@ -116,7 +136,16 @@ pub(crate) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
         let name = ctx.local().name;
         // Hold back the health until the view is in, or the strategy would briefly look healthy with no nodes.
         ctx.shared().defer_health();
-        let found = strategy.discover(&config, &ctx).await;
+        let found = match timeout(time_limit, strategy.discover(&config, &ctx)).await {
+            Ok(found) => found,
+            Err(_elapsed) => {
+                // Whatever the lookup has said about its health must not hide the timeout.
+                drop(ctx.shared().take_deferred_health());
+                drop(strategy);
+                strategy = D::new(&config)?;
+                Err(anyhow!("the lookup timed out after {time_limit:?}"))
+            }
+        };
         failures = if found.is_ok() { 0 } else { failures.saturating_add(1) };
         ctx.count("rounds", 1);
         ctx.count("failed_rounds", u64::from(found.is_err()));

@@ -18,6 +18,7 @@ use crate::{
     discover::{self, Discover},
     lifecycle::{Ended, until_stopped},
     local::LocalNode,
+    properties::StrategyProperties,
     registry::{self, Registry},
     strategy::Strategy,
 };
@@ -53,6 +54,8 @@ pub struct ExportDef {
     pub(crate) name: &'static str,
     describe: fn() -> Value,
     pub(crate) validate: fn(Value, &LocalNode) -> Vec<ConfigError>,
+    /// Returns `None` for a connector, or for an invalid config.
+    pub(crate) properties: fn(Value, &LocalNode) -> Option<StrategyProperties>,
     pub(crate) run: fn(Value, Context, mpsc::UnboundedReceiver<ConnectorRequest>) -> Work,
     pub(crate) diagnose: fn(Value, Context, DiagnosisContext) -> Work,
 }
@@ -77,6 +80,7 @@ impl ExportDef {
                 announcing(describe::<S::Config>(ExportKind::Strategy, S::NAME), S::ANNOUNCES_LOCAL_NODE)
             },
             validate: |config, local| validate::<S::Config>(config, local, S::validate),
+            properties: |config, local| Some(S::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
                     let shared = std::sync::Arc::clone(ctx.shared());
@@ -100,6 +104,7 @@ impl ExportDef {
             name: D::NAME,
             describe: || describe::<D::Config>(ExportKind::Strategy, D::NAME),
             validate: |config, local| validate::<D::Config>(config, local, D::validate),
+            properties: |config, local| Some(D::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
                     let shared = std::sync::Arc::clone(ctx.shared());
@@ -123,6 +128,7 @@ impl ExportDef {
             name: R::NAME,
             describe: || announcing(describe::<R::Config>(ExportKind::Strategy, R::NAME), true),
             validate: |config, local| validate::<R::Config>(config, local, R::validate),
+            properties: |config, local| Some(R::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
                     let shared = std::sync::Arc::clone(ctx.shared());
@@ -151,10 +157,12 @@ impl ExportDef {
                     export.insert("uses_addresses".to_owned(), json!(C::USES_ADDRESSES));
                     export.insert("tracks_local_node".to_owned(), json!(C::TRACKS_LOCAL_NODE));
                     export.insert("disconnects_dead_nodes".to_owned(), json!(C::DISCONNECTS_DEAD_NODES));
+                    export.insert("uses_attributes".to_owned(), json!(C::USES_ATTRIBUTES));
                 }
                 export
             },
             validate: |config, local| validate::<C::Config>(config, local, C::validate),
+            properties: |_, _| None,
             run: |config, ctx, commands| {
                 Box::pin(async move {
                     match parse(config) {

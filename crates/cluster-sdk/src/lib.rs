@@ -92,6 +92,7 @@ mod macros;
 mod platform;
 #[cfg(feature = "process")]
 pub mod process;
+mod properties;
 mod registry;
 mod report_error;
 mod runtime;
@@ -126,6 +127,7 @@ pub use duration::{ConfigDuration, ConfigDurationError};
 pub use environment::Environment;
 pub use export::ExportDef;
 pub use local::{LocalIdentity, LocalNode, LocalReport};
+pub use properties::StrategyProperties;
 pub use registry::Registry;
 // Used by the cluster simulation.
 #[doc(hidden)]

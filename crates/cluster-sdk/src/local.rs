@@ -1,6 +1,6 @@
 //! The local node's state as strategies and connectors see it, and their reports about it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use cluster_core::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
@@ -53,6 +53,9 @@ pub struct LocalNode {
     /// it; see [`Node::with_daemon`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub detector_port: Option<u16>,
+    /// The address that `interface` in `[node]` selects, if that is set. Multicast should use its network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub interface: Option<IpAddr>,
 }
 
 /// The local node's identity, as reported by a connector that sets
@@ -147,6 +150,7 @@ impl Default for LocalNode {
             failure: None,
             monitored: false,
             detector_port: None,
+            interface: None,
         }
     }
 }
@@ -163,6 +167,7 @@ impl LocalNode {
         with_failure(failure: Option<String>),
         with_monitored(monitored: bool),
         with_detector_port(detector_port: Option<u16>),
+        with_interface(interface: Option<IpAddr>),
     }
 
     /// Returns the node that a strategy should announce right now, including its incarnation.

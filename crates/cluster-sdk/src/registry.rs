@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 pub(crate) use self::runtime::{diagnose, run};
-use crate::{config::ConfigError, diagnosis::Check, local::LocalNode};
+use crate::{config::ConfigError, diagnosis::Check, local::LocalNode, properties::StrategyProperties};
 
 /// A strategy whose nodes find each other through a store: each writes its own entry and reads everyone else's.
 ///
@@ -99,13 +99,21 @@ pub trait Registry: Sized + 'static {
         Vec::new()
     }
 
+    /// Same as [`Strategy::properties`](crate::Strategy::properties).
+    #[must_use]
+    fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
+        let _: (&Self::Config, &LocalNode) = (config, local);
+        StrategyProperties::default()
+    }
+
     /// Connects to the store, without writing anything. The connection must only see the entries of `cluster`.
     ///
     /// # Errors
     /// Return an error if you can't connect.
     fn connect(config: &Self::Config, cluster: &str) -> impl Future<Output = Result<Self>>;
 
-    /// Writes or renews a node's entry, which must expire after `ttl` by the store's clock.
+    /// Writes or renews a node's entry, which must expire after `ttl` by the store's clock, or once this connection
+    /// has ended, as an ephemeral znode does.
     ///
     /// Store the whole node; it implements `Serialize`. If the store already has an entry with the same name and a
     /// higher [incarnation](Node::incarnation), keep that one unless it has expired or [has left](Node::has_left).
@@ -139,7 +147,7 @@ pub trait Registry: Sized + 'static {
     ///
     /// When it returns, the SDK reads the list right away. Without it, changes take an interval to be
     /// noticed. The future must be cancel safe: it is often dropped and recreated, and must not lose a
-    /// notification when that happens.
+    /// notification when that happens. Unlike the other methods, this one has no timeout.
     ///
     /// Ignore renewals, which rewrite an entry without changing it. Otherwise, each renewal makes every node read the
     /// list, and the load on the store grows quadratically with the number of nodes.

@@ -6,7 +6,9 @@ use anyhow::Result;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
-use crate::{config::ConfigError, context::Context, diagnosis::Check, local::LocalNode};
+use crate::{
+    config::ConfigError, context::Context, diagnosis::Check, local::LocalNode, properties::StrategyProperties,
+};
 
 /// A strategy that reports nodes whenever it likes, for example by watching an API or listening on the network.
 ///
@@ -56,10 +58,20 @@ pub trait Strategy: Sized + 'static {
         Vec::new()
     }
 
+    /// Describes the source for a valid config, and returns any warnings about that config. Don't contact the source.
+    #[must_use]
+    fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
+        let _: (&Self::Config, &LocalNode) = (config, local);
+        StrategyProperties::default()
+    }
+
     /// Runs the strategy. The future is dropped when the topology stops.
     ///
     /// Each strategy has its own thread and current-thread runtime, so neither this future nor tasks started with
     /// [`tokio::task::spawn_local`] need to be `Send`. Use [`tokio::task::spawn_blocking`] for blocking work.
+    ///
+    /// **Give every request a timeout.** The daemon can't tell a quiet source from a request that never returns, so it
+    /// would go on showing the strategy as healthy.
     ///
     /// # Errors
     /// Returning an error ends this instance, and the daemon restarts it with exponential backoff. Nodes that were

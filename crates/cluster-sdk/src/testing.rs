@@ -83,6 +83,8 @@ pub const WAIT_MAX: Duration = Duration::from_secs(20);
 pub const FAKE_WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The grace period for stopping an instance.
 const STOP_WITHIN: Duration = Duration::from_secs(2);
+/// How long a connector gets for an operation. This is the daemon's default for `opts.deadline`.
+const DEADLINE: Duration = Duration::from_secs(5);
 
 const STUCK: &str = "the thread of the instance is blocked";
 
@@ -278,7 +280,7 @@ impl TestHost {
     /// # Errors
     /// Returns a [`WaitError`] if no result arrives in time.
     pub fn perform(&self, operation: &Operation) -> Result<OperationOutcome, WaitError> {
-        match self.submit(operation, WAIT_MAX) {
+        match self.submit(operation, DEADLINE) {
             Ok(op) => self.outcome(op),
             Err(err) => Err(self.recorder.missing(&err.to_string())),
         }

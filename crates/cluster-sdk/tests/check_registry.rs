@@ -4,8 +4,12 @@
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
 use cluster_sdk::{
-    Node, Registry, Result, anyhow::ensure, schemars::JsonSchema, serde::Deserialize,
-    testing::check_registry, tokio::time::Instant,
+    Node, Registry, Result,
+    anyhow::ensure,
+    schemars::JsonSchema,
+    serde::Deserialize,
+    testing::check_registry,
+    tokio::time::{Instant, sleep},
 };
 use serde_json::json;
 
@@ -22,6 +26,19 @@ struct Config {
 struct Memory {
     fault: String,
     cluster: String,
+    /// The nodes that this connection has written.
+    written: Vec<String>,
+}
+
+/// With sessions, an entry ends with its connection, as ZooKeeper's ephemeral znodes do.
+impl Drop for Memory {
+    fn drop(&mut self) {
+        if let Some(entries) = STORES.lock().unwrap().get_mut(&self.fault)
+            && self.fault == "uses sessions"
+        {
+            entries.retain(|(cluster, name), _| *cluster != self.cluster || !self.written.contains(name));
+        }
+    }
 }
 
 impl Registry for Memory {
@@ -29,7 +46,7 @@ impl Registry for Memory {
     type Config = Config;
 
     async fn connect(config: &Config, cluster: &str) -> Result<Self> {
-        Ok(Self { fault: config.fault.clone(), cluster: cluster.to_owned() })
+        Ok(Self { fault: config.fault.clone(), cluster: cluster.to_owned(), written: Vec::new() })
     }
 
     async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
@@ -38,7 +55,15 @@ impl Registry for Memory {
             "ignores a leave" if node.has_left() => return Ok(()),
             _ => node.clone(),
         };
-        let ttl = if self.fault == "never expires" { Duration::from_secs(3600) } else { ttl };
+        if self.fault == "is slow" {
+            sleep(Duration::from_secs(6)).await;
+        }
+        self.written.push(node.name().to_string());
+        let ttl = if matches!(self.fault.as_str(), "never expires" | "uses sessions") {
+            Duration::from_secs(3600)
+        } else {
+            ttl
+        };
 
         let mut stores = STORES.lock().unwrap();
         let entries = stores.entry(self.fault.clone()).or_default();
@@ -75,6 +100,7 @@ fn check(fault: &str) -> Result<()> {
 #[test]
 fn a_correct_registry_passes() {
     check("none").unwrap();
+    check("uses sessions").unwrap();
 }
 
 #[test]
@@ -95,6 +121,7 @@ fn a_change_that_never_comes_names_its_rule() {
     std::thread::scope(|scope| {
         for (fault, rule) in [
             ("keeps only names", "two nodes must see each other"),
+            ("is slow", "two nodes must see each other"),
             ("ignores a leave", "a node that leaves"),
             ("never expires", "an entry must expire"),
         ] {

@@ -53,6 +53,37 @@ fn flaky(failures: u64) -> TestHost {
     TestOptions::with_fake_clock().discover::<Flaky>(json!({ "failures": failures })).unwrap()
 }
 
+/// Its first connection never answers.
+struct Stalling {
+    is_first: bool,
+}
+
+impl Discover for Stalling {
+    const NAME: &'static str = "stalling";
+    type Config = Config;
+
+    fn new(_: &Config) -> Result<Self> {
+        Ok(Self { is_first: TRIES.with(|tries| tries.replace(1)) == 0 })
+    }
+
+    async fn discover(&mut self, _: &Config, ctx: &Context) -> Result<View> {
+        if self.is_first {
+            ctx.healthy();
+            std::future::pending::<()>().await;
+        }
+        Ok(View::complete([Node::try_new("a@h")?]))
+    }
+}
+
+#[test]
+fn a_lookup_that_never_returns_fails_after_a_minute_and_the_strategy_is_built_anew() {
+    let host = TestOptions::with_fake_clock().discover::<Stalling>(json!({})).unwrap();
+    let status = host.wait_for_status(|status| status.reason.is_some()).unwrap();
+    assert_eq!(status.reason.unwrap().message(), "the lookup timed out after 60s");
+    assert_eq!(host.elapsed().as_secs(), 60);
+    assert_eq!(host.next_view().unwrap().names(), ["a@h"]);
+}
+
 /// The interval varies by a tenth. Time stands still between the calls that wait.
 #[test]
 fn views_have_the_interval() {

@@ -133,6 +133,8 @@ impl HttpConfig {
 impl Discover for Http {
     const NAME: &'static str = "http";
     type Config = HttpConfig;
+    // Each request has the configured timeout, and a list can have many pages.
+    const TIMEOUT: Duration = Duration::MAX;
 
     fn validate(config: &HttpConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors = Vec::from_iter(interval_error(config.interval));

@@ -81,6 +81,10 @@ impl Discover for Ec2 {
         Ok(Self)
     }
 
+    fn timeout(config: &Ec2Config) -> Duration {
+        crate::lookup::time_limit(&config.http).max(Self::TIMEOUT)
+    }
+
     fn interval(config: &Ec2Config) -> Duration {
         config.polling_interval.get()
     }

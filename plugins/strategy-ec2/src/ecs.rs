@@ -117,6 +117,10 @@ impl Discover for Ecs {
         Ok(Self)
     }
 
+    fn timeout(config: &EcsConfig) -> Duration {
+        crate::lookup::time_limit(&config.http).max(Self::TIMEOUT)
+    }
+
     fn interval(config: &EcsConfig) -> Duration {
         config.polling_interval.get()
     }

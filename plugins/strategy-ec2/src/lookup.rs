@@ -98,3 +98,9 @@ fn node(item: &Item, template: &NameTemplate<impl Placeholders>, ctx: &Context) 
     }
     Some(node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
 }
+
+/// Returns the time limit for a lookup, which is enough for ten requests in a row to use up all their attempts.
+pub(crate) fn time_limit(http: &cluster_sdk::http::HttpClient) -> std::time::Duration {
+    let options = http.options();
+    options.timeout.get().saturating_mul(options.retries.saturating_add(1).saturating_mul(10))
+}

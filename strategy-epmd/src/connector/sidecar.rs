@@ -128,10 +128,8 @@ impl Connector for Erlang {
     async fn disconnect_if_dead(&self, node: &NodeName) {
         if self.shared.config.disconnect_live != DisconnectLive::Never
             && let Ok(session) = self.shared.session().await
-            && session.is_machine_dead(node).await
         {
-            tracing::warn!(%node, reason = "its source has dropped it, and its machine does not answer", "connection closed");
-            session.disconnect(node, &self.shared.names).await;
+            session.disconnect_if_dead(node).await;
         }
     }
 

@@ -93,6 +93,8 @@ impl ErlangHostsConfig {
 impl Discover for ErlangHosts {
     const NAME: &'static str = "erlang_hosts";
     type Config = ErlangHostsConfig;
+    // Each host has its own timeout, and the file can list many hosts.
+    const TIMEOUT: Duration = Duration::MAX;
 
     fn new(config: &ErlangHostsConfig) -> Result<Self> {
         Ok(Self {

@@ -207,6 +207,13 @@ fn the_printed_table_pins_a_release_and_the_old_pin_rolls_back() {
     machine.configure(&first);
     let second = install("two");
     assert_eq!(machine.selected(), machine.hash("one.so").to_string(), "installing doesn't move the pin");
+    let (_, listed) = machine.shell("cluster-host plugins list >&2");
+    for table in [&first, &second] {
+        assert!(
+            listed.contains(table.lines().last().unwrap()),
+            "each version is listed with its pin: {listed}"
+        );
+    }
 
     for (table, version) in [(&second, "two.so"), (&first, "one.so")] {
         machine.configure(table);

@@ -8,4 +8,5 @@ mod faulty_strategies;
 mod frozen_abi;
 mod install;
 mod isolation;
+mod third_parties;
 mod verification;

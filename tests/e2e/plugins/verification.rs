@@ -128,10 +128,27 @@ fn suggested_commands_fix_refused_files() {
     fs::set_permissions(&file, Permissions::from_mode(0o664)).unwrap();
     fixture.run_suggested_fix(&fixture.check_refused(": group-writable (mode 0664); "));
     fixture.check_good();
+}
 
-    fs::rename(&file, fixture.path("real.so")).unwrap();
-    symlink(fixture.path("real.so"), &file).unwrap();
-    fixture.run_suggested_fix(&fixture.check_refused(": a symbolic link to DIR/real.so; "));
+/// Nix and Stow fill a directory with links.
+#[test]
+fn a_link_is_followed_unless_another_user_could_change_where_it_leads() {
+    let fixture = Fixture::with(&[FAULTY]);
+    fixture.configure("");
+    for directory in ["store", "profile"] {
+        fs::create_dir(fixture.path(directory)).unwrap();
+    }
+    fs::rename(fixture.file(FAULTY), fixture.path("store/real.so")).unwrap();
+    symlink("../store/real.so", fixture.path("profile/link.so")).unwrap();
+    symlink(fixture.path("profile/link.so"), fixture.file(FAULTY)).unwrap();
+
+    for (path, open, closed) in
+        [("store", 0o777, 0o755), ("profile", 0o777, 0o755), ("store/real.so", 0o666, 0o644)]
+    {
+        fs::set_permissions(fixture.path(path), Permissions::from_mode(open)).unwrap();
+        fixture.check_refused(&format!("(mode 0{open:o})"));
+        fs::set_permissions(fixture.path(path), Permissions::from_mode(closed)).unwrap();
+    }
     fixture.check_good();
 }
 
@@ -156,7 +173,7 @@ fn once_anything_is_pinned_a_file_needs_the_table_that_inspect_prints() {
 
 /// The strategy sends heartbeats, so its members would time out if the daemon expected more of them.
 #[test]
-fn a_pin_that_arrives_before_its_plugin_degrades_only_its_topology_and_keeps_the_members() {
+fn a_pin_that_arrives_before_its_plugin_stops_nothing_until_the_daemon_restarts() {
     list_shipped();
     let lan = Lan::with(Plugins::with(&[GOSSIP]));
     let plugins = Plugins::with(&[GOSSIP, EPMD]);
@@ -174,17 +191,23 @@ fn a_pin_that_arrives_before_its_plugin_degrades_only_its_topology_and_keeps_the
         &alice.config_file(),
         &format!("{config}\n{}", pin("gossip", &next.path().join(GOSSIP))),
     );
-    for is_restarted in [false, true] {
-        if is_restarted {
-            alice.kill();
-            alice.restart_with_state();
-        }
-        alice.wait_health("lan", "degraded", &["is not installed", "cluster-host plugins install"]);
-        alice.wait_topology("lan", "another attempt", |topology| topology["restarts"].as_u64() > Some(0));
-        alice.wait_health("list", "running", &[]);
-        alice.wait_up(&[ALICE, BOB, "listed@127.0.0.1"]);
-        assert_eq!(alice.view().count("node_down") + alice.view().count("node_left"), 0);
-    }
+    alice.wait_for("the warning", || {
+        outcome(&alice.cli("status")).1.contains("would start without it").then_some(())
+    });
+    let carol = lan.start("carol@127.0.0.1", "");
+    carol.wait_up(&[ALICE, BOB, "carol@127.0.0.1"]);
+    let members = [ALICE, BOB, "carol@127.0.0.1", "listed@127.0.0.1"];
+    alice.wait_up(&members);
+    alice.wait_health("lan", "running", &[]);
+
+    // A daemon that starts never loads a version that isn't pinned.
+    alice.kill();
+    alice.restart_with_state();
+    alice.wait_health("lan", "degraded", &["is not installed", "cluster-host plugins install"]);
+    alice.wait_topology("lan", "another attempt", |topology| topology["restarts"].as_u64() > Some(0));
+    alice.wait_health("list", "running", &[]);
+    alice.wait_up(&members);
+    assert_eq!(alice.view().count("node_down") + alice.view().count("node_left"), 0);
 
     fs::rename(next.path().join(GOSSIP), plugins.path().join("deployed.so")).unwrap();
     alice.wait_topology("lan", "the new version", |it| {
@@ -195,6 +218,16 @@ fn a_pin_that_arrives_before_its_plugin_degrades_only_its_topology_and_keeps_the
 
 mod lab {
     use super::*;
+    use crate::harness::{host::BASIC, recipe};
+
+    #[test]
+    #[ignore = "needs namespaces, root"]
+    fn as_root_no_command_runs_the_code_of_another_user() {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/plugins/sudo.sh");
+        let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+        let files = [env!("CARGO_BIN_EXE_cluster-host").into(), built(BASIC), built(FAULTY)];
+        recipe::output(Command::new("unshare").args(namespaces).args(["bash", script]).args(files));
+    }
 
     /// Pinned plugins are loaded even if the kernel forbids to execute memory files (`vm.memfd_noexec = 2`,
     /// set for a process namespace).

@@ -89,8 +89,10 @@ fn file_reads_nodes_from_a_file() {
     host.wait_health("t", "running", &[]);
     fs::remove_file(&path).unwrap();
     host.wait_health("t", "degraded", &["nodes: the file does not exist"]);
-    write_file(&path, &format!("{A}\nhalf of a li\n"));
-    host.wait_health("t", "degraded", &["nodes: line 2: node name"]);
+    write_file(&path, "half of a li\n");
+    host.wait_health("t", "degraded", &["nodes: no entry is valid; line 1: "]);
+    write_file(&path, &format!("{A}\nnot a node\n{B}\n"));
+    host.wait_health("t", "running", &["an entry is skipped: line 2: "]);
     write_file(&path, "");
     host.wait_for("both nodes to be missing, but kept", || {
         let topology = host.topology("t");

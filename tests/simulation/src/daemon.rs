@@ -111,6 +111,7 @@ impl Daemon {
                 name: "tcp".into(),
                 uses_addresses: true,
                 disconnects_dead_nodes: false,
+                uses_attributes: Vec::new(),
                 connections_persist: false,
                 dials_max: 3,
                 deadline: Duration::from_secs(2),

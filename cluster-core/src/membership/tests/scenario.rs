@@ -42,6 +42,8 @@ pub(super) enum Connect {
     Tcp,
     /// Connections belong to a BEAM node, and outlive the daemon.
     Beam,
+    /// The connector connects by the attribute `zone`.
+    Keyed,
 }
 
 pub(super) struct Scenario {
@@ -52,6 +54,8 @@ pub(super) struct Scenario {
     closing: BTreeSet<String>,
     /// Nodes whose machines are dead, although their connections are still open.
     pub(super) dead: BTreeSet<String>,
+    /// The nodes that the connector was asked to connect.
+    pub(super) dialled: Vec<Node>,
     /// Nodes that the connector refuses to disconnect while they run.
     pub(super) kept: BTreeSet<String>,
     inputs: BTreeMap<(Duration, usize), ConnectorInput>,
@@ -90,6 +94,7 @@ impl Scenario {
             closing: BTreeSet::new(),
             dead: BTreeSet::new(),
             kept: BTreeSet::new(),
+            dialled: Vec::new(),
             inputs: BTreeMap::new(),
             connect,
             has_heartbeats: false,
@@ -114,6 +119,7 @@ impl Scenario {
                 uses_addresses: self.connect == Connect::Tcp,
                 connections_persist: self.connect == Connect::Beam,
                 disconnects_dead_nodes: self.connect == Connect::Beam,
+                uses_attributes: Vec::from_iter((self.connect == Connect::Keyed).then(|| "zone".to_owned())),
                 dials_max: 16,
                 deadline: Duration::from_secs(5),
                 retry: Backoff::CONNECT,
@@ -522,7 +528,10 @@ impl Scenario {
         }
         for effect in self.membership.take_effects() {
             match effect {
-                Effect::Connect { operation, node, .. } => self.answer(operation, short(node.name())),
+                Effect::Connect { operation, node, .. } => {
+                    self.answer(operation, short(node.name()));
+                    self.dialled.push(node);
+                }
                 Effect::Disconnect { operation, node, only_if_dead: true, .. } => {
                     self.check_machine(operation, node)
                 }

@@ -94,6 +94,21 @@ fn a_connection_stays_while_another_topology_lists_its_node_or_none_ever_did() {
 }
 
 #[test]
+fn an_attribute_changes() {
+    for (connect, expected) in [(Connect::Keyed, &["eu", "us"][..]), (Beam, &["eu"]), (Tcp, &["eu"])] {
+        let mut cluster = Scenario::with(connect, "a/7~eu");
+        cluster.list("a/7~us");
+        cluster.wait(1);
+        cluster.check("a");
+
+        let zones = Vec::from_iter(cluster.dialled.iter().filter_map(|node| node.entry("zone")));
+        assert_eq!(zones, expected, "{connect:?}");
+        assert_eq!(cluster.dialled[0].incarnation(), Some(7));
+        assert_eq!(cluster.count(EventKind::NodeDown, "a"), expected.len() - 1);
+    }
+}
+
+#[test]
 fn pods_terminate() {
     for connect in [NONE, Tcp] {
         let mut cluster = Scenario::with(connect, "a b c");

@@ -100,6 +100,7 @@ impl World {
                 uses_addresses: id == TCP,
                 connections_persist: id == ERL,
                 disconnects_dead_nodes: false,
+                uses_attributes: Vec::new(),
                 dials_max: DIALS_MAX,
                 deadline: Duration::from_secs(5),
                 retry: Backoff { first: Duration::from_secs(1), cap: Duration::from_secs(8) },

@@ -275,9 +275,7 @@ fn add_counters(metrics: &mut Exposition, topologies: &[Topology]) {
     for topology in topologies {
         let named = topology.counters.iter().filter(|(name, _)| is_name(name));
         for (name, count) in named {
-            let is_gossip = ["gossip", "authenticated_gossip"].contains(&topology.strategy.as_str());
-            let result = if is_gossip { name.strip_prefix(DATAGRAMS) } else { None };
-            let (list, label) = match result {
+            let (list, label) = match name.strip_prefix(DATAGRAMS) {
                 Some(result) => (&mut datagrams, ("result", result)),
                 None => (&mut others, ("counter", name.as_str())),
             };

@@ -122,7 +122,7 @@ pub(crate) fn topology() -> Topology {
             unmanaged: vec!["x@h".parse().unwrap()],
         },
         members: 2,
-        counters: [("datagrams_bad".to_owned(), 4)].into(),
+        counters: [("datagrams_bad".to_owned(), 4), ("pages".to_owned(), 2)].into(),
         unwatched: Vec::new(),
         restarts: 1,
         last_report: Some(at(6_000)),

@@ -6,7 +6,10 @@ use cluster_core::{Completeness, NodeName, Reason};
 use cluster_plugin::{Discovered, DryRunResult};
 use cluster_sdk::Check;
 
-use crate::text::{count, joined, prefixed};
+use crate::{
+    config::TopologyConfig,
+    text::{count, joined, prefixed},
+};
 
 const NAME: &str = "discovery";
 /// The maximum number of names to show on one line.
@@ -19,8 +22,8 @@ pub(super) struct Discovery<'a> {
     pub(super) result: &'a DryRunResult,
     /// The local node.
     pub(super) own: Option<&'a NodeName>,
-    /// Whether members are learned from seeds. If so, the `seeds` check shows whether they answer.
-    pub(super) has_seeds: bool,
+    /// If its members are learned from seeds, the `seeds` check shows whether they answer.
+    pub(super) topology: &'a TopologyConfig,
     /// Whether one of the strategy's own checks failed or warned.
     pub(super) has_findings: bool,
     pub(super) elapsed: Duration,
@@ -85,19 +88,19 @@ impl Discovery<'_> {
 
     fn only_this_node(&self) -> Option<Check> {
         let details = format!("{} finds only this node", self.strategy);
-        let fix = if self.strategy.ends_with("gossip") {
-            "start another node; if one runs, compare the secrets, and allow the UDP port of gossip; without multicast, use `seeds` instead of gossip"
+        let fix = if self.topology.properties.is_peer_to_peer {
+            "start another node; if one runs, compare the secrets, and allow the strategy's port; without multicast, use `seeds` instead of gossip"
         } else {
             "start another node with the same options of this topology"
         };
-        (self.others()?.is_empty() && !self.has_seeds).then(|| Check::warn(NAME, details, fix))
+        (self.others()?.is_empty() && !self.topology.has_seeds()).then(|| Check::warn(NAME, details, fix))
     }
 
     /// Warns if the strategy reports a node on the local node's host, but under a different name.
     fn other_name_of_this_node(&self) -> Option<Check> {
         let (own, view) = (self.own?, self.result.discovered.as_ref()?);
         if view.completeness == Completeness::Partial
-            || self.has_seeds
+            || self.topology.has_seeds()
             || view.nodes.contains_key(own)
             || is_loopback(own.host())
         {

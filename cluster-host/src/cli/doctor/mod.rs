@@ -31,6 +31,7 @@ use super::{
     logging::{self, LogFormat, LogLevel},
     output::{Cell, Colour, Table, plain, print_json},
     plugins::{self, DaemonArgs, DirectoryArgs},
+    user,
 };
 use crate::clock;
 
@@ -116,10 +117,17 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
     let instance = &args.api.instance;
     let files = if args.config.is_some() {
         let daemon = DaemonArgs { directory: args.directory.clone(), instance: instance.clone() };
-        Files { plugins: daemon.directories(args.config.as_deref())?, config: args.config.clone() }
+        daemon.drop_root(args.config.as_deref())?;
+        Files {
+            plugins: daemon.directories(args.config.as_deref())?,
+            config: args.config.clone(),
+            account: None,
+        }
     } else {
         let client = if args.without_daemon { None } else { Some(args.api.client_or(None)?) };
-        runtime.block_on(Files::find(client.as_ref(), instance.as_ref()))
+        let files = runtime.block_on(Files::find(client.as_ref(), instance.as_ref()));
+        user::drop_root(files.account, files.config.as_deref())?;
+        files
     };
     ensure!(
         files.config.is_some() || (args.topology.is_none() && args.node.is_none()),

@@ -80,7 +80,7 @@ impl TopologyCheck<'_> {
         let strategy = strategy.map(|strategy| usable(strategy, &subject, report));
         let connector = connector.and_then(|connector| usable(connector, &subject, report));
         let mut nodes = match strategy {
-            Some(Some(strategy)) => self.discover(&strategy, topology.has_seeds(), &subject, report).await,
+            Some(Some(strategy)) => self.discover(&strategy, topology, &subject, report).await,
             Some(None) => return result,
             None => Nodes::new(),
         };
@@ -139,6 +139,7 @@ impl TopologyCheck<'_> {
         for member in self.daemon.members_of(topology.as_str()) {
             let node = Node::new(member.name.clone());
             let node = member.addresses.iter().fold(node, |node, address| node.address(address));
+            let node = node.with_attributes(member.attributes.iter());
             nodes.entry(node.name().clone()).or_insert(node);
         }
         if let Some(own) = &self.loaded.config.node {
@@ -173,7 +174,7 @@ impl TopologyCheck<'_> {
     async fn discover(
         &self,
         strategy: &Component<'_>,
-        has_seeds: bool,
+        topology: &TopologyConfig,
         subject: &Subject,
         report: &mut Report,
     ) -> Nodes {
@@ -200,7 +201,7 @@ impl TopologyCheck<'_> {
             strategy: strategy.name,
             result: &result,
             own,
-            has_seeds,
+            topology,
             has_findings,
             elapsed,
             time_limit,

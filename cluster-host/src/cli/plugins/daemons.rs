@@ -8,14 +8,19 @@ use std::{
 use anyhow::Result;
 use cluster_client::{Address, Client, Instance, SERVICE_DIRECTORY, Topology, default_socket};
 use cluster_plugin::PluginRegistry;
-use nix::unistd::{Uid, User};
+use nix::unistd::Uid;
 use tokio::net::UnixStream;
 
 use super::directory::{DirectoryArgs, registry, require_plugins};
 use crate::{
-    cli::{daemon_files::is_trusted, output::config_error, print_error},
+    cli::{
+        daemon_files::is_trusted,
+        output::config_error,
+        print_error,
+        user::{self, Account},
+    },
     clock,
-    config::{LoadedConfig, SYSTEM_DIRECTORY, installation::SERVICE_USER, load_plugin_settings},
+    config::{LoadedConfig, SYSTEM_DIRECTORY, load_plugin_settings},
     platform,
 };
 
@@ -34,9 +39,10 @@ pub(in crate::cli) struct DaemonArgs {
 pub(super) struct LocalDaemon {
     /// `None` if it has no file, or one that another user controls.
     pub(super) config: Option<PathBuf>,
+    has_file: bool,
     pub(super) directories: Vec<PathBuf>,
-    /// The user that the daemon runs as, if this process is root and the daemon isn't.
-    pub(super) user: Option<String>,
+    /// The user that the daemon runs as. A stopped one that root would run has none.
+    pub(super) account: Option<Account>,
     /// Where the daemon answers, if it's running.
     pub(super) address: Option<Address>,
     pub(super) topologies: Vec<Topology>,
@@ -45,6 +51,23 @@ pub(super) struct LocalDaemon {
 }
 
 impl DaemonArgs {
+    /// If this process is root, switches to the daemon's user. Call this before running any plugin. `config` is the file
+    /// on the command line.
+    pub(in crate::cli) fn drop_root(&self, config: Option<&Path>) -> Result<()> {
+        if !Uid::effective().is_root() {
+            return Ok(());
+        }
+
+        let (daemon, _) = self.find(config)?;
+        let Some(file) = config else { return user::drop_root(daemon.account, daemon.config.as_deref()) };
+        // A file that the daemon doesn't use is only meant for it if root has written it.
+        let of_file = if daemon.has_config(file) { None } else { Account::of_file(file) };
+        match of_file.or(daemon.running_account().or_else(|| Account::of_file(file))) {
+            Some(account) if !account.uid.is_root() => account.run_again(Some(file)),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the plugin directories of the daemon that has, or will have, this config file.
     pub(in crate::cli) fn directories(&self, config: Option<&Path>) -> Result<Vec<PathBuf>> {
         if !self.directory.is_default() {
@@ -97,9 +120,9 @@ impl DaemonArgs {
         }
 
         let by_config = |file: &Path| daemons.iter().position(|daemon| daemon.has_config(file));
-        let by_address = daemons
-            .iter()
-            .position(|daemon| daemon.config.is_some() && daemon.address.as_ref() == Some(&own));
+        // A daemon without a file belongs to an application, unless it's only that we don't trust its file.
+        let by_address =
+            daemons.iter().position(|daemon| daemon.has_file && daemon.address.as_ref() == Some(&own));
         let selected = match config.and_then(by_config).or(by_address).or_else(|| by_config(&own_file)) {
             Some(index) => daemons.remove(index),
             None => self.stopped(None),
@@ -125,15 +148,23 @@ impl DaemonArgs {
     }
 
     fn stopped(&self, config: Option<PathBuf>) -> LocalDaemon {
-        let has_user = config.as_ref().is_some_and(|file| file.starts_with(SYSTEM_DIRECTORY))
-            && Uid::effective().is_root()
-            && matches!(User::from_name(SERVICE_USER), Ok(Some(_)));
-        let user = has_user.then(|| SERVICE_USER.to_owned());
-        LocalDaemon { config, directories: self.directory.plugins.clone(), user, ..LocalDaemon::default() }
+        let account = config.as_deref().and_then(Account::of_file);
+        LocalDaemon { config, directories: self.directory.plugins.clone(), account, ..LocalDaemon::default() }
     }
 }
 
 impl LocalDaemon {
+    fn running_account(&self) -> Option<Account> {
+        self.address.as_ref().and(self.account)
+    }
+
+    /// If this process is root, checks that it may act on one of the daemon's paths. A daemon that runs as root could do
+    /// anything anyway, so its paths are trusted even on a volume that everyone can write to.
+    pub(super) fn check_path(&self, path: &Path, option: &str) -> Result<()> {
+        let is_root = self.running_account().is_some_and(|account| account.uid.is_root());
+        if is_root { Ok(()) } else { user::check_implicit(path, option) }
+    }
+
     /// Looks up a variable in the daemon's environment if we can read it, and otherwise in our own.
     pub(super) fn variable(&self, name: &str) -> Option<String> {
         let Some(all) = &self.environment else { return platform::variable(name) };
@@ -180,11 +211,12 @@ async fn ask(socket: PathBuf) -> Option<LocalDaemon> {
     let owner = UnixStream::connect(&socket).await.ok()?.peer_cred().ok()?;
     let client = Client::new(Address::Unix(socket));
     let daemon = client.daemon().await.ok()?;
-    let is_other_user = Uid::effective().is_root() && owner.uid() != 0;
+    let account = Account::new(owner.uid(), owner.gid());
     Some(LocalDaemon {
-        config: daemon.config_file.map(PathBuf::from).filter(|file| is_trusted(file)),
+        has_file: daemon.config_file.is_some(),
+        config: daemon.config_file.map(PathBuf::from).filter(|file| is_trusted(file, account)),
         directories: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
-        user: is_other_user.then(|| format!("{}:{}", owner.uid(), owner.gid())),
+        account: Some(account),
         environment: owner.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/environ")).ok()),
         address: Some(client.address().clone()),
         topologies: client.topologies().await.ok()?.topologies,

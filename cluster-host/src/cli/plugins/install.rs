@@ -16,8 +16,10 @@ use super::{
     summary,
 };
 use crate::{
-    cli::{Exit, print_error},
+    cli::{Exit, output::config_error, print_error},
     clock,
+    config::load_plugin_settings,
+    platform,
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -129,12 +131,16 @@ fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs
 
 /// Installs any missing pinned versions. Never replaces a plugin file, because a daemon without pins may be using it.
 fn install_pinned(store: &mut PluginStore) -> Result<String> {
-    let pins = store.config.plugins.clone();
     ensure!(
-        !pins.is_empty(),
+        !store.config.plugins.is_empty(),
         "no plugin is pinned; name a plugin's path or URL, or pass --config with a file that has [plugins.NAME]"
     );
     let file = store.config_file.clone().unwrap_or_default();
+    // A daemon chooses its own environment, so its variables must not decide what root downloads, or where it sends a token.
+    let pins = load_plugin_settings(&file, &platform::variable)
+        .map_err(|errors| config_error(&errors))?
+        .config
+        .plugins;
 
     let mut lines = Vec::new();
     for (name, pin) in pins {

@@ -75,6 +75,12 @@ impl PluginStore {
         let directories =
             if args.directory.is_default() { &selected.directories } else { &args.directory.plugins };
         let directory = directories.last().context("the daemon has no plugin directory; pass --plugins")?;
+        if args.directory.is_default() {
+            selected.check_path(directory, "--plugins")?;
+        }
+        if let (None, Some(file)) = (config_file, &selected.config) {
+            selected.check_path(file, "--config")?;
+        }
         let is_new = !directory.exists();
         let lock = lock_directory(directory).map_err(|error| unwritable(directory, &error))?;
         let directory = directory.canonicalize()?;

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use cluster_plugin::{IsolationConfig, LookupErrorCause};
 use cluster_sdk::{ConfigError, config::key_path};
+use nix::unistd::Uid;
 
 use super::{daemons::LocalDaemon, directory::registry};
 use crate::{
-    cli::print_error,
+    cli::{print_error, user::Account},
     config::{self, ConnectConfig, Diagnostic, LoadedConfig},
 };
 
@@ -55,8 +56,11 @@ impl Change {
                 return Ok(Vec::new());
             }
         };
-        if let Some(user) = &daemon.user {
-            run_as(user, &mut loaded);
+        let account = daemon.account.filter(|it| !it.uid.is_root()).or_else(|| Account::of_file(file));
+        if let Some(account) = account
+            && Uid::effective().is_root()
+        {
+            run_as(&account.to_string(), &mut loaded);
         }
 
         let now: Vec<_> = daemon.directories.iter().filter_map(|it| it.canonicalize().ok()).collect();

@@ -41,12 +41,6 @@ pub enum RejectReason {
     /// The file cannot be opened or read.
     #[error("cannot be read: {0}")]
     Unreadable(#[source] std::io::Error),
-    /// The file is a symbolic link, whose target could change between checking and loading it.
-    #[error("a symbolic link to {}", describe_target(target.as_deref()))]
-    Symlink {
-        /// The file at the end of the link, if there is one.
-        target: Option<PathBuf>,
-    },
     /// The file is a FIFO, a device, a socket or a directory.
     #[error("{0}, not a regular file")]
     NotRegular(&'static str),
@@ -224,10 +218,6 @@ impl RejectReason {
         let path = file.display();
         Some(match self {
             Self::Unreadable(_) => return None,
-            Self::Symlink { target: Some(target) } => {
-                format!("run cp --remove-destination {} {path}", target.display())
-            }
-            Self::Symlink { target: None } => format!("run rm {path}"),
             Self::NotRegular(_) | Self::NotElf(_) | Self::NotSharedLibrary(_) | Self::NotPlugin => {
                 "remove it from the plugin directory".to_owned()
             }
@@ -275,7 +265,6 @@ impl RejectReason {
     pub fn label(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "unreadable",
-            Self::Symlink { .. } => "symlink",
             Self::NotRegular(_) => "not_regular",
             Self::OtherOwner { .. } | Self::DirectoryOfOtherOwner { .. } => "other_owner",
             Self::Writable { .. } | Self::WritableDirectory { .. } => "writable",
@@ -302,10 +291,6 @@ impl RejectReason {
             Self::StaticProgram => "static_program",
         }
     }
-}
-
-fn describe_target(target: Option<&Path>) -> String {
-    target.map_or_else(|| "a missing file".to_owned(), |target| target.display().to_string())
 }
 
 /// Returns who else can write: `group` or `world`.

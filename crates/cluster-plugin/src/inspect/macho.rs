@@ -161,7 +161,7 @@ mod tests {
                 "a universal file, with code for several processors",
             ),
             (patched(&plugin(), FILE_TYPE, &[2]), "an executable, not a shared library"),
-            (replaced(b"_v2__", b"_v3__"), "strategy_c needs ABI 3.x, but cluster-host has 2.0"),
+            (replaced(b"_v2__", b"_v3__"), "strategy_c needs ABI 3.x, but cluster-host has 2.1"),
             (replaced(b"_libcluster_", b"_other"), "a valid shared library, but not a cluster-host plugin"),
             (
                 replaced(b"/usr/lib/libSystem", b"@rpath/x\0"),

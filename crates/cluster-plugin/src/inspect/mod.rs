@@ -31,7 +31,7 @@ use std::{
 use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, TARGET};
 use object::{ReadCache, ReadRef};
 use rustix::{
-    fs::{AtFlags, Mode, OFlags, fstat, open, openat, stat, statat},
+    fs::{Mode, OFlags, fstat, open, stat},
     io::Errno,
 };
 
@@ -178,28 +178,29 @@ fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugi
     Ok((copy, plugin))
 }
 
-/// Opens a file, provided that only root and the daemon's user can change it or any directory above it.
+/// Checks that only root and this process's user can change a file or a directory, or redirect its path. If it doesn't
+/// exist, that must hold for the place where it would be created.
+///
+/// # Errors
+/// [`RejectReason`] with the first owner or mode that lets another user in.
+pub fn check_protected(path: &Path) -> Result<(), RejectReason> {
+    let existing = path.ancestors().find(|it| it.symlink_metadata().is_ok()).unwrap_or_else(|| ".".as_ref());
+    let resolved = permissions::resolve(existing)?;
+    if resolved.is_dir() { Ok(()) } else { open_protected(&resolved).map(drop) }
+}
+
+/// Opens a file, provided that only root and the daemon's user can change it, or any link or directory on its way.
 pub(crate) fn open_protected(path: &Path) -> Result<File, RejectReason> {
-    let parent = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        _ => Path::new("."),
-    };
-    let flags = OFlags::DIRECTORY | OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let directory = open(permissions::check_directory(parent)?, flags, Mode::empty()).map_err(unreadable)?;
-    let name = path
-        .file_name()
-        .ok_or_else(|| RejectReason::Unreadable(std::io::Error::other("the path has no file name")))?;
+    if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
+        return Err(RejectReason::NotRegular("a symbolic link to a missing file"));
+    }
+    let resolved = permissions::resolve(path)?;
 
     // Check before opening, because opening a device or a FIFO can have side effects.
-    let stat = statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW).map_err(unreadable)?;
-    permissions::check_file(&stat).map_err(|reason| with_target(reason, path))?;
+    permissions::check_file(&stat(&resolved).map_err(unreadable)?)?;
 
     // The file may have been swapped since, so check what was actually opened too.
-    let file = match openat(&directory, name, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
-        Ok(file) => file,
-        Err(Errno::LOOP) => return Err(RejectReason::Symlink { target: path.canonicalize().ok() }),
-        Err(error) => return Err(unreadable(error)),
-    };
+    let file = open(resolved, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()).map_err(unreadable)?;
     permissions::check_file(&fstat(&file).map_err(unreadable)?)?;
     Ok(file.into())
 }
@@ -264,14 +265,6 @@ fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>)
         return Err(RejectReason::CpuFeaturesMissing(missing));
     }
     Ok(())
-}
-
-/// Adds a symbolic link's target to the reason, because the fix is to copy that file.
-fn with_target(reason: RejectReason, path: &Path) -> RejectReason {
-    match reason {
-        RejectReason::Symlink { .. } => RejectReason::Symlink { target: path.canonicalize().ok() },
-        other => other,
-    }
 }
 
 fn unreadable(error: Errno) -> RejectReason {

@@ -3,7 +3,7 @@
 use std::{
     fs,
     os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
+    path::{Component, Path, PathBuf},
 };
 
 use rustix::{
@@ -31,12 +31,11 @@ pub(super) fn check_type(stat: &Stat) -> Result<(), RejectReason> {
                 _ => Ok(()),
             };
         }
-        FileType::Symlink => return Err(RejectReason::Symlink { target: None }),
         FileType::Directory => "a directory",
         FileType::Fifo => "a FIFO",
         FileType::Socket => "a socket",
         FileType::CharacterDevice | FileType::BlockDevice => "a device",
-        FileType::Unknown => "of an unknown type",
+        FileType::Symlink | FileType::Unknown => "of an unknown type",
     };
     Err(RejectReason::NotRegular(kind))
 }
@@ -55,22 +54,49 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
     Ok(())
 }
 
-/// Checks a directory and all its ancestors. Returns its path without symbolic links, which only root and the
-/// daemon's user can redirect.
-pub(super) fn check_directory(directory: &Path) -> Result<PathBuf, RejectReason> {
-    let resolved = directory.canonicalize().map_err(RejectReason::Unreadable)?;
-    let euid = geteuid().as_raw();
-    for ancestor in resolved.ancestors() {
-        let metadata = fs::metadata(ancestor).map_err(RejectReason::Unreadable)?;
-        check_ancestor(ancestor, &metadata, euid)?;
-    }
+/// Follows a path one name at a time, and checks each directory and each symbolic link on the way. Returns the path
+/// without links, which only root and the daemon's user can redirect.
+pub(super) fn resolve(path: &Path) -> Result<PathBuf, RejectReason> {
+    // This reports a missing target, and rules out a loop of links.
+    fs::metadata(path).map_err(RejectReason::Unreadable)?;
+    let mut resolved = PathBuf::new();
+    follow(&mut resolved, &std::path::absolute(path).map_err(RejectReason::Unreadable)?)?;
     Ok(resolved)
 }
 
-fn check_ancestor(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Result<(), RejectReason> {
+fn follow(resolved: &mut PathBuf, path: &Path) -> Result<(), RejectReason> {
+    let euid = geteuid().as_raw();
+    for component in path.components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+            continue;
+        }
+
+        resolved.push(component);
+        let metadata = resolved.symlink_metadata().map_err(RejectReason::Unreadable)?;
+        if metadata.is_dir() {
+            check_directory(resolved, &metadata, euid)?;
+        } else if metadata.is_symlink() {
+            // Anyone can add a link to a sticky directory.
+            if !is_trusted_owner(metadata.uid(), euid) {
+                return Err(RejectReason::OtherOwner { uid: metadata.uid(), euid });
+            }
+            let target = resolved.read_link().map_err(RejectReason::Unreadable)?;
+            resolved.pop();
+            follow(resolved, &target)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_trusted_owner(uid: u32, euid: u32) -> bool {
+    uid == 0 || uid == euid || (uid == OVERFLOW_UID && is_root_outside_namespace())
+}
+
+fn check_directory(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Result<(), RejectReason> {
     let uid = metadata.uid();
     let mode = metadata.mode();
-    if uid != 0 && uid != euid && !(uid == OVERFLOW_UID && is_root_outside_namespace()) {
+    if !is_trusted_owner(uid, euid) {
         return Err(RejectReason::DirectoryOfOtherOwner { directory: directory.to_owned(), uid, euid });
     }
 

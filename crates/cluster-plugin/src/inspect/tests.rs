@@ -147,9 +147,9 @@ fn rejects_plugins_for_other_versions() {
     const NEWER: &str = "install a newer cluster-host";
     let plugin = plugin();
     let other_symbol = replaced(&plugin, b"libcluster_plugin_v2__", b"libcluster_plugin_v3__");
-    expect_rejected(&other_symbol, "plugin_faulty needs ABI 3.x, but cluster-host has 2.0", OTHER_VERSION);
+    expect_rejected(&other_symbol, "plugin_faulty needs ABI 3.x, but cluster-host has 2.1", OTHER_VERSION);
     let other_major = with_handshake(&plugin, test::ABI_MAJOR, &7_u32.to_le_bytes());
-    expect_rejected(&other_major, "plugin_faulty needs ABI 7.x, but cluster-host has 2.0", OTHER_VERSION);
+    expect_rejected(&other_major, "plugin_faulty needs ABI 7.x, but cluster-host has 2.1", OTHER_VERSION);
     let other_interface = with_handshake(&plugin, test::INTERFACE, &9_u32.to_le_bytes());
     expect_rejected(&other_interface, "has interface 9, ", NEWER);
     let other_features = with_handshake(&plugin, test::FEATURES_NEEDED, &4_u32.to_le_bytes());
@@ -184,12 +184,12 @@ fn rejects_files_that_are_not_regular() {
     let (target, path) = (directory.path().join("good.so"), directory.path().join("x.so"));
     write(&target, &plugin());
     symlink(&target, &path).unwrap();
+    assert_eq!(inspect(&path).unwrap().manifest.name, "plugin-faulty");
+    fs::remove_file(&target).unwrap();
     assert_eq!(
         rejection(&path),
-        "a symbolic link to DIR/good.so; run cp --remove-destination DIR/good.so FILE"
+        "a symbolic link to a missing file, not a regular file; remove it from the plugin directory"
     );
-    fs::remove_file(&target).unwrap();
-    assert_eq!(rejection(&path), "a symbolic link to a missing file; run rm FILE");
     fs::remove_file(&path).unwrap();
 
     fs::create_dir(&path).unwrap();

@@ -172,6 +172,7 @@ impl PluginProcess {
             ToPlugin::Init(_) => {}
             ToPlugin::Describe => self.host.respond(self.describe()),
             ToPlugin::Validate(request) => self.host.respond(self.validate(request)),
+            ToPlugin::Properties(request) => self.host.respond(self.properties(request)),
             ToPlugin::Start(request) => {
                 let started = self.start(request);
                 self.host.respond(started);
@@ -220,6 +221,11 @@ impl PluginProcess {
     fn validate(&self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let ValidateRequest { kind, name, config, local } = parse_json(request)?;
         Ok(to_json(&self.plugin()?.validate(kind, &name, &config, &local)?))
+    }
+
+    fn properties(&self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
+        let ValidateRequest { name, config, local, .. } = parse_json(request)?;
+        Ok(to_json(&self.plugin()?.properties(&name, &config, &local)?))
     }
 
     fn start(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {

@@ -1,4 +1,4 @@
-//! Tracks the files that a plugin process may read because its configuration names them.
+//! Tracks the files and Unix sockets that a plugin process may use because its configuration names them.
 //!
 //! The process runs in a Landlock sandbox, which only lets it open the paths that had a rule when it started.
 //! A rule belongs to a file rather than its path, and can't be added later. So the process has to restart
@@ -10,10 +10,10 @@
 use std::{
     collections::BTreeSet,
     fs::{self, File},
-    os::unix::fs::MetadataExt as _,
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use cluster_sdk::Reason;
@@ -53,6 +53,8 @@ struct Identity {
     device: u64,
     inode: u64,
     is_file: bool,
+    /// When the file was created, if it's a socket.
+    socket_created: Option<SystemTime>,
 }
 
 impl Files {
@@ -68,6 +70,8 @@ impl Files {
         // A file that the config names may only appear later, so remember its path even if it's missing.
         let mut named = Vec::new();
         for text in strings(config) {
+            // Docker and gRPC write a socket as a URL.
+            let text = text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(text);
             let (path, identity) = look(text.as_ref());
             if identity.is_some() || can_be_path(text) {
                 named.push((path, identity));
@@ -91,6 +95,24 @@ impl Files {
     pub(super) fn readable(&self) -> Vec<PathBuf> {
         let files = self.named.iter().filter(|(_, identity)| is_file(*identity));
         files.chain(&*self.read).map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Returns the sockets that the config or `read` names. A daemon's API would let the plugin drain the node, so its
+    /// `own` sockets are left out, and so are those with the name that daemons use by default.
+    pub(super) fn sockets(&self, own: &[PathBuf]) -> Vec<PathBuf> {
+        let own = Vec::from_iter(own.iter().map(|path| identity(path)));
+        let has_our_name = |path: &Path| {
+            let real = path.canonicalize().unwrap_or_default();
+            real.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"cluster-host"))
+        };
+
+        let mut sockets = Vec::new();
+        for (path, identity) in self.named.iter().chain(&*self.read) {
+            if is_socket(*identity) && !own.contains(identity) && !has_our_name(path) {
+                sockets.push(path.clone());
+            }
+        }
+        sockets
     }
 
     /// Returns all paths below which the process may read.
@@ -118,6 +140,10 @@ impl Files {
     pub(super) fn replaced(&self) -> Option<PathBuf> {
         for (path, before) in self.named.iter().take(WATCHED_MAX) {
             let now = identity(path);
+            // A server replaces its socket whenever it restarts.
+            if now != *before && is_socket(now) {
+                return Some(path.clone());
+            }
             if now == *before || !is_file(now) {
                 continue;
             }
@@ -151,7 +177,9 @@ impl Files {
         // Failing that, suspect the directories in the config, since only named files are granted.
         if suspects.is_empty() {
             for (path, identity) in &*self.named {
-                if identity.is_some_and(|it| !it.is_file) && !is_within(path, &self.allowed()) {
+                if identity.is_some_and(|it| !it.is_file && it.socket_created.is_none())
+                    && !is_within(path, &self.allowed())
+                {
                     suspects.push(path);
                 }
             }
@@ -165,7 +193,10 @@ impl Files {
         let candidates = self.suspects(reason.message());
 
         // If the daemon can't open the path either, its permissions are to blame and not the sandbox.
-        if candidates.iter().any(|path| path.exists() && File::open(path).is_err()) {
+        if candidates
+            .iter()
+            .any(|path| path.exists() && !is_socket(identity(path)) && File::open(path).is_err())
+        {
             return reason;
         }
 
@@ -177,7 +208,7 @@ impl Files {
             if !path.exists() {
                 // Creating a file needs its directory.
                 to_write.extend(path.parent());
-            } else if is_within(path, &readable) {
+            } else if is_within(path, &readable) || is_socket(identity(path)) {
                 to_write.push(path);
             } else {
                 to_read.push(path);
@@ -217,7 +248,19 @@ pub(super) fn is_denial(message: &[u8]) -> bool {
 
 fn identity(path: &Path) -> Option<Identity> {
     let metadata = fs::metadata(path).ok()?;
-    Some(Identity { device: metadata.dev(), inode: metadata.ino(), is_file: metadata.is_file() })
+    let is_socket = metadata.file_type().is_socket();
+    // A new socket often gets the inode number of the one that it replaces.
+    let created = is_socket.then(|| metadata.modified().ok()).flatten();
+    Some(Identity {
+        device: metadata.dev(),
+        inode: metadata.ino(),
+        is_file: metadata.is_file(),
+        socket_created: created,
+    })
+}
+
+fn is_socket(identity: Option<Identity>) -> bool {
+    identity.is_some_and(|identity| identity.socket_created.is_some())
 }
 
 fn is_file(identity: Option<Identity>) -> bool {

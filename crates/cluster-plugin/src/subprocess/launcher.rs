@@ -14,7 +14,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    ConfigError, ExportKind, LocalNode,
+    ConfigError, ExportKind, LocalNode, StrategyProperties,
     host::{CallDecoder, Export, HostCallbacks, InstanceArgs, PluginError},
 };
 use rustix::{
@@ -59,6 +59,8 @@ pub(crate) struct Launcher {
     process: ProcessConfig,
     /// Paths to carve out of every allowed directory.
     hidden: Vec<PathBuf>,
+    /// The daemon's own sockets, which a config can't grant by naming them.
+    own_sockets: Vec<PathBuf>,
 }
 
 impl Launcher {
@@ -69,6 +71,7 @@ impl Launcher {
         mut process: ProcessConfig,
         config: &Value,
         hidden: Vec<PathBuf>,
+        own_sockets: Vec<PathBuf>,
     ) -> Result<Self, LoadError> {
         let user = process.user.as_deref().map(|name| {
             User::find(name).map_err(|message| LoadError::User {
@@ -96,6 +99,7 @@ impl Launcher {
             config,
             process,
             hidden,
+            own_sockets,
         })
     }
 
@@ -138,7 +142,8 @@ impl Launcher {
         let frame = to_frame(&ToPlugin::Init(Init {
             plugin: self.plugin.clone(),
             read: files.readable(),
-            write: self.process.write.clone(),
+            // Landlock counts connecting to a socket as writing.
+            write: [self.process.write.clone(), files.sockets(&self.own_sockets)].concat(),
             hidden: self.hidden.clone(),
             core_dumps: self.process.core_dumps,
             memory_bytes_max: u64::from(self.process.memory_mib_max.get()).saturating_mul(MIB),
@@ -224,6 +229,14 @@ impl Plugin for Launcher {
         let request =
             ValidateRequest { kind, name: name.to_owned(), config: config.clone(), local: local.clone() };
         one_shot::request(self.command("request", &self.files()), &ToPlugin::Validate(&to_json(&request)))
+    }
+
+    fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
+        let kind = ExportKind::Strategy;
+        let request =
+            ValidateRequest { kind, name: name.to_owned(), config: config.clone(), local: local.clone() };
+        let command = self.command("request", &self.files());
+        one_shot::request(command, &ToPlugin::Properties(&to_json(&request))).unwrap_or_default()
     }
 
     fn start(

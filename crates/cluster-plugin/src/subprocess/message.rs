@@ -19,7 +19,7 @@ pub(super) enum ToHost<'a> {
     /// A call from the instance.
     #[serde(borrow)]
     Call(Call<'a>),
-    /// The response to `Describe`, `Validate` or `Start`.
+    /// The response to `Describe`, `Validate`, `Properties` or `Start`.
     Response { code: Code, body: &'a [u8] },
 }
 
@@ -44,6 +44,8 @@ pub(super) enum ToPlugin<'a> {
     Cancel { op: u64 },
     /// The result of [`Call::ReportCommit`].
     Committed(Code),
+    /// Asks for a strategy's properties. Holds a [`ValidateRequest`] as JSON.
+    Properties(&'a [u8]),
 }
 
 /// Tells a process which plugin to load, and what its limits are.

@@ -76,6 +76,7 @@ fn the_local_node_keeps_its_keys() {
         failure: Some("no disk".to_owned()),
         monitored: true,
         detector_port: Some(45_893),
+        interface: None,
     };
     check("local_node", &local);
 }
@@ -132,6 +133,7 @@ fn a_description_keeps_its_keys() {
         uses_addresses: kind == ExportKind::Connector,
         tracks_local_node: kind == ExportKind::Connector,
         disconnects_dead_nodes: false,
+        uses_attributes: Vec::new(),
     };
     check("description", &[export(ExportKind::Strategy), export(ExportKind::Connector)]);
 }

@@ -4,7 +4,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tracing::level_filters::LevelFilter;
 
@@ -16,7 +16,7 @@ use super::{
     layout,
     plugin_functions::PluginFunctions,
     running_instance::{RunningInstance, millis},
-    table::{Bytes, Code, HostTable_Ref, Instance, PluginTable_Ref, Sink, StartArgs},
+    table::{Bytes, Code, ExportCode, HostTable_Ref, Instance, PluginTable_Ref, Sink, StartArgs},
 };
 use crate::{
     config::ConfigError,
@@ -25,6 +25,7 @@ use crate::{
     host::{CallDecoder, HostCallbacks, LoadError, PluginError, RawHostCalls},
     instance::StartContext,
     local::LocalNode,
+    properties::StrategyProperties,
 };
 
 /// A plugin whose function tables have been checked. None of its code has run yet.
@@ -90,6 +91,9 @@ pub struct Export {
     /// Whether a connector can close the connections to dead machines.
     #[serde(default)]
     pub disconnects_dead_nodes: bool,
+    /// The attributes that a connector connects by. A node is reconnected when one of them changes.
+    #[serde(default)]
+    pub uses_attributes: Vec<String>,
     /// Whether a strategy sends the local node's description to the other nodes.
     #[serde(default)]
     pub announces_local_node: bool,
@@ -191,11 +195,34 @@ impl LoadedPlugin {
         config: &Value,
         local: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError> {
+        self.ask(kind.code(), name, config, local)
+    }
+
+    /// Returns a strategy's properties.
+    ///
+    /// # Errors
+    /// [`PluginError`] if the plugin fails, or was built for ABI 2.0.
+    pub fn properties(
+        &self,
+        name: &str,
+        config: &Value,
+        local: &LocalNode,
+    ) -> Result<StrategyProperties, PluginError> {
+        self.ask(ExportCode::PROPERTIES, name, config, local)
+    }
+
+    fn ask<T: DeserializeOwned>(
+        &self,
+        kind: ExportCode,
+        name: &str,
+        config: &Value,
+        local: &LocalNode,
+    ) -> Result<T, PluginError> {
         let (config, local) = (to_json(config), to_json(local));
         let (name, config, local) = (Bytes::new(name.as_bytes()), Bytes::new(&config), Bytes::new(&local));
         let mut answer = Vec::new();
         // SAFETY: the table was checked. The bytes and the sink's buffer outlive the call.
-        let code = unsafe { self.table.validate()(kind.code(), name, config, local, Sink::new(&mut answer)) };
+        let code = unsafe { self.table.validate()(kind, name, config, local, Sink::new(&mut answer)) };
         PluginError::parse_answer(code, &answer)
     }
 

@@ -80,8 +80,12 @@ unsafe extern "C" fn validate<P: Plugin>(
     // SAFETY: the bytes are valid for the whole call, including the code below.
     let (name, config, local) = unsafe { (text(name), json(config), json(local)) };
     let answer = guarded(|| {
-        let export = find(P::EXPORTS, kind, name?)?;
         let local: LocalNode = from_json("local node", local?)?;
+        if kind == ExportCode::PROPERTIES {
+            let export = find(P::EXPORTS, ExportCode::STRATEGY, name?)?;
+            return Ok(to_text(&(export.properties)(config?, &local).unwrap_or_default()));
+        }
+        let export = find(P::EXPORTS, kind, name?)?;
         Ok(to_text(&(export.validate)(config?, &local)))
     });
     // SAFETY: the sink belongs to this call.

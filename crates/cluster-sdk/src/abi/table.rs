@@ -141,6 +141,9 @@ codes! {
         STRATEGY = 1,
         /// A connector.
         CONNECTOR = 2,
+        /// Asks [`PluginTable::validate`] for a strategy's [properties](crate::StrategyProperties) instead of its errors.
+        /// Since ABI 2.1.
+        PROPERTIES = 3,
     }
     /// The kind of report.
     ReportCode {
@@ -297,8 +300,8 @@ pub struct HostTable {
 #[allow(missing_debug_implementations, reason = "a table of functions")]
 pub struct PluginTable {
     /// Writes a JSON list of objects with `kind`, `name`, `description`, `schema` and `diagnoses`. Connectors
-    /// also have `connections_persist`, `uses_addresses`, `tracks_local_node` and `disconnects_dead_nodes`.
-    /// Strategies may have `announces_local_node`.
+    /// also have `connections_persist`, `uses_addresses`, `tracks_local_node` and `disconnects_dead_nodes`, and
+    /// the list `uses_attributes`. Strategies may have `announces_local_node`.
     pub describe: unsafe extern "C" fn(sink: Sink) -> Code,
     /// Writes the errors in a config, as a JSON list of objects with `path` and `message`. If it returns anything but
     /// [`Code::OK`], it writes an error message instead.

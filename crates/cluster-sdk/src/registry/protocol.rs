@@ -24,7 +24,7 @@ use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
 /// How long to keep the tombstone of a node that left. A crashed node stays a member for just as long.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);
 /// The timeout for each store operation.
-pub(super) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a report may take to reach the membership.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// The minimum gap between lists that are triggered by notifications.

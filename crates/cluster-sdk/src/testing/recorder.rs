@@ -51,6 +51,8 @@ pub(super) struct Events {
     pub(super) outcomes: BTreeMap<u64, OperationOutcome>,
     pub(super) connection_changes: VecDeque<ConnectionChange>,
     pub(super) up: BTreeSet<NodeName>,
+    /// The newest generation of connections. As in the daemon, reports about older ones are ignored.
+    generation: u64,
     pub(super) availability: VecDeque<Result<(), Reason>>,
     pub(super) local: VecDeque<LocalReport>,
     pub(super) exit: Option<Exit>,
@@ -154,6 +156,9 @@ impl HostCallbacks for Recorder {
 
     fn connection(&self, change: ConnectionChange) {
         self.note(|events| {
+            if change.generation < events.generation {
+                return;
+            }
             if change.up {
                 events.up.insert(change.node.clone());
             } else {
@@ -163,8 +168,13 @@ impl HostCallbacks for Recorder {
         });
     }
 
-    fn connections(&self, _: u64, nodes: Vec<NodeName>) {
-        self.note(|events| events.up = nodes.into_iter().collect());
+    fn connections(&self, generation: u64, nodes: Vec<NodeName>) {
+        self.note(|events| {
+            if generation >= events.generation {
+                events.generation = generation;
+                events.up = nodes.into_iter().collect();
+            }
+        });
     }
 
     fn availability(&self, available: Result<(), Reason>) {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::WAIT_MAX;
-use crate::{Registry, config};
+use crate::{Registry, config, registry::protocol::OPERATION_TIMEOUT};
 
 /// The TTL for entries that must outlast the test.
 const LONG_TTL: Duration = Duration::from_secs(300);
@@ -24,7 +24,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// 2. two nodes see each other with all their details, and another cluster sees neither,
 /// 3. an older incarnation of a node doesn't replace a newer one,
 /// 4. a node that leaves is listed as having left, and can come back,
-/// 5. an entry expires unless it is renewed.
+/// 5. the entry of a node that has died expires, whether by its `ttl` or with its connection.
+///
+/// As in the daemon, each call has 5 s.
 ///
 /// Use a fresh store, or the first step proves little. The entries have a random cluster name, and expire after five minutes.
 ///
@@ -89,7 +91,7 @@ async fn check<R: Registry>(config: &R::Config) -> Result<()> {
     .await?;
 
     step("a node that leaves must be listed as having left", async {
-        second.withdraw(&bob, LONG_TTL).await?;
+        in_time("withdraw", second.0.withdraw(&bob, LONG_TTL)).await?;
         wait_for(&mut first, &bob.clone().with_left()).await
     })
     .await?;
@@ -101,9 +103,11 @@ async fn check<R: Registry>(config: &R::Config) -> Result<()> {
     })
     .await?;
 
-    step("an entry must expire after its `ttl`", async {
+    step("an entry must expire after its `ttl`, or when its connection ends", async {
         let mortal = Node::try_new("carol@10.0.0.3")?.with_incarnation(1);
-        second.announce(&mortal, SHORT_TTL).await?;
+        let mut last = Timed(in_time("connect", R::connect(config, &cluster)).await?);
+        last.announce(&mortal, SHORT_TTL).await?;
+        drop(last);
         while entry(&mut second, &mortal).await?.is_some() {
             // Some stores only remove expired entries when a live node renews its own.
             first.announce(&alice, LONG_TTL).await?;
@@ -120,21 +124,36 @@ async fn step<T>(rule: &'static str, work: impl Future<Output = Result<T>>) -> R
     result.unwrap_or_else(|_| Err(anyhow!("this didn't happen within {WAIT_MAX:?}"))).context(rule)
 }
 
+/// A registry whose calls have the daemon's time limit.
+struct Timed<R>(R);
+
+impl<R: Registry> Timed<R> {
+    async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
+        in_time("announce", self.0.announce(node, ttl)).await
+    }
+}
+
+async fn in_time<T>(method: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
+    let result = timeout(OPERATION_TIMEOUT, call).await;
+    let result = result.unwrap_or_else(|_| Err(anyhow!("the daemon waits only {OPERATION_TIMEOUT:?}")));
+    result.with_context(|| format!("`{method}` failed"))
+}
+
 /// Connects to a cluster that has no nodes yet, and lists it as the daemon would.
-async fn connect<R: Registry>(config: &R::Config, cluster: &str) -> Result<R> {
-    let mut store = R::connect(config, cluster).await.context("`connect` failed")?;
-    let entries = store.list().await.context("`list` failed")?;
+async fn connect<R: Registry>(config: &R::Config, cluster: &str) -> Result<Timed<R>> {
+    let mut store = in_time("connect", R::connect(config, cluster)).await?;
+    let entries = in_time("list", store.list()).await?;
     ensure!(entries.is_empty(), "a new cluster has the entries {entries:?}");
-    Ok(store)
+    Ok(Timed(store))
 }
 
 /// Returns the listed entry that has the same name as `node`.
-async fn entry(store: &mut impl Registry, node: &Node) -> Result<Option<Node>> {
-    let nodes = store.list().await?.into_iter().collect::<Result<Vec<_>>>()?;
+async fn entry(store: &mut Timed<impl Registry>, node: &Node) -> Result<Option<Node>> {
+    let nodes = in_time("list", store.0.list()).await?.into_iter().collect::<Result<Vec<_>>>()?;
     Ok(nodes.into_iter().find(|listed| listed.name() == node.name()))
 }
 
-async fn wait_for(store: &mut impl Registry, node: &Node) -> Result<()> {
+async fn wait_for(store: &mut Timed<impl Registry>, node: &Node) -> Result<()> {
     let details = |it: &Node| {
         let addresses: Vec<_> = it.addresses().map(str::to_owned).collect();
         (addresses, it.attribute_map(), it.incarnation(), it.has_left())

@@ -62,7 +62,7 @@ fn default_timeout() -> ConfigDuration {
 }
 
 fn default_output_bytes_max() -> u64 {
-    16 << 20
+    4 << 20
 }
 
 impl Discover for Exec {
@@ -92,6 +92,10 @@ impl Discover for Exec {
 
     fn interval(config: &ExecConfig) -> Duration {
         config.interval.get()
+    }
+
+    fn timeout(config: &ExecConfig) -> Duration {
+        config.timeout.get() + Self::TIMEOUT
     }
 
     fn new(config: &ExecConfig) -> Result<Self> {

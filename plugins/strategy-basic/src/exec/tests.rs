@@ -73,8 +73,8 @@ fn reports_why_a_command_failed() {
         ("echo '  '", "\"sh\" printed nothing", ""),
         ("false | cat", "\"sh\" printed nothing", ""),
         (
-            "echo a@h; echo Segmentation fault",
-            "output of \"sh\": line 2: node name \"Segmentation fault\"",
+            "echo; echo Segmentation fault",
+            "output of \"sh\": no entry is valid; line 2: node name \"Segmentation fault\"",
             "",
         ),
         ("echo '{\"a\": 1'", "output of \"sh\": invalid JSON: EOF", ""),
@@ -120,7 +120,10 @@ fn uses_the_valid_items_and_reports_the_others() {
     let found = view(&host);
     assert_eq!((names(&found), found.completeness), (vec!["a@h".to_owned()], Completeness::Complete));
     let reason = wait_reason(&host);
-    assert!(reason.starts_with("item 2: node name \"b\" is not of the form"), "{reason}");
+    assert!(
+        reason.starts_with("an entry is skipped: item 2: node name \"b\" is not of the form"),
+        "{reason}"
+    );
 }
 
 #[test]

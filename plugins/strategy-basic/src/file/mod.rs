@@ -56,7 +56,7 @@ fn default_interval() -> ConfigDuration {
 }
 
 fn default_file_bytes_max() -> u64 {
-    16 << 20
+    4 << 20
 }
 
 impl Strategy for File {
@@ -122,7 +122,7 @@ impl WatchedFile {
         let version = read.as_ref().ok().map(|snapshot| snapshot.version);
         let nodes = read.and_then(|snapshot| {
             let nodes = parser::parse(&snapshot.bytes, mapping).map_err(|error| error.reason())?;
-            // A single invalid line or item invalidates the whole file. Its author can fix it, and we keep the previous
+            // A single invalid item invalidates the whole file. Its author can fix it, and we keep the previous
             // list until then.
             nodes.item_errors().map_or(Ok(nodes), Err)
         });

@@ -49,7 +49,7 @@ fn reports_each_change_and_keeps_the_nodes_while_the_file_is_invalid() {
         reason,
         format!("{}: the file does not exist; create the file; it may be empty", path.display())
     );
-    write_file(&path, "d@h\nnonsense\n");
+    write_file(&path, "# nodes\nnonsense\n");
     host.wait_for_status(|status| {
         status.reason.as_ref().is_some_and(|reason| reason.message().contains("line 2"))
     })
@@ -161,7 +161,7 @@ fn names_the_file_and_the_line_in_errors() {
     let path = directory.path().join("nodes");
     let shown = path.display();
     for (text, options, reason) in [
-        ("a@h\n\nb", json!({}), "line 3: node name \"b\" is not of the form name@host"),
+        ("#\n\nb", json!({}), "no entry is valid; line 3: node name \"b\" is not of the form name@host"),
         ("[\"a@h\",\n", json!({}), "invalid JSON: EOF while parsing a value at line 2 column 0"),
         ("[\"a@h\", 5]", json!({}), "item 2: expected a string or an object, found a number"),
         (

@@ -1,4 +1,4 @@
-//! Runs the recipes of `docs/strategies/clouds.md` against stand-ins. The requests and responses follow the
+//! Runs the recipes of `clouds.md` and `basic.md` against stand-ins. The requests and responses follow the
 //! documentation of each API.
 
 use std::fs;
@@ -15,8 +15,9 @@ use crate::{Http, testing::view};
 /// Checks the nodes of the recipe below a heading. Only servers and files are replaced.
 #[track_caller]
 fn check(heading: &str, replacements: &[(&str, String)], expected: &[Node]) {
-    let page =
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/strategies/clouds.md")).unwrap();
+    let read =
+        |name| fs::read_to_string(format!("{}/../../docs/strategies/{name}", env!("CARGO_MANIFEST_DIR")));
+    let page = read("clouds.md").unwrap() + &read("basic.md").unwrap().replace("\n### ", "\n## ");
     let (_, section) = page.split_once(&format!("\n## {heading}\n")).unwrap();
     let mut recipe = section.split("```").nth(1).unwrap().strip_prefix("toml").unwrap().to_owned();
     for (printed, local) in replacements {
@@ -149,4 +150,25 @@ fn finds_the_devices_of_tailscale_with_one_of_several_tags() {
         issuer.requests()[0].body,
         "client_id=my-client&client_secret=a%26b&grant_type=client_credentials"
     );
+}
+
+#[test]
+fn prometheus() {
+    let groups = json!([
+        { "targets": ["10.0.0.7:9100"], "labels": { "job": "shop" } },
+        { "targets": ["10.0.0.8:9100"], "labels": { "job": "mail" } },
+    ]);
+    let server = Server::http(move |_| Reply::ok(groups.to_string()));
+    let url = [("http://inventory.example/targets", server.url("/targets"))];
+    check("Prometheus's service discovery", &url, &[node("10.0.0.7").address("10.0.0.7:9100")]);
+}
+
+#[test]
+fn docker() {
+    let container = |labels, ip| json!({ "Labels": labels, "NetworkSettings": { "Networks": { "shop_default": { "IPAddress": ip } } } });
+    let containers =
+        json!([container(json!({ "app": "shop" }), "172.18.0.2"), container(json!({}), "172.18.0.3")]);
+    let server = Server::http(move |_| Reply::ok(containers.to_string()));
+    let local = [("http://docker", server.url("")), ("unix_socket", "# unix_socket".to_owned())];
+    check("Docker", &local, &[node("172.18.0.2").address("172.18.0.2:8080")]);
 }

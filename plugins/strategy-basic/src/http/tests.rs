@@ -273,7 +273,9 @@ fn reports_invalid_responses_as_errors() {
     wait_healthy(&host);
     state.store(5, Ordering::Relaxed);
     assert_eq!(wait_names(&host, &["a@h"]).completeness, Completeness::Complete);
-    assert!(wait_reason(&host).starts_with("item 2: node name \"b\" is not of the form"));
+    assert!(
+        wait_reason(&host).starts_with("an entry is skipped: item 2: node name \"b\" is not of the form")
+    );
 }
 
 #[test]

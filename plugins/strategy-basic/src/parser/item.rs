@@ -6,6 +6,7 @@ use cluster_sdk::{Node, NodeError, NodeName, Reason, UnnamedError, serde_json::V
 
 use super::{
     field::{Port, text, type_name},
+    host,
     mapping::Mapping,
 };
 
@@ -21,6 +22,9 @@ pub(crate) enum ItemError {
     /// The name is invalid.
     #[error("{0}")]
     Unnamed(#[from] UnnamedError),
+    /// The name's host can't be one.
+    #[error("{0:?} is neither a host name nor an IP address")]
+    Host(String),
     /// There is no name, and no template for it.
     #[error("the key \"name\" is missing")]
     NoName,
@@ -42,6 +46,11 @@ pub(crate) enum ItemError {
 }
 
 impl ItemError {
+    /// Whether the item has a name, but not one that a node could have.
+    pub(super) fn is_invalid_name(&self) -> bool {
+        matches!(self, Self::Host(_) | Self::Unnamed(UnnamedError::Name(_)))
+    }
+
     /// Returns the error with a suggested fix.
     pub(super) fn reason(&self) -> Reason {
         let reason = Reason::from(self.to_string());
@@ -49,7 +58,7 @@ impl ItemError {
             Self::NoName => reason.with_help("set name_template, for example \"app@{address}\""),
             Self::UnknownKey(_) => reason
                 .with_help("move the key into \"attributes\", or set name_template, addresses or attributes"),
-            Self::Missing { .. } | Self::Port(..) => {
+            Self::Missing { .. } | Self::Port(..) | Self::Host(_) => {
                 reason.with_help("correct the option, or the item at the source")
             }
             Self::Type(_) | Self::Unnamed(_) | Self::Field(..) | Self::Node(_) => reason,
@@ -59,8 +68,16 @@ impl ItemError {
 
 /// Converts an item to a node. The error includes the node's name, if the item has one.
 pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<NodeName>, ItemError)> {
-    let name = name(item, mapping).map_err(|error| (None, error))?;
-    describe(Node::new(name.clone()), item, mapping).map_err(|error| (Some(name), error))
+    let (name, port) =
+        name(item, mapping).and_then(|name| without_port(&name)).map_err(|error| (None, error))?;
+    describe(Node::new(name.clone()), port, item, mapping).map_err(|error| (Some(name), error))
+}
+
+/// Returns a name with a plain host, and the port that followed it.
+fn without_port(name: &NodeName) -> Result<(NodeName, Option<u16>), ItemError> {
+    let (host, port) = host::split(name.host()).ok_or_else(|| ItemError::Host(name.host().to_owned()))?;
+    let basename = name.as_str().strip_suffix(name.host()).unwrap_or_default();
+    Ok((NodeName::try_new(&format!("{basename}{host}")).map_err(UnnamedError::from)?, port))
 }
 
 /// Whether an item has failed only because it isn't ready, and still lacks a value for its name or its port.
@@ -85,9 +102,19 @@ fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
 }
 
 /// Adds an item's addresses, readiness and attributes to its node.
-fn describe(mut node: Node, item: &Value, mapping: &Mapping) -> Result<Node, ItemError> {
+fn describe(
+    mut node: Node,
+    port_in_name: Option<u16>,
+    item: &Value,
+    mapping: &Mapping,
+) -> Result<Node, ItemError> {
     check_keys(item, mapping)?;
     let mut addresses = addresses(item, mapping)?;
+    if let Some(port) = port_in_name
+        && addresses.is_empty()
+    {
+        addresses.push(with_port(node.name().host(), port).into());
+    }
     if let Some(port) = port(item, mapping)? {
         if addresses.is_empty() {
             addresses.push(node.name().host().to_owned().into());
@@ -127,7 +154,7 @@ fn addresses<'a>(item: &'a Value, mapping: &Mapping) -> Result<Vec<Cow<'a, str>>
         for address in list {
             match address {
                 Value::String(address) if address.is_empty() => {}
-                Value::String(address) => addresses.push(Cow::Borrowed(address.as_str())),
+                Value::String(address) => addresses.push(Cow::Borrowed(host::without_prefix_length(address))),
                 other => return Err(wrong(name, other, "an address or a list of addresses")),
             }
         }
@@ -230,6 +257,6 @@ fn wrong(name: &str, value: &Value, form: &'static str) -> ItemError {
 }
 
 /// Returns an error if the node exceeds a limit, which would make the daemon reject the whole report.
-fn checked(node: &Node) -> Result<Node, ItemError> {
+pub(super) fn checked(node: &Node) -> Result<Node, ItemError> {
     Ok(Node::from_entry_bytes(node.name().clone(), node.entry_bytes())?)
 }

@@ -5,8 +5,6 @@ use cluster_sdk::serde_json::Value;
 use super::{Mapping, ParseError, ParsedNodes, item};
 
 /// Parses one name per line, skipping blank lines and comments. A `#` at the start of a word begins a comment.
-///
-/// A single invalid line invalidates the whole text, since it may not be a list at all.
 pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let mut found = ParsedNodes::default();
     for (index, line) in text.lines().enumerate() {
@@ -16,10 +14,12 @@ pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         }
         let item = Value::from(name);
         found.note_fields(&item, mapping);
-        let node = item::parse(&item, mapping);
-        found
-            .nodes
-            .push(node.map_err(|(_, error)| ParseError::Line { line: index.saturating_add(1), error })?);
+        let line = index.saturating_add(1);
+        match item::parse(&item, mapping) {
+            Ok(node) => found.nodes.push(node),
+            Err((_, error)) if error.is_invalid_name() => found.skip(format_args!("line {line}"), &error),
+            Err((_, error)) => return Err(ParseError::Line { line, error }),
+        }
     }
     Ok(found)
 }

@@ -8,6 +8,7 @@
 //! ```
 
 mod field;
+mod host;
 mod item;
 mod lines;
 mod mapping;
@@ -17,7 +18,10 @@ mod template;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    fmt::Display,
+};
 
 use cluster_sdk::{
     Node, Reason, View,
@@ -76,6 +80,8 @@ pub(crate) struct ParsedNodes {
     /// The errors for the first few invalid items.
     item_errors: Vec<Reason>,
     item_error_count: usize,
+    /// How many entries were skipped because no node could have their name, and why the first one was.
+    skipped: Option<(usize, Reason)>,
     /// The fields named in `addresses` and `attributes`, and whether any item has them.
     fields: BTreeMap<String, bool>,
 }
@@ -86,7 +92,10 @@ pub(crate) enum ParseError {
     /// The content is not UTF-8.
     #[error("line {0} is not UTF-8")]
     NotUtf8(usize),
-    /// A line isn't a node name.
+    /// No entry has a valid name, so the text may not be a list at all.
+    #[error("no entry is valid; {0}")]
+    NoValidEntry(Reason),
+    /// A line lacks something that an option requires.
     #[error("line {line}: {error}")]
     Line {
         /// The 1-based line number.
@@ -114,9 +123,12 @@ impl ParseError {
         let reason = Reason::from(self.to_string());
         match self {
             Self::NoList(..) => reason.with_help("set select to the JSONPath of the items"),
-            Self::NotUtf8(_) | Self::Line { .. } | Self::Json(_) | Self::ChangedShape | Self::Partial(_) => {
-                reason
-            }
+            Self::NoValidEntry(_)
+            | Self::NotUtf8(_)
+            | Self::Line { .. }
+            | Self::Json(_)
+            | Self::ChangedShape
+            | Self::Partial(_) => reason,
         }
     }
 }
@@ -135,6 +147,9 @@ impl ParsedNodes {
         self.is_partial |= page.is_partial;
         self.is_keyed |= page.is_keyed;
         self.next_page = page.next_page;
+        if let Some((count, reason)) = page.skipped {
+            self.skipped.get_or_insert((0, reason)).0 += count;
+        }
         self.item_error_count += page.item_error_count;
         let room = ITEM_ERRORS_MAX.saturating_sub(self.item_errors.len());
         self.item_errors.extend(page.item_errors.into_iter().take(room));
@@ -201,7 +216,15 @@ impl ParsedNodes {
             Reason::new(format!("no item has the field `{field}`"))
                 .with_help("correct or remove the field in the option addresses or attributes")
         });
-        Reason::join(partial.into_iter().chain(self.warning.clone()).chain(unused))
+        let skipped = self.skipped.clone().map(|(count, first)| match count {
+            1 => first.context("an entry is skipped"),
+            _ => first.context(format_args!("{count} entries are skipped")),
+        });
+        Reason::join(partial.into_iter().chain(skipped).chain(self.warning.clone()).chain(unused))
+    }
+
+    fn skip(&mut self, place: impl Display, error: &ItemError) {
+        self.skipped.get_or_insert_with(|| (0, error.reason().context(place))).0 += 1;
     }
 
     fn add_error(&mut self, index: usize, error: &ItemError) {
@@ -229,9 +252,39 @@ impl ParsedNodes {
 
     /// Converts the nodes to a discovery result. An invalid item keeps its node without delaying other removals.
     pub(crate) fn into_view(self) -> View {
-        let nodes = self.nodes.into_iter().chain(self.invalid);
+        let nodes = merge_ports(self.nodes).into_iter().chain(self.invalid);
         if self.is_partial { View::partial(nodes) } else { View::complete(nodes) }
     }
+}
+
+/// Turns entries that differ only in their ports into one node with all their addresses. Other entries with the same name
+/// are left for the daemon to report.
+fn merge_ports(nodes: Vec<Node>) -> Vec<Node> {
+    let without_ports = |node: &Node| {
+        let mut hosts = node.addresses().map(|address| host::split(address).map(|(host, _)| host.to_owned()));
+        let host = hosts.next().flatten().unwrap_or_else(|| node.name().host().to_owned());
+        (host, node.attribute_map(), node.is_ready())
+    };
+
+    let mut merged = Vec::<Node>::with_capacity(nodes.len());
+    let mut positions = HashMap::new();
+    for node in nodes {
+        let position = *positions.entry(node.name().clone()).or_insert(merged.len());
+        match merged.get_mut(position) {
+            Some(first)
+                if without_ports(first) == without_ports(&node) && first.addresses().ne(node.addresses()) =>
+            {
+                for address in node.addresses() {
+                    let longer = first.clone().address(address);
+                    if first.addresses().all(|known| known != address) && item::checked(&longer).is_ok() {
+                        *first = longer;
+                    }
+                }
+            }
+            _ => merged.push(node),
+        }
+    }
+    merged
 }
 
 /// Parses a single-page list. If it announces another page, the list is partial.
@@ -248,11 +301,25 @@ pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes,
         ParseError::NotUtf8(before.iter().filter(|byte| **byte == b'\n').count().saturating_add(1))
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    if mapping.select.is_some() || text.trim_start().starts_with(['[', '{']) {
-        parse_json(&serde_json::from_str(text)?, mapping)
+    let found = if mapping.select.is_some()
+        || (text.trim_start().starts_with(['[', '{']) && !starts_with_ipv6(text))
+    {
+        parse_json(&serde_json::from_str(text)?, mapping)?
     } else {
-        lines::parse(text, mapping)
+        lines::parse(text, mapping)?
+    };
+
+    match found.skipped {
+        Some((_, first)) if found.nodes.is_empty() && found.invalid.is_empty() => {
+            Err(ParseError::NoValidEntry(first))
+        }
+        _ => Ok(found),
     }
+}
+
+/// Whether the first line is an address such as `[fd00::1]:9090`, which only looks like JSON.
+fn starts_with_ipv6(text: &str) -> bool {
+    text.split_whitespace().next().and_then(host::split).is_some_and(|(host, _)| host.contains(':'))
 }
 
 fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
@@ -276,6 +343,9 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
             // A machine that is still starting is listed before it has an address.
             Err((name, error)) if item::is_pending(item, &error, mapping) => {
                 found.nodes.extend(name.map(|name| Node::new(name).with_not_ready()));
+            }
+            Err((_, error)) if error.is_invalid_name() => {
+                found.skip(format_args!("item {}", index.saturating_add(1)), &error);
             }
             Err((name, error)) => {
                 found.add_error(index, &error);

@@ -19,7 +19,8 @@ fn shown(text: &str, options: Value) -> Result<(Vec<String>, Option<String>), St
         words.extend((!node.is_ready()).then(|| "(not ready)".to_owned()));
         words.join(" ")
     };
-    Ok((found.nodes.iter().map(node).collect(), found.item_errors().as_ref().map(text_of)))
+    let errors = found.item_errors().or_else(|| Some(found.skipped.clone()?.1));
+    Ok((found.nodes.iter().map(node).collect(), errors.as_ref().map(text_of)))
 }
 
 #[track_caller]
@@ -31,6 +32,39 @@ fn check(text: &str, options: Value, nodes: &[&str]) {
 fn check_error(text: &str, options: Value, begin: &str) {
     let err = shown(text, options).unwrap_err();
     assert!(err.starts_with(begin), "{err}");
+}
+
+/// The formats are those of Prometheus's `http_sd` and `file_sd`, and of a task in Docker's API 1.41.
+#[test]
+fn a_port_or_a_prefix_length_is_no_part_of_the_host() {
+    let targets =
+        r#"[{ "targets": ["10.0.1.3:9090", "[fd00::3]:9090", "web_1"] }, { "targets": ["10.0.1.3:9091"] }]"#;
+    let options = json!({ "select": "$[*].targets[*]", "name_template": "app@{value}" });
+    let node = |name| Node::try_new(name).unwrap();
+    let expected = [
+        node("app@10.0.1.3").address("10.0.1.3:9090").address("10.0.1.3:9091"),
+        node("app@fd00::3").address("[fd00::3]:9090"),
+        node("app@web_1"),
+    ];
+    assert_eq!(parse(targets.as_bytes(), &mapping(options)).unwrap().into_view(), View::complete(expected));
+
+    let tasks = r#"[{ "NetworksAttachments": [{ "Addresses": ["10.0.1.2/24"] }] }]"#;
+    let address = "NetworksAttachments[0].Addresses[0]";
+    let options =
+        json!({ "name_template": format!("app@{{{address}}}"), "addresses": [address], "port": 80 });
+    check(tasks, options, &["app@10.0.1.2 10.0.1.2:80"]);
+    check("[fd00::3]:80\n", json!({ "name_template": "app@{value}" }), &["app@fd00::3 [fd00::3]:80"]);
+}
+
+#[test]
+fn an_entry_that_cannot_be_a_host_is_skipped_unless_no_other_is_left() {
+    let options = json!({ "name_template": "app@{value}" });
+    for text in ["a\nhttp://b/\nc d\n", r#"["a", "http://b/", "c d"]"#] {
+        assert_eq!(shown(text, options.clone()).unwrap().0, ["app@a"]);
+        let note = parse(text.as_bytes(), &mapping(options.clone())).unwrap().note().unwrap();
+        assert!(note.message().starts_with("2 entries are skipped: "), "{note}");
+    }
+    check_error("<html>\n<body>Bad Gateway</body>\n", options, "no entry is valid; line 1: ");
 }
 
 /// Covers comments, a byte order mark, and line ends of Windows.
@@ -52,16 +86,15 @@ fn parses_one_name_per_line() {
 }
 
 #[test]
-fn one_invalid_line_makes_the_text_invalid() {
-    check_error("a@h\n\nb h\nc", json!({}), "line 3: node name \"b h\" has white space");
-    check_error("a@h\nconnection refused", json!({}), "line 2: ");
-    check_error("a", json!({}), "line 1: node name \"a\" is not of the form name@host");
+fn a_text_without_a_valid_line_is_invalid() {
+    check_error("\nb h\nc", json!({}), "no entry is valid; line 2: node name \"b h\" has white space");
+    check_error("a", json!({}), "no entry is valid; line 1: node name \"a\" is not of the form name@host");
     check_error(
         "a@h",
         json!({ "name_template": "app@{ip}" }),
         "line 1: no value for `ip`, which the name \"app@{ip}\" requires",
     );
-    check_error("a@h\n<html>", json!({}), "line 2: node name \"<html>\" is not");
+    check_error("<html>", json!({}), "no entry is valid; line 1: node name \"<html>\" is not");
     let err = parse(b"a@h\nb\xff@h", &Mapping::default()).unwrap_err();
     assert_eq!(err.to_string(), "line 2 is not UTF-8");
 }
@@ -292,7 +325,7 @@ fn skips_invalid_items_and_reports_them() {
         let item = format!(r#"[{item}, {{ "name": "a@h"{fields} }}]"#);
         let (nodes, errors) = shown(&item, options).unwrap();
         let errors = errors.unwrap();
-        assert!(nodes.len() == 1 && errors.starts_with(&format!("item 1: {reason}")), "{nodes:?} {errors}");
+        assert!(nodes.len() == 1 && errors.contains(&format!("item 1: {reason}")), "{nodes:?} {errors}");
     }
     let list = br#"["a@h", 5, { "name": "b@h", "addresses": 5 }]"#;
     let view = parse(list, &Mapping::default()).unwrap().into_view();
@@ -399,13 +432,17 @@ proptest! {
     /// The list is complete only if there are no errors.
     #[test]
     fn each_item_is_a_node_or_an_error(items in prop::collection::vec(any_json(), 0..8), mapping in any_mapping()) {
-        let found = parse(Value::from(items.clone()).to_string().as_bytes(), &mapping).unwrap();
-        prop_assert_eq!(found.nodes.len() + found.item_error_count, items.len());
+        let found = match parse(Value::from(items.clone()).to_string().as_bytes(), &mapping) {
+            Err(ParseError::NoValidEntry(_)) => return Ok(()),
+            found => found.unwrap(),
+        };
+        let skipped = found.skipped.as_ref().map_or(0, |(count, _)| *count);
+        prop_assert_eq!(found.nodes.len() + found.item_error_count + skipped, items.len());
         prop_assert_eq!(found.item_errors().is_some(), found.item_error_count > 0);
     }
 
     #[test]
-    fn parses_all_written_names(names in prop::collection::vec("[a-z]{1,8}@[a-z0-9.]{1,12}", 0..20)) {
+    fn parses_all_written_names(names in prop::collection::vec("[a-z]{1,8}@[a-z][a-z0-9_]{0,8}(\\.[a-z]{1,3})?", 0..20)) {
         for text in [names.join("\n"), Value::from(names.clone()).to_string()] {
             let found = parse(text.as_bytes(), &Mapping::default()).unwrap();
             let read: Vec<_> = found.nodes.iter().map(|node| node.name().to_string()).collect();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_sdk::{
-    ConfigError, Context, Discover, LocalNode, Result, View,
+    ConfigError, Context, Discover, LocalNode, Result, StrategyProperties, View,
     config::{OneOrMany, one_or_many},
 };
 
@@ -63,6 +63,15 @@ fn default_prune() -> bool {
 impl Discover for Dns {
     const NAME: &'static str = "dns";
     type Config = DnsConfig;
+    // Each query has its own timeout, and a lookup can need many of them in a row.
+    const TIMEOUT: Duration = Duration::MAX;
+
+    fn properties(_: &DnsConfig, _: &LocalNode) -> StrategyProperties {
+        super::lists_only_ready(
+            "the name may be a headless Service, which has addresses only for ready pods",
+            "if it is one, set `publishNotReadyAddresses: true` in it",
+        )
+    }
 
     fn validate(config: &DnsConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors = config.common().errors();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, View};
+use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, StrategyProperties, View};
 
 use crate::{
     basename::Basename,
@@ -41,6 +41,12 @@ fn default_family() -> IpFamily {
 impl Discover for KubernetesDns {
     const NAME: &'static str = "kubernetes_dns";
     type Config = KubernetesDnsConfig;
+    // Each query has its own timeout, and a lookup can need many of them in a row.
+    const TIMEOUT: Duration = Duration::MAX;
+
+    fn properties(_: &KubernetesDnsConfig, _: &LocalNode) -> StrategyProperties {
+        super::headless_service()
+    }
 
     fn validate(config: &KubernetesDnsConfig, _: &LocalNode) -> Vec<ConfigError> {
         config.common().errors()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, View};
+use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, StrategyProperties, View};
 
 use crate::{
     basename::Basename,
@@ -51,6 +51,12 @@ impl KubernetesDnsSrvConfig {
 impl Discover for KubernetesDnsSrv {
     const NAME: &'static str = "kubernetes_dns_srv";
     type Config = KubernetesDnsSrvConfig;
+    // Each query has its own timeout, and a lookup can need many of them in a row.
+    const TIMEOUT: Duration = Duration::MAX;
+
+    fn properties(_: &KubernetesDnsSrvConfig, _: &LocalNode) -> StrategyProperties {
+        super::headless_service()
+    }
 
     fn validate(config: &KubernetesDnsSrvConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors = config.common().errors();

@@ -1,4 +1,4 @@
-//! Finds out whether the machine at the other end of a connection is dead.
+//! Closes a connection if the machine at its other end is dead.
 //!
 //! A running node answers over the connection itself. For a paused one, its kernel still accepts or refuses new TCP
 //! connections. `cluster_host_probe.erl` in the Elixir package does the same.
@@ -12,6 +12,7 @@ use std::{
 
 use cluster_sdk::NodeName;
 use tokio::{
+    io::AsyncWriteExt as _,
     net::TcpStream,
     time::{Instant, timeout},
 };
@@ -24,9 +25,33 @@ const PROMPT_MAX: Duration = Duration::from_millis(250);
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1_250);
 /// Timeout for the calls to the local node. A check that takes this long proves nothing, because we were paused.
 const CHECK_MAX: Duration = Duration::from_secs(2);
+/// A harmless request. epmd logs an error for a connection that sends none.
+const EPMD_NAMES: &[u8] = &[0, 1, 110];
+
+pub(super) async fn disconnect_if_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) {
+    if !is_dead(rpc, dialer, node).await {
+        return;
+    }
+    tracing::warn!(%node, reason = "its source has dropped it, and its machine does not answer", "connection closed");
+
+    // With TLS and a full send buffer, `erlang:disconnect_node/1` blocks `net_kernel` until the tick (OTP 29.0.1). So we
+    // kill the connection's controller instead. If that fails, the next check tries again.
+    let Ok(controllers) = rpc.call("erlang", "system_info", vec![Term::atom("dist_ctrl")], CHECK_MAX).await
+    else {
+        return;
+    };
+    for pair in controllers.as_list().into_iter().flatten() {
+        if let Some([name, controller]) = pair.as_tuple()
+            && name.is_atom(node.as_str())
+        {
+            let _killed =
+                rpc.call("erlang", "exit", vec![controller.clone(), Term::atom("kill")], CHECK_MAX).await;
+        }
+    }
+}
 
 /// Whether neither the node nor its machine answers. If we can't tell, the machine counts as alive.
-pub(super) async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
+async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
     let started = Instant::now();
     let name = Term::atom(node.as_str());
     // The connection's own address needs no name lookup, which fails for a node that DNS has dropped.
@@ -42,7 +67,9 @@ pub(super) async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool
 
     // The peer's port is the node's own only if we opened the connection. And a paused node's backlog fills up, after
     // which its port looks dead. So we try epmd's port as well, where even a refusal is a sign of life.
-    let at = |port| is_silent(SocketAddr::new(peer.ip(), port));
+    let at = |port| {
+        is_silent(SocketAddr::new(peer.ip(), port), if port == dialer.epmd_port { EPMD_NAMES } else { &[] })
+    };
     let ports =
         async { tokio::join!(at(peer.port()), at(dialer.port.unwrap_or(peer.port())), at(dialer.epmd_port)) };
     tokio::select! {
@@ -53,10 +80,13 @@ pub(super) async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool
 }
 
 /// Whether a new TCP connection times out, or has no route.
-async fn is_silent(address: SocketAddr) -> bool {
+async fn is_silent(address: SocketAddr, request: &[u8]) -> bool {
     let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
     match connected {
-        Ok(Ok(_)) => false,
+        Ok(Ok(mut stream)) => {
+            let _closed = stream.write_all(request).await;
+            false
+        }
         Ok(Err(error)) => matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable),
         Err(_elapsed) => true,
     }

@@ -375,9 +375,8 @@ impl BeamSession {
         diagnose(&self.info.dialer, node, self.name(), &self.info.cookie).await
     }
 
-    /// Whether the machine at the other end of a connection is dead. See [`machine`].
-    pub(super) async fn is_machine_dead(&self, node: &NodeName) -> bool {
-        machine::is_dead(&self.rpc, &self.info.dialer, node).await
+    pub(super) async fn disconnect_if_dead(&self, node: &NodeName) {
+        machine::disconnect_if_dead(&self.rpc, &self.info.dialer, node).await;
     }
 
     pub(super) async fn disconnect(&self, node: &NodeName, names: &SentNames) -> Outcome {
