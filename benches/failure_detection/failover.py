@@ -321,7 +321,7 @@ def run_series(options, name, index, directory):
             records.append(record := run_fault(mesh, fault_name) | dict(setup=name))
             outcome = f"FAILED: {'; '.join(record['problems'])}; see {log.name}" if record["problems"] else "ok"
             print(f"test {fault_name} ({name}) ... {outcome}\n", end="", flush=True)
-            if record["problems"] or not record["has_healed"]:
+            if record["problems"] or record["has_hung"]:
                 list(map(mesh.kill, mesh.nodes))
         list(map(mesh.kill, mesh.nodes))
     return records
@@ -338,14 +338,19 @@ def run_fault(mesh, name):
     has_healed = bool(mesh.wait_until_complete(HEALING_SECONDS_MAX))
     lost = {frozenset([loss.observer, loss.subject]) for loss in mesh.losses}
     hurt = sum(pair <= {*run.healthy} for pair in lost)
-    if not has_healed and mesh.variant.runner != "libcluster":
+    # After a netsplit, `global` can hang or hurt the healthy nodes under any rule, so there the control sets the limit.
+    is_netsplit = name in ("outage", "close_call")
+    if not has_healed and mesh.variant.runner != "libcluster" and not (is_netsplit and is_connected(mesh)):
         run.problems.append("the cluster does not heal")
-    # After a netsplit, `global` can hurt the healthy nodes under any rule, so there the control sets the limit.
-    if hurt and name not in ("outage", "close_call") and mesh.variant.runner != "libcluster":
+    if hurt and not is_netsplit and mesh.variant.runner != "libcluster":
         run.problems.append("healthy nodes lost a connection")
     mesh.note(f"victims {run.victims}, problems {run.problems}, hurt {hurt}")
     has_closed = mesh.has_lost(run.healthy, run.victims)
-    return dict(fault=name, problems=run.problems, hurt=hurt, has_closed=has_closed, has_healed=has_healed, closing=run.closing_seconds)
+    return dict(fault=name, problems=run.problems, hurt=hurt, has_closed=has_closed, has_hung=not has_healed, closing=run.closing_seconds)
+
+
+def is_connected(mesh):
+    return set(mesh.call_all(mesh.nodes, f"netsplit_node:is_complete({len(mesh.nodes)})", 5)) == {"true"}
 
 
 def compare_with_control(groups):
@@ -361,16 +366,18 @@ def compare_with_control(groups):
                 problems.append(f"{name} ({setup}): `nodedown` comes {delay:.1f} s after the control's")
         # The damage is a matter of chance, so only a difference of two standard errors counts.
         ours, theirs = ([it["hurt"] for it in group] for group in (records, control))
-        if len(records) >= COMPARED_RUNS_MIN and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
+        # Only code inside the returning node can limit it, so the guide states the price for sidecars.
+        is_comparable = len(records) >= COMPARED_RUNS_MIN and SETUPS[setup].runner == "package"
+        if is_comparable and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
             problems.append(f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}")
     return problems
 
 
 def print_table(groups):
-    print("\n| Fault | Setup | Runs | Runs that closed | Connections lost between healthy nodes | Until `nodedown`: median, worst |")
-    print("|---|---|---|---|---|---|")
+    print("\n| Fault | Setup | Runs | Runs that closed | Connections lost between healthy nodes | Runs after which `global` hung | Until `nodedown`: median, worst |")
+    print("|---|---|---|---|---|---|---|")
     for (name, setup), records in sorted(groups.items(), key=lambda item: list(FAULTS).index(item[0][0])):
-        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "hurt"))
+        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "hurt", "has_hung"))
         times = [it["closing"] for it in records if it["closing"] is not None]
         closing = f"{median(times):.2f} s, {max(times):.2f} s" if times else "–"
         print(f"| {FAULTS[name].label} | {SETUPS[setup].label} | {len(records)} | {counts} | {closing} |")

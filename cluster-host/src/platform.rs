@@ -6,7 +6,7 @@ use std::{
     io::{self, BufRead, BufReader},
     os::{
         fd::{AsFd, OwnedFd},
-        unix::net::SocketAddr,
+        unix::{fs::MetadataExt as _, net::SocketAddr},
     },
     path::PathBuf,
     process::Command,
@@ -62,7 +62,10 @@ pub(crate) fn raise_files_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, Rlimit { current, ..files })?)
 }
 
-/// Returns the boot ID, a UUID that the kernel picks each time the machine starts.
+/// Returns an ID that changes each time the machine starts.
+///
+/// That's a UUID that the kernel picks. A system container reboots without its kernel, so there the ID also has the time
+/// at which systemd wrote `/run/systemd/container`.
 pub(crate) fn boot_id() -> io::Result<String> {
     let text = if IS_LINUX {
         fs::read_to_string("/proc/sys/kernel/random/boot_id")?
@@ -74,7 +77,10 @@ pub(crate) fn boot_id() -> io::Result<String> {
 
     match text.trim() {
         "" => Err(io::Error::other("the boot ID is empty")),
-        id => Ok(id.to_owned()),
+        id => match fs::metadata("/run/systemd/container") {
+            Ok(marker) => Ok(format!("{id} {}.{}", marker.mtime(), marker.mtime_nsec())),
+            Err(_not_a_container) => Ok(id.to_owned()),
+        },
     }
 }
 
@@ -114,6 +120,15 @@ pub(crate) fn abstract_address(name: &[u8]) -> io::Result<SocketAddr> {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "abstract sockets need Linux; use the path of a file"))
+}
+
+/// Lets a socket be bound to an address that the machine doesn't have yet (`IP_FREEBIND`). macOS can't do that.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "needs Linux"))]
+pub(crate) fn allow_absent_address(socket: &socket2::Socket, is_ipv6: bool) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    return if is_ipv6 { socket.set_freebind_v6(true) } else { socket.set_freebind_v4(true) };
+    #[cfg(not(target_os = "linux"))]
+    Err(io::ErrorKind::AddrNotAvailable.into())
 }
 
 /// Makes a connection close with a reset, as `HAProxy`'s TCP checks do.
@@ -177,7 +192,7 @@ mod tests {
     fn the_boot_id_is_a_stable_uuid() {
         let id = boot_id().unwrap();
 
-        assert_eq!(Vec::from_iter(id.split('-').map(str::len)), [8, 4, 4, 4, 12]);
+        assert_eq!(Vec::from_iter(id[..36].split('-').map(str::len)), [8, 4, 4, 4, 12]);
         assert_eq!(boot_id().unwrap(), id);
     }
 

@@ -401,6 +401,7 @@ start(#state{members = Members} = State) ->
         Port = open_port({spawn_executable, Program}, Settings),
         send_to(Port, Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}),
         cluster_host_keep_alive:start(Port),
+        cluster_host_connector:prevents_partitions() andalso cluster_host_outage:start(Port),
         send_visible_nodes(nodes(), Started#state{port = Port}),
         Started#state{port = Port}
     catch

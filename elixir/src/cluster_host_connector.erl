@@ -1,6 +1,6 @@
 %% Connects and disconnects nodes when cluster-host requests it.
 -module(cluster_host_connector).
--export([run/2, call/2, tag/1, function_name/3]).
+-export([run/2, call/2, tag/1, function_name/3, prevents_partitions/0]).
 -export_type([refusal/0]).
 
 -include_lib("kernel/include/logger.hrl").
@@ -77,9 +77,8 @@ disconnect_if_dead(Node, Disconnect) ->
             ok
     end.
 
-%% With TLS and a full send buffer, `erlang:disconnect_node/1` blocks `net_kernel` until the tick (OTP 29.0.1).
 close(Node, {erlang, disconnect_node, []}) ->
-    [exit(Controller, kill) || {Other, Controller} <- erlang:system_info(dist_ctrl), Other =:= Node];
+    cluster_host_outage:close([Node]);
 close(Node, Disconnect) ->
     call(Disconnect, [Node]).
 
@@ -130,6 +129,7 @@ call({Module, Function, Arguments}, More) ->
     apply(Module, Function, Arguments ++ More).
 
 %% Whether `global` would close further connections if one is closed.
+-spec prevents_partitions() -> boolean().
 prevents_partitions() ->
     Default = list_to_integer(erlang:system_info(otp_release)) >= 25,
     application:get_env(kernel, prevent_overlapping_partitions, Default) andalso

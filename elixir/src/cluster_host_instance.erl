@@ -23,9 +23,11 @@ start_link(Argument) ->
     try checked_options(cluster_host_secret:reveal(Argument)) of
         #{start_timeout := Timeout} = Options ->
             Deadline = erlang:monotonic_time(millisecond) + Timeout,
-            Started = start_supervisor(maps:get(name, Options, nil), cluster_host_secret:hide(Options)),
-            [cluster_host_start:await(Instance, Options, Deadline) || {ok, Instance} <- [Started]],
-            Started
+            cluster_host_start:as_newcomer(Options, fun() ->
+                Started = start_supervisor(maps:get(name, Options, nil), cluster_host_secret:hide(Options)),
+                [cluster_host_start:await(Instance, Options, Deadline) || {ok, Instance} <- [Started]],
+                Started
+            end)
     catch
         throw:{invalid, Text} -> {error, {invalid_configuration, unicode:characters_to_binary(Text)}};
         throw:{no_program, Text} -> {error, {no_program, unicode:characters_to_binary(Text)}}

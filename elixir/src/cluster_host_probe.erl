@@ -23,6 +23,9 @@
 -define(CHECK_MS_MAX, 2000).
 %% A harmless request. epmd logs an error for a connection that sends none.
 -define(EPMD_NAMES, 110).
+%% From Linux's headers.
+-define(IPPROTO_TCP, 6).
+-define(TCP_QUICKACK, 12).
 %% Limit of the names in a reason.
 -define(NAMES_MAX, 6).
 %% The capabilities that OTP 24 to 29 require, without the flag of a visible node.
@@ -140,8 +143,8 @@ is_silent(Node, Ip, PeerPort) ->
     Tag = make_ref(),
     Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
     Attempts = [
-        fun() -> answers({Ip, PeerPort}, <<>>) end,
-        fun() -> answers({Ip, epmd_port()}, <<?EPMD_NAMES>>) end,
+        fun() -> answers({Ip, PeerPort}) end,
+        fun() -> is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, <<?EPMD_NAMES>>) end)) end,
         fun() -> answers_at_own_port(Node, Ip) end
     ],
     IsSilent = is_silent_for(?PROMPT_MS_MAX, Tag) andalso
@@ -171,12 +174,12 @@ answers_at_own_port(Node, Ip) ->
         erl_epmd ->
             case erl_epmd:listen_port_please(Name, Host) of
                 {ok, 0} -> false;
-                {ok, FixedPort} -> answers({Ip, FixedPort}, <<>>)
+                {ok, FixedPort} -> answers({Ip, FixedPort})
             end;
         %% Without the port, we can't tell whether the machine is dead.
         _ ->
             case within(fun() -> custom_port(Name, Host, Ip) end, unknown, ?PROMPT_MS_MAX) of
-                {port, Port} -> answers({Ip, Port}, <<>>);
+                {port, Port} -> answers({Ip, Port});
                 _ -> true
             end
     end.
@@ -197,13 +200,20 @@ epmd_port() ->
         error -> 4369
     end.
 
-%% Returns `false` if a new TCP connection times out, or has no route.
-answers(Address, Request) ->
-    Result = with_socket(Address, fun(Socket) -> Request =:= <<>> orelse gen_tcp:send(Socket, Request) end),
+%% Returns `false` if a new TCP connection times out, or has no route. On Linux, a reset replaces the last packet of the
+%% handshake, so that our own checks don't fill a paused node's backlog.
+answers(Address) ->
+    DelayedAck = [{raw, ?IPPROTO_TCP, ?TCP_QUICKACK, <<0:32>>} || os:type() =:= {unix, linux}],
+    is_answer(with_socket(Address, [{linger, {true, 0}} | DelayedAck], fun(_) -> ok end)).
+
+is_answer(Result) ->
     not lists:member(Result, [{error, timeout}, {error, ehostunreach}, {error, enetunreach}]).
 
-with_socket({Ip, Port}, Function) ->
-    Options = application:get_env(kernel, inet_dist_connect_options, []) ++ [binary, {packet, 2}, {active, false}],
+with_socket(Address, Function) ->
+    with_socket(Address, [], Function).
+
+with_socket({Ip, Port}, More, Function) ->
+    Options = application:get_env(kernel, inet_dist_connect_options, []) ++ [binary, {packet, 2}, {active, false} | More],
     case gen_tcp:connect(Ip, Port, Options, ?TIMEOUT_MS) of
         {ok, Socket} ->
             Result = Function(Socket),

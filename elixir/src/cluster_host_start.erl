@@ -1,16 +1,27 @@
 %% What the start of `ClusterHost` waits for, once its processes are running.
 -module(cluster_host_start).
--export([await/3]).
+-export([as_newcomer/2, await/3]).
 
 -include_lib("kernel/include/logger.hrl").
 
 %% Time for a strategy's first timer to fire, and for answers to its first heartbeat. cluster-host gives gossip the same.
 -define(STRATEGY_MS, 100).
 -define(POLL_MS, 10).
+-define(ANSWER_MS, 1000).
+%% Other nodes read this term, so its key may not change.
+-define(NEWCOMER, cluster_host_awaits_peer).
 -define(UNTRIED, "each node was tried").
 -define(UNSYNCHRONIZED,
     "global had synchronized, so a global name may be registered twice; look for a connected node that is paused or unreachable"
 ).
+
+%% Runs the start. While it awaits a peer, this node doesn't count as one, or two newcomers would satisfy each other.
+-spec as_newcomer(map(), fun(() -> Result)) -> Result.
+as_newcomer(#{await_peer := Ms}, Start) when Ms > 0 ->
+    persistent_term:put(?NEWCOMER, true),
+    try Start() after persistent_term:erase(?NEWCOMER) end;
+as_newcomer(_, Start) ->
+    Start().
 
 %% Returns when the next child can rely on the cluster, or with a warning at the deadline.
 -spec await(pid(), map(), integer()) -> ok.
@@ -42,11 +53,11 @@ await_peer(_) ->
     ok.
 
 await_connection() ->
-    case nodes() of
-        [] ->
+    case lists:member({ok, false}, erpc:multicall(nodes(), persistent_term, get, [?NEWCOMER, false], ?ANSWER_MS)) of
+        false ->
             timer:sleep(?POLL_MS),
             await_connection();
-        _ ->
+        true ->
             ok
     end.
 

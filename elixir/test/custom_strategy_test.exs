@@ -83,6 +83,24 @@ defmodule CustomStrategyTest do
     assert call(b, :sys, :get_state, [:next]) == [:singleton]
   end
 
+  test "with await_peer, another newcomer doesn't count as a peer" do
+    a = start("a")
+    :yes = call(a, :global, :register_name, [:singleton, call(a, :erlang, :whereis, [:init])])
+    [b, c] = newcomers = Enum.map(~w(b c), &TestLibcluster.start/1)
+    next = {Agent, :start_link, [:global, :registered_names, [], [name: :next]]}
+    options = own(nodes: []) ++ [await_peer: @never, start_timeout: @never]
+    children = [{ClusterHost, options}, %{id: :next, start: next}]
+    starts = for node <- newcomers, do: Task.async(fn -> start_tree(node, children) end)
+
+    wait_until(fn -> Enum.all?(newcomers, &awaits_peer?/1) end)
+    assert call(b, :net_kernel, :connect_node, [c.name])
+    assert Task.yield_many(starts, 500) == Enum.map(starts, &{&1, nil})
+
+    assert call(a, :net_kernel, :connect_node, [b.name])
+    Task.await_many(starts, :infinity)
+    for node <- newcomers, do: assert(call(node, :sys, :get_state, [:next]) == [:singleton])
+  end
+
   defp awaits_peer?(node) do
     code = "Enum.map(Process.list(), &Process.info(&1, :current_stacktrace))"
     inspect(call(node, Code, :eval_string, [code]), limit: :infinity) =~ ":await_connection"

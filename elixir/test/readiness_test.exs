@@ -81,6 +81,13 @@ defmodule ReadinessTest do
     wait_until(fn -> {:ready_changed, []} in events(a) end)
     assert Keyword.get_values(events(a), :ready_changed) == [both, [a.name], []]
     wait_until(fn -> call(a, Shop.Ring, :node_for, [:key]) == [] end)
+
+    # The ring outlasts a restart of the server, and follows the new one.
+    ring = call(a, Process, :whereis, [Shop.Ring])
+    :ok = call(a, :sys, :terminate, [:cluster_host, :crash])
+    :ok = call(b, ClusterHost, :cancel_drain, [])
+    wait_until(fn -> b.name in call(a, Shop.Ring, :node_for, [:key]) end)
+    assert is_pid(ring) and call(a, Process, :whereis, [Shop.Ring]) == ring
   end
 
   defp ring_recipe do

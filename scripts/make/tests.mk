@@ -129,7 +129,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-forming test-elixir-real test-netsplits test-failover test-pods test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-forming test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -174,6 +174,12 @@ test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs mic
 .PHONY: test-failover
 test-failover: debug setup-real ## Compare Erlang's failover with libcluster's rule when a source drops a node. Needs micromamba. Options: FAILOVER, such as --help
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/failover.py $(FAILOVER)
+
+.PHONY: test-machines
+test-machines: debug setup-tests ## Follow the guides on three machines with a real systemd. Needs root, and Debian 12
+	scripts/setup/tests.sh machines
+	$(WITH) root ip python3 -- python3 -B tests/machines --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" \
+	    --packages "$(TARGET)/machines"
 
 .PHONY: test-pods
 test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Needs micromamba. Options: SCENARIOS, such as --help

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster_client::{MemberFilter, Target};
-use cluster_core::{Member, MemberState, Snapshot, TopologyName};
+use cluster_core::{Member, Snapshot, TopologyName};
 
 use crate::{net::host_and_port, text::prefixed};
 
@@ -19,21 +19,17 @@ pub(super) struct TargetsQuery {
 }
 
 impl TargetsQuery {
-    /// Parses `port` and the filters. Without `state`, only members that are up are targets.
+    /// Parses `port` and the filters. Members that are down stay targets, or `up == 0` could never fire for them.
     pub(super) fn parse(parameters: &[(String, String)]) -> Result<Self, String> {
         let mut query = Self::default();
         for (name, value) in parameters {
-            match (name.as_str(), value.as_str()) {
-                ("port", _) => {
+            match name.as_str() {
+                "port" => {
                     let invalid = |_| format!("port {value:?} is not valid; write a number up to 65535");
                     query.port = Some(value.parse().map_err(invalid)?);
                 }
-                ("state", "any") => {}
                 _ => query.filter.add(name, value).map_err(|error| error.to_string())?,
             }
-        }
-        if !parameters.iter().any(|(name, _)| name == "state") {
-            query.filter.states.push(MemberState::Up);
         }
         Ok(query)
     }

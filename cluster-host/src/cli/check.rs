@@ -21,8 +21,7 @@ use super::{
     plugins::{self, DaemonArgs},
 };
 use crate::{
-    config::{self, Config, Diagnostic, LoadedConfig},
-    platform,
+    config::{self, Config, Diagnostic},
     text::{count, joined},
 };
 
@@ -49,6 +48,9 @@ pub(super) struct CheckArgs {
     #[arg(long)]
     json: bool,
 }
+
+/// The unnamed daemon's configuration with the warnings, or the errors.
+type Checked = Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>>;
 
 #[derive(Debug, Clone, Copy)]
 enum Format {
@@ -90,6 +92,8 @@ struct Summary<'a> {
     strategies: BTreeSet<&'a str>,
     connectors: BTreeSet<&'a str>,
     hooks: BTreeSet<&'a str>,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    services: BTreeSet<&'a str>,
 }
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
@@ -110,7 +114,7 @@ fn report(
     format: Format,
     out: &mut dyn Write,
 ) -> Result<ExitCode> {
-    let checked = config::check(path, &platform::variable, registry);
+    let checked = config::check_all(path, registry);
     match format {
         Format::Json => print_json(&checked, out)?,
         Format::Lines => print_text(&checked, &Diagnostic::to_string, out)?,
@@ -122,29 +126,24 @@ fn report(
     Ok(Exit::success_if(checked.is_ok()).into())
 }
 
-fn print_json(checked: &Result<LoadedConfig, Vec<Diagnostic>>, out: &mut dyn Write) -> Result<()> {
-    let warnings = checked.as_ref().map(config::warnings).unwrap_or_default();
+fn print_json(checked: &Checked, out: &mut dyn Write) -> Result<()> {
     let checked = CheckedJson {
         valid: checked.is_ok(),
         errors: checked.as_ref().err().into_iter().flatten().map(DiagnosticJson::from).collect(),
-        warnings: warnings.iter().map(DiagnosticJson::from).collect(),
-        summary: checked.as_ref().ok().map(|loaded| Summary::of(&loaded.config)),
+        warnings: checked.iter().flat_map(|(_, warnings)| warnings).map(DiagnosticJson::from).collect(),
+        summary: checked.as_ref().ok().map(|(config, _)| Summary::of(config)),
     };
     output::print_json(out, &checked)
 }
 
-fn print_text(
-    checked: &Result<LoadedConfig, Vec<Diagnostic>>,
-    render: &dyn Fn(&Diagnostic) -> String,
-    out: &mut dyn Write,
-) -> Result<()> {
+fn print_text(checked: &Checked, render: &dyn Fn(&Diagnostic) -> String, out: &mut dyn Write) -> Result<()> {
     match checked {
-        Ok(loaded) => {
+        Ok((config, warnings)) => {
             #[expect(clippy::print_stderr, reason = "the standard output has only the result")]
-            for warning in &config::warnings(loaded) {
+            for warning in warnings {
                 eprintln!("{}", render(warning));
             }
-            writeln!(out, "ok: {}", Summary::of(&loaded.config))?;
+            writeln!(out, "ok: {}", Summary::of(config))?;
         }
         Err(errors) => {
             for error in errors {
@@ -172,6 +171,7 @@ impl<'a> Summary<'a> {
             strategies: topologies.filter_map(|topology| topology.strategy.as_deref()).collect(),
             connectors: connectors.map(|connector| connector.name.as_str()).collect(),
             hooks: config.on_event.iter().map(|hook| hook.name.as_str()).collect(),
+            services: config.services.iter().map(String::as_str).collect(),
         }
     }
 }
@@ -180,8 +180,10 @@ impl fmt::Display for Summary<'_> {
     /// Writes `2 topologies, strategies: gossip, kubernetes, connectors: tcp`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&count(self.topologies.len(), "topology"))?;
-        let Self { strategies, connectors, hooks, .. } = self;
-        for (what, names) in [("strategies", strategies), ("connectors", connectors), ("hooks", hooks)] {
+        let Self { strategies, connectors, hooks, services, .. } = self;
+        for (what, names) in
+            [("strategies", strategies), ("connectors", connectors), ("hooks", hooks), ("services", services)]
+        {
             if !names.is_empty() {
                 write!(f, ", {what}: {}", joined(names, ", "))?;
             }

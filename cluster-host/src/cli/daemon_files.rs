@@ -9,7 +9,7 @@ use nix::unistd::Uid;
 use tokio::net::UnixStream;
 
 use super::user::Account;
-use crate::config::SYSTEM_DIRECTORY;
+use crate::config::system_file;
 
 const CONFIG_DEFAULT: &str = "cluster.toml";
 
@@ -49,12 +49,9 @@ impl Files {
         if local.is_none() && client.is_some_and(|it| it.address() != Client::local(instance).address()) {
             return Self::default();
         }
-        let of_service = |name: &str| Path::new(SYSTEM_DIRECTORY).join(name);
-        let config = match instance {
-            Some(instance) => of_service(&format!("{instance}.toml")),
-            None if local.is_none() && of_service(CONFIG_DEFAULT).exists() => of_service(CONFIG_DEFAULT),
-            None => CONFIG_DEFAULT.into(),
-        };
+        let of_service = system_file(instance);
+        let is_service = instance.is_some() || (local.is_none() && of_service.exists());
+        let config = if is_service { of_service } else { CONFIG_DEFAULT.into() };
         Self { config: Some(config), ..Self::default() }
     }
 }

@@ -50,7 +50,7 @@ pub(super) struct EventsArgs {
 }
 
 pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let (client, filter) = (args.api.client()?, args.filter.parse()?);
+    let (client, filter) = (args.api.client().await?, args.filter.parse()?);
     let colour = Colour::of_stdout();
     let mut print_event = |event: &Message| -> Result<(), CommandError> {
         if args.json {

@@ -52,7 +52,7 @@ pub(super) struct ExplainArgs {
 }
 
 pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     check_name(&client, &args.node).await?;
     let response = match client.get(&format!("/v1/members/{}", encode(&args.node))).await {
         Err(error) if error.status() == Some(404) => {

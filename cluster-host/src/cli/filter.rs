@@ -2,7 +2,6 @@
 
 use clap::Args;
 use cluster_client::{FilterError, MemberFilter};
-use cluster_core::SERVICE_ATTRIBUTE;
 
 // No doc comment here: it would replace the command's description.
 #[derive(Debug, Default, Args)]
@@ -24,13 +23,13 @@ pub(super) struct FilterArgs {
 impl FilterArgs {
     pub(super) fn parse(&self) -> Result<MemberFilter, FilterError> {
         let mut filter = MemberFilter::default();
-        for (name, values) in
-            [("state", &*self.state), ("topology", self.topology.as_slice()), ("attribute", &self.attribute)]
-        {
+        for (name, values) in [
+            ("state", &*self.state),
+            ("topology", self.topology.as_slice()),
+            ("attribute", &self.attribute),
+            ("service", self.service.as_slice()),
+        ] {
             values.iter().try_for_each(|value| filter.add(name, value))?;
-        }
-        if let Some(service) = &self.service {
-            filter.attributes.push((SERVICE_ATTRIBUTE.to_owned(), service.clone()));
         }
         Ok(filter)
     }

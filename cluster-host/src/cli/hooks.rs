@@ -27,7 +27,7 @@ pub(super) struct HooksArgs {
 }
 
 pub(super) async fn run(args: HooksArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     let response = client.get("/v1/hooks").await?;
     show(out, &response, args.json, |out| {
         let hooks: Hooks = response.json()?;

@@ -17,7 +17,7 @@ use tracing_subscriber::{
     Registry,
     filter::{LevelFilter, Targets},
     fmt::{
-        FormatFields as _,
+        FmtContext, FormatEvent, FormatFields,
         format::{DefaultFields, Writer},
         layer,
     },
@@ -78,13 +78,47 @@ pub(crate) fn init(format: LogFormat, level: LogLevel) -> Result<(), TryInitErro
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = layer().with_writer(io::stderr);
     let lines = match format {
+        // The journal has its own time and priority.
+        LogFormat::Text if is_journal() => {
+            lines.with_ansi(false).without_time().with_level(false).map_event_format(WithPriority).boxed()
+        }
         LogFormat::Text => lines.with_ansi(colour).boxed(),
         LogFormat::Json => {
-            lines.json().flatten_event(true).with_current_span(false).with_span_list(false).boxed()
+            let lines = lines.json().flatten_event(true).with_current_span(false).with_span_list(false);
+            if is_journal() { lines.map_event_format(WithPriority).boxed() } else { lines.boxed() }
         }
         LogFormat::Stdio => ParentLog.boxed(),
     };
     Registry::default().with(lines.with_filter(level.0)).try_init()
+}
+
+/// Whether standard error is connected to systemd's journal. See `$JOURNAL_STREAM` in `systemd.exec(5)`.
+pub(super) fn is_journal() -> bool {
+    let stream = rustix::fs::fstat(io::stderr()).map(|it| format!("{}:{}", it.st_dev, it.st_ino));
+    stream.is_ok_and(|stream| crate::platform::variable("JOURNAL_STREAM") == Some(stream))
+}
+
+/// Starts each line with its syslog priority, as described in `sd-daemon(3)`.
+struct WithPriority<F>(F);
+
+impl<N: for<'a> FormatFields<'a> + 'static, F: FormatEvent<Registry, N>> FormatEvent<Registry, N>
+    for WithPriority<F>
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, Registry, N>,
+        mut writer: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let priority = match *event.metadata().level() {
+            Level::ERROR => 3,
+            Level::WARN => 4,
+            Level::INFO => 6,
+            _ => 7,
+        };
+        write!(writer, "<{priority}>")?;
+        self.0.format_event(context, writer, event)
+    }
 }
 
 /// Sends a log line to the parent process, along with the node it is about.

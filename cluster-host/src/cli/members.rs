@@ -44,7 +44,7 @@ pub(super) struct MembersArgs {
 }
 
 pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     let filter = args.filter.parse()?;
     let response = client.get(format!("/v1/members?{}", filter.query()).trim_end_matches('?')).await?;
     let members: Members = response.json()?;

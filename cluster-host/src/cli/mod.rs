@@ -15,6 +15,7 @@ mod help;
 mod hooks;
 mod keygen;
 pub(crate) mod logging;
+mod machine;
 mod member_table;
 mod members;
 mod node;
@@ -40,13 +41,14 @@ use std::{
 };
 
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use cluster_client::{Address, Client, Error as ClientError, FilterError, Instance, Response};
+use cluster_client::{Address, Client, Error as ClientError, ErrorKind, FilterError, Instance, Response};
 use cluster_sdk::abi::PluginEntry;
 
 use crate::{
     cli::logging::{LogFormat, LogLevel},
     clock,
     net::{CredentialFileError, CredentialFiles, ListenAddress},
+    text::prefixed,
 };
 
 const AFTER_HELP: &str = "\
@@ -123,8 +125,8 @@ enum CliCommand {
 #[derive(Debug, Args)]
 #[command(after_help = format!("{RUN_EXAMPLES}\n\n{DEFAULT_ADDRESS}"))]
 pub(super) struct RunArgs {
-    /// Configuration file (TOML)
-    #[arg(long, value_name = "FILE", required_unless_present = "stdio")]
+    /// Configuration file (TOML) [default with --instance: NAME.toml in /etc/cluster-host, or else cluster.toml there]
+    #[arg(long, value_name = "FILE", required_unless_present_any = ["stdio", "instance"])]
     pub(super) config: Option<PathBuf>,
     /// Run as a child process, which its parent controls with lines of JSON on standard input and output
     #[arg(long, conflicts_with = "config")]
@@ -134,7 +136,7 @@ pub(super) struct RunArgs {
     /// Address of the API, instead of the default socket; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
     pub(super) listen: Vec<ListenAddress>,
-    /// Name of this daemon, if the machine has several. Each gets its own default socket
+    /// Name of this daemon, if the machine has several. It gets its own default socket, and runs [services.NAME] if the file has such tables
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     instance: Option<Instance>,
     /// Group whose members may use the socket, which also lets them drain the node
@@ -158,7 +160,7 @@ struct ApiArgs {
     /// Address of the daemon [default: see 'cluster-host run --help']
     #[arg(long = "api", value_name = "unix:PATH|URL", env = "CLUSTER_HOST_API", hide_env_values = true)]
     address: Option<Address>,
-    /// Name of the daemon, if the machine has several: api for the unit cluster-host@api
+    /// The service or daemon to talk to, if the machine has several: api for the unit cluster-host@api
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE", conflicts_with = "address")]
     instance: Option<Instance>,
     /// File with the API token, if the daemon listens on a port
@@ -177,15 +179,15 @@ struct ApiArgs {
 
 impl ApiArgs {
     /// Creates a client for the selected daemon.
-    fn client(&self) -> Result<Client, CommandError> {
-        Ok(self.client_or(None)?)
+    async fn client(&self) -> Result<Client, CommandError> {
+        Ok(self.client_or(None).await?)
     }
 
     /// Creates a client for `--api`, or else for `fallback`, or else for the default socket.
-    fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
+    async fn client_or(&self, fallback: Option<Address>) -> Result<Client, CredentialFileError> {
         let Self { address, instance, token_file, ca, cert, key } = self.clone();
         let files = CredentialFiles { token: token_file, ca, certificate: cert.zip(key) };
-        files.client(address.or(fallback), instance.as_ref())
+        files.client(address.or(fallback), machine::resolve(instance.as_ref()).await.as_ref())
     }
 }
 
@@ -244,7 +246,7 @@ pub fn main_with(plugins: &[&'static PluginEntry]) -> ExitCode {
 
 fn dispatch(command: CliCommand) -> ExitCode {
     match command {
-        CliCommand::Run(args) => run::run(&args),
+        CliCommand::Run(args) => run::run(args),
         CliCommand::Check(args) => print(|out| check::check(&args, out)),
         CliCommand::Keygen(args) => print(|out| keygen::keygen(&args, out)),
         CliCommand::Plugins(args) => print(|out| plugins::plugins(&args, out)),
@@ -295,7 +297,14 @@ fn request<A>(
 ) -> ExitCode {
     let run = || -> Result<Exit, CommandError> {
         let mut out = io::stdout().lock();
-        let exit = clock::runtime()?.block_on(command(args, &mut out))?;
+        let runtime = clock::runtime()?;
+        let exit = match runtime.block_on(command(args, &mut out)) {
+            Err(CommandError::Daemon(error)) if error.kind == ErrorKind::NotRunning => {
+                print_error(&format_args!("{error}{}", prefixed("; ", runtime.block_on(machine::choices()))));
+                Exit::Unreachable
+            }
+            result => result?,
+        };
         out.flush()?;
         Ok(exit)
     };

@@ -4,9 +4,14 @@ use std::io::Write;
 
 use clap::Args;
 use cluster_client::{Client, NodeUpdate, UpdatedNode};
-use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+use cluster_core::{MAINTENANCE_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
 
-use super::{ApiArgs, CommandError, Exit, output::plain, print_error};
+use super::{
+    ApiArgs, CommandError, Exit,
+    machine::{LocalDaemon, choices},
+    output::plain,
+    print_error,
+};
 use crate::{
     config::{ROLE_HELP, role_like_tag},
     text::prefixed,
@@ -17,19 +22,20 @@ use crate::{
 #[command(after_help = "\
 The other nodes show the node as leaving, and /ready fails. Existing connections stay.
 A drain survives a restart of the daemon. It ends when the application restarts or the machine reboots, unless it is held.
+Without --instance, --hold holds all of this machine's services, and --cancel releases those holds.
 
 Examples:
-  cluster-host drain
+  cluster-host drain --instance web
   cluster-host drain --hold --reason 'replacing a disk'
   cluster-host drain --cancel")]
 pub(super) struct DrainArgs {
-    /// Keep the node drained until --cancel, even across restarts and reboots
+    /// Keep the services drained until --cancel, even across restarts and reboots
     #[arg(long, conflicts_with = "cancel")]
     hold: bool,
     /// Why the node is held; every daemon shows it
     #[arg(long, value_name = "TEXT", requires = "hold")]
     reason: Option<String>,
-    /// End the drain, even if it is held
+    /// Release the holds, or else end the drain. With --instance, end both
     #[arg(long)]
     cancel: bool,
     #[command(flatten)]
@@ -56,17 +62,59 @@ pub(super) struct AttributesArgs {
 }
 
 pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
-    let change = if args.hold {
-        NodeUpdate::hold(args.reason.as_deref().unwrap_or("no reason given"))
-    } else {
-        NodeUpdate::draining(!args.cancel)
+    let reason = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or("no reason given");
+    let change = if args.hold { NodeUpdate::hold(reason) } else { NodeUpdate::draining(!args.cancel) };
+    if args.api.selects_one() || !(args.hold || args.cancel) {
+        drain_one(&args, &args.api.client().await?, &change, out).await?;
+        return Ok(Exit::Success);
+    }
+
+    let daemons = args.api.daemons().await?;
+    let is_held =
+        |it: &LocalDaemon| it.member().is_some_and(|it| it.attributes.get(MAINTENANCE_ATTRIBUTE).is_some());
+    let mut targets = Vec::from_iter(
+        daemons.iter().filter(|it| if args.hold { it.member().is_some() } else { is_held(it) }),
+    );
+    let change = if args.cancel && !targets.is_empty() { NodeUpdate::release() } else { change };
+    let mut exit = Exit::Success;
+
+    // One daemon's failure must not keep the others from following.
+    let mut fail = |daemon: &LocalDaemon, error: &dyn std::fmt::Display| {
+        print_error(&format_args!("{} is unchanged: {error}", daemon.label()));
+        exit = Exit::Unreachable;
     };
-    let member = update(&client, &change).await?.member;
+    for daemon in &daemons {
+        if let Err(error) = &daemon.node {
+            fail(daemon, &format_args!("{}; run '{}', and try again", error.message, daemon.start_command()));
+        }
+    }
+    if targets.is_empty() {
+        targets.extend(daemons.iter().find(|it| it.instance.is_none() && it.member().is_some()));
+    }
+    for daemon in &targets {
+        if let Err(error) = drain_one(&args, &daemon.client, &change, out).await {
+            fail(daemon, &error);
+        }
+    }
+
+    if targets.is_empty() && exit == Exit::Success {
+        let what = if args.hold { "this machine has no node" } else { "nothing is held" };
+        return Err(anyhow::anyhow!("{what}{}", prefixed("; ", choices().await)).into());
+    }
+    Ok(exit)
+}
+
+async fn drain_one(
+    args: &DrainArgs,
+    client: &Client,
+    change: &NodeUpdate,
+    out: &mut dyn Write,
+) -> Result<(), CommandError> {
+    let member = update(&args.api, client, change).await?.member;
 
     // The drain has succeeded, so a stop hook must not fail because of the requests that follow.
     if args.hold {
-        warn_of_restart_risks(&client).await;
+        warn_of_restart_risks(client).await;
     }
     if let (false, Some(service)) = (args.cancel, member.attributes.get(SERVICE_ATTRIBUTE))
         && let Ok(all) = client.members().await
@@ -79,7 +127,7 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
 
     let reason = prefixed(": ", member.reason.as_ref());
     writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))?;
-    Ok(Exit::Success)
+    Ok(())
 }
 
 /// A hold is meant to outlast restarts, so the operator has to hear of anything that would go wrong in one.
@@ -101,17 +149,28 @@ pub(super) async fn attributes(args: AttributesArgs, out: &mut dyn Write) -> Res
         }
     }
 
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     let removed = args.remove.into_iter().map(|key| (key, None));
     let changes = removed.chain(args.set.into_iter().map(|(key, value)| (key, Some(value))));
-    for (key, value) in update(&client, &NodeUpdate::attributes(changes)).await?.member.attributes.iter() {
+    for (key, value) in
+        update(&args.api, &client, &NodeUpdate::attributes(changes)).await?.member.attributes.iter()
+    {
         writeln!(out, "{}={}", plain(key), plain(value))?;
     }
     Ok(Exit::Success)
 }
 
-async fn update(client: &Client, update: &NodeUpdate) -> Result<UpdatedNode, CommandError> {
-    let updated = client.update_node(update).await?;
+async fn update(api: &ApiArgs, client: &Client, update: &NodeUpdate) -> Result<UpdatedNode, CommandError> {
+    let updated = client.update_node(update).await;
+    // The unnamed daemon is a watcher, so the operator has to say which service is meant.
+    if updated.as_ref().is_err_and(|error| error.status() == Some(409))
+        && !api.selects_one()
+        && let Some(choices) = choices().await
+    {
+        return Err(anyhow::anyhow!("the unnamed daemon has no node; {choices}").into());
+    }
+
+    let updated = updated?;
     if !updated.announced && *update != NodeUpdate::default() {
         print_error(
             &"warning: no strategy sends the change to the other nodes now; add [failure_detector] to the configuration",

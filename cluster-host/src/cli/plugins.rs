@@ -116,6 +116,8 @@ struct Listing<P> {
 }
 
 fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    // Whether a file is accepted depends on who loads it.
+    args.daemon.drop_root(args.config.as_deref())?;
     let registry = args.daemon.registry(args.config.as_deref())?;
     let versions = versions::installed(registry.directories());
     if args.json {

@@ -22,7 +22,7 @@ pub(super) struct ReadyArgs {
 }
 
 pub(super) async fn run(args: ReadyArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let response = args.api.client()?.get("/ready").await;
+    let response = args.api.client().await?.get("/ready").await;
     let (exit, line) = match response {
         Ok(response) => (Exit::Success, String::from_utf8_lossy(response.bytes()).trim_end().to_owned()),
         Err(error) if error.status() == Some(503) => (Exit::Negative, error.to_string()),

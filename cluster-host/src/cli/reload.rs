@@ -35,7 +35,7 @@ pub(super) struct ReloadArgs {
 }
 
 pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     let response = client.post(&format!("/v1/reload?dry_run={}", args.dry_run)).await?;
     show(out, &response, args.json, |out| Ok(print(out, &response.json()?)?))
 }

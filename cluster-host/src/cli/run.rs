@@ -28,7 +28,7 @@ use super::{
 use crate::{
     clock,
     config::{
-        self, ApiConfig, Config, Diagnostic, DiagnosticOrigin, LoadedConfig,
+        self, ApiConfig, Diagnostic, DiagnosticOrigin, LoadedConfig,
         address::DerivedAddress,
         installation::{COPY_HELP, Copied, copied},
         state_home,
@@ -48,7 +48,9 @@ const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until a signal stops it.
-pub(super) fn run(args: &RunArgs) -> ExitCode {
+pub(super) fn run(mut args: RunArgs) -> ExitCode {
+    let service = select_service(&mut args);
+    let args = &args;
     let format = if args.stdio { LogFormat::Stdio } else { args.log_format };
     if let Err(error) = logging::init(format, args.log_level.clone()) {
         print_error(&error);
@@ -70,7 +72,7 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
                 stdio::start::send_errors(&errors.unwrap_or_default())?;
                 return Ok(Exit::Success);
             }
-            start => prepare(args, start, registry)?,
+            start => prepare(args, service, start, registry)?,
         };
         let runtime = clock::runtime()?;
         runtime.block_on(serve(args, prepared))
@@ -80,12 +82,27 @@ pub(super) fn run(args: &RunArgs) -> ExitCode {
         Err(error) => {
             if args.stdio {
                 logging::send_log(Level::ERROR, &format!("{error:#}"), None);
+            } else if logging::is_journal() {
+                format!("{error:#}").lines().for_each(|line| tracing::error!("{line}"));
             } else {
                 print_error(&format!("{error:#}"));
             }
             Exit::Usage.into()
         }
     }
+}
+
+/// Fills in an instance's default file, and returns the table in `[services]` that the daemon runs.
+fn select_service(args: &mut RunArgs) -> Option<String> {
+    let instance = args.instance.as_ref().filter(|_| !args.stdio)?;
+    let is_default = args.config.is_none();
+    let file = args.config.get_or_insert_with(|| config::system_file(Some(instance)));
+
+    // The shared file's `[node]` belongs to the unnamed daemon, even if the last table is gone.
+    if is_default && *file == config::system_file(None) {
+        return Some(instance.to_string());
+    }
+    config::service_of(Some(instance), file)
 }
 
 /// A host that is ready to start, with its sockets already bound.
@@ -99,11 +116,14 @@ struct Prepared {
     has_own_connections: bool,
     /// The node's address, if it was derived from a network interface.
     derived_address: Option<DerivedAddress>,
+    /// The table in `[services]` that the daemon runs.
+    service: Option<String>,
 }
 
 /// Loads the configuration and binds the sockets. Errors that prevent startup surface here.
 fn prepare(
     args: &RunArgs,
+    service: Option<String>,
     start: Option<StartMessage>,
     mut registry: PluginRegistry,
 ) -> anyhow::Result<Prepared> {
@@ -111,7 +131,7 @@ fn prepare(
         (Some(StartMessage { config, optional, incarnation, members, update, .. }), _) => {
             (stdio::start::load(config, optional, &mut registry), Some((incarnation, members, update)))
         }
-        (None, Some(file)) => (load_with_address(file, &mut registry), None),
+        (None, Some(file)) => (load_with_address(file, service.as_deref(), &mut registry), None),
         (None, None) => anyhow::bail!("--config is required"),
     };
     let loaded = loaded.map_err(|errors| config_error(&errors))?;
@@ -152,7 +172,7 @@ fn prepare(
         Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
         None => builder.sidecar(),
     };
-    Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address })
+    Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address, service })
 }
 
 /// Detects a config file that was copied for a second service but still describes the first.
@@ -173,7 +193,11 @@ fn check_instance(args: &RunArgs, loaded: &LoadedConfig) -> anyhow::Result<()> {
 
 /// Waits until the derived address is replaced or, if it's a fallback, until the saved address comes back. Returns
 /// `None` if the address isn't derived.
-async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) -> Option<()> {
+async fn address_change(
+    file: Option<&Path>,
+    service: Option<&str>,
+    derived: Option<DerivedAddress>,
+) -> Option<()> {
     let file = file?;
     let DerivedAddress { address, is_fallback, .. } = derived?;
     let old = address.address.addr();
@@ -188,7 +212,7 @@ async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) ->
         }
 
         // An unplugged cable must not move the node to a VPN, so a fallback doesn't count.
-        if let Ok(loaded) = Config::load(file, &platform::variable)
+        if let Ok(loaded) = config::load_service(file, service, &platform::variable, None)
             && let Some(DerivedAddress { address: new, is_fallback: false, .. }) = loaded.derived_address
             && new.address.addr() != old
             && (is_fallback || !companions.contains(&new))
@@ -199,13 +223,30 @@ async fn address_change(file: Option<&Path>, derived: Option<DerivedAddress>) ->
     }
 }
 
+/// Waits until a reload finds that the service's table is gone. Returns `None` if the daemon doesn't run one.
+async fn table_removal(file: Option<&Path>, service: Option<&String>, handle: HostHandle) -> Option<()> {
+    let (file, service, mut refused) = (file?, service?, handle.reload_refused()?);
+    loop {
+        drop(refused.wait_for(|is_refused| *is_refused).await.ok()?);
+        if config::is_table_removed(file, service) {
+            return Some(());
+        }
+        // A second refusal in a row isn't signaled.
+        tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
+    }
+}
+
 /// Loads the configuration. At boot the machine may not have an address yet, so this waits for one.
 #[expect(clippy::disallowed_methods, reason = "no runtime has started yet")]
-fn load_with_address(file: &Path, registry: &mut PluginRegistry) -> Result<LoadedConfig, Vec<Diagnostic>> {
+fn load_with_address(
+    file: &Path,
+    service: Option<&str>,
+    registry: &mut PluginRegistry,
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let fallback_at = clock::now().instant + INTERFACE_WAIT_MAX;
     let mut has_logged = false;
     loop {
-        let loaded = config::check(file, &platform::variable, registry);
+        let loaded = config::load_service(file, service, &platform::variable, Some(registry));
         let details = match loaded.as_ref().map(|it| &it.derived_address).map_err(Vec::as_slice) {
             Err([error]) if error.origin == DiagnosticOrigin::Network => error.to_string(),
             Ok(Some(derived)) if derived.is_fallback && clock::now().instant < fallback_at => {
@@ -253,8 +294,14 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut quit = signal(SignalKind::quit())?;
     let mut hangup = signal(SignalKind::hangup())?;
-    let Prepared { builder, addresses: [api, probe_address], watch, has_own_connections, derived_address } =
-        prepared;
+    let Prepared {
+        builder,
+        addresses: [api, probe_address],
+        watch,
+        has_own_connections,
+        derived_address,
+        service,
+    } = prepared;
     let host = builder.start()?;
     if let Some(Err(error)) = derived_address.as_ref().map(DerivedAddress::save) {
         warn!(err = %error, help = "set `interface` in [node]", "cannot save the node's address");
@@ -282,7 +329,9 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     if !args.stdio {
         reloads.spawn(host.handle().clone().watch_restart_risks());
     }
-    let mut moved = pin!(address_change(args.config.as_deref(), derived_address).fuse());
+    let mut moved = pin!(address_change(args.config.as_deref(), service.as_deref(), derived_address).fuse());
+    let mut removed =
+        pin!(table_removal(args.config.as_deref(), service.as_ref(), host.handle().clone()).fuse());
     let (cause, leaves, exit) = loop {
         tokio::select! {
             // During system shutdown, SIGTERM comes right after SIGQUIT.
@@ -291,6 +340,8 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
             _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
             _ = interrupt.recv() => break ("SIGINT", false, Exit::Success),
             Some(()) = &mut moved => break ("another address", true, Exit::Negative),
+            // After a success, systemd doesn't start the daemon again.
+            Some(()) = &mut removed => break ("its table was removed", true, Exit::Success),
             _ = hangup.recv() => {
                 let handle = host.handle().clone();
                 let notifier = Arc::clone(&notifier);

@@ -29,7 +29,7 @@ pub(super) struct SecretsArgs {
 }
 
 pub(super) async fn run(args: SecretsArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let holders = args.api.client()?.secrets().await?;
+    let holders = args.api.client().await?.secrets().await?;
     let Some(local) = holders.first() else {
         print_error(&"the daemon has no failure detector, so it can't ask the others; set `secret`");
         return Ok(Exit::Negative);

@@ -41,7 +41,7 @@ pub(super) struct ServicesArgs {
 }
 
 pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     let members = client.members().await?;
     if members.isolated {
         print_error(&format!("warning: {ISOLATED_HELP}"));

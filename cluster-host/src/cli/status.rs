@@ -3,11 +3,13 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Members, Service, Status, StatusCheck, Verdict};
+use cluster_client::{Service, Status, StatusCheck, Verdict};
+use cluster_core::Member;
 use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
+    machine::LocalDaemon,
     output::{Colour, headline, members_summary, plain},
     services,
 };
@@ -17,7 +19,7 @@ const SERVICES_MAX: usize = 20;
 /// The maximum number of warnings to print. During an outage, every service may have one.
 const WARNINGS_MAX: usize = 20;
 
-/// Show this node, the services and every current warning
+/// Show this machine's nodes, the services and every current warning
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The command answers at once, except that it can take a second or two while a secret is being
@@ -29,7 +31,7 @@ Examples:
 
 Exit codes: 0 nothing is marked fail, 1 something is, 3 the daemon cannot be reached.")]
 pub(super) struct StatusArgs {
-    /// Print one JSON object: {self, services, warnings}
+    /// Print one JSON object: {self, nodes, services, warnings}
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -37,16 +39,39 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
-    let members = client.members().await?;
-    let Status { services, mut checks, .. } = client.status().await?;
-    checks.retain(|check| check.result != Verdict::Pass);
+    let daemons = args.api.daemons().await?;
+    let nodes = Vec::from_iter(daemons.iter().filter_map(LocalDaemon::member));
+    let (mut overview, mut checks) = (None, Vec::new());
 
+    for daemon in &daemons {
+        if let Err(error) = &daemon.node {
+            checks.push(unreachable(daemon, &error.message));
+            continue;
+        }
+
+        // The daemons share their view of the cluster, and so most of their warnings.
+        let Status { services, checks: found, .. } = daemon.client.status().await?;
+        for check in found {
+            if check.result != Verdict::Pass && !checks.contains(&check) {
+                checks.push(check);
+            }
+        }
+        if overview.is_none() {
+            overview = Some((daemon.client.members().await?.members, services));
+        }
+    }
+
+    let (members, services) = overview.unwrap_or_default();
     if args.json {
-        let local = members.members.iter().find(|member| member.is_self);
-        writeln!(out, "{}", json!({ "self": local, "services": services, "warnings": checks }))?;
+        let local = members.iter().find(|member| member.is_self);
+        writeln!(
+            out,
+            "{}",
+            json!({ "self": local, "nodes": nodes, "services": services, "warnings": checks })
+        )?;
     } else {
-        print_members(out, &members)?;
+        print_nodes(out, &nodes)?;
+        writeln!(out, "cluster:   {}\n", members_summary(&members))?;
         print_services(out, services)?;
         print_warnings(out, &checks)?;
     }
@@ -55,13 +80,24 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
     Ok(Exit::success_if(!has_failure))
 }
 
-fn print_members(out: &mut dyn Write, members: &Members) -> io::Result<()> {
-    let colour = Colour::of_stdout();
-    match members.members.iter().find(|member| member.is_self) {
-        Some(node) => writeln!(out, "this node: {} is {}", node.name, colour.word(node.state.as_str()))?,
-        None => writeln!(out, "this node: none, so the daemon only watches")?,
+fn unreachable(daemon: &LocalDaemon, error: &str) -> StatusCheck {
+    StatusCheck {
+        name: daemon.label(),
+        topology: None,
+        result: Verdict::Warn,
+        message: format!("its daemon doesn't answer: {error}"),
+        help: Some(format!("run '{}'", daemon.start_command())),
     }
-    writeln!(out, "cluster:   {}\n", members_summary(&members.members))
+}
+
+fn print_nodes(out: &mut dyn Write, nodes: &[&Member]) -> io::Result<()> {
+    if nodes.is_empty() {
+        writeln!(out, "this node: none, so the daemon only watches")?;
+    }
+    for node in nodes {
+        writeln!(out, "this node: {} is {}", node.name, Colour::of_stdout().word(node.state.as_str()))?;
+    }
+    Ok(())
 }
 
 fn print_services(out: &mut dyn Write, mut services: Vec<Service>) -> io::Result<()> {

@@ -314,7 +314,7 @@ fn help_of_each_command_has_an_example() {
           keygen       Create a random secret for a cluster
 
         Look at the cluster:
-          status       Show this node, the services and every current warning
+          status       Show this machine's nodes, the services and every current warning
           members      List the members of the cluster
           services     List the services, or the endpoints that a proxy receives for one of them
           events       Show which members joined, left or changed, one event per line
@@ -333,7 +333,7 @@ fn help_of_each_command_has_an_example() {
           form         Start a program such as etcd as one cluster with the other instances
           drain        Take the local node out of service
           attributes   Set or remove the local node's attributes, and print the result
-          forget       Remove a retired node from the whole cluster
+          forget       Remove a retired machine or node from the whole cluster
 
         Plugins and setup:
           plugins      List, install, create and test plugins

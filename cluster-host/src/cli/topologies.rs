@@ -28,7 +28,7 @@ pub(super) struct TopologiesArgs {
 }
 
 pub(super) async fn run(args: TopologiesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client()?;
+    let client = args.api.client().await?;
     let response = client.get("/v1/topologies").await?;
     show(out, &response, args.json, |out| {
         let topologies: Topologies = response.json()?;

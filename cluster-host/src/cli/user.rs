@@ -36,7 +36,13 @@ impl Account {
     /// Returns who would run a daemon with this file: the package's user for its directory, and otherwise the file's
     /// owner. Returns `None` if that's root.
     pub(super) fn of_file(file: &Path) -> Option<Self> {
-        if std::path::absolute(file).ok()?.starts_with(SYSTEM_DIRECTORY)
+        // The path may lead there through `..` or a link, and the file there may be a link itself.
+        let directory = std::path::absolute(file).ok()?.with_file_name("");
+        let system = Path::new(SYSTEM_DIRECTORY).canonicalize();
+        let is_packaged = |path: &Path| {
+            path.canonicalize().is_ok_and(|it| system.as_ref().is_ok_and(|system| it.starts_with(system)))
+        };
+        if (is_packaged(file) || is_packaged(&directory))
             && let Ok(Some(User { uid, gid, .. })) = User::from_name(SERVICE_USER)
         {
             return Some(Self { uid, gid });
@@ -98,6 +104,6 @@ pub(super) fn check_implicit(path: &Path, option: &str) -> Result<()> {
     }
     let shown = path.display();
     check_protected(path).with_context(|| {
-        format!("another user can change {shown}, so root uses it only if you pass `{option} {shown}`")
+        format!("another user can change {shown}, so root doesn't use it; run the command as that user, or pass `{option} {shown}`")
     })
 }

@@ -90,10 +90,11 @@ pub(super) struct MembershipTracker {
 
 pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let WaitArgs { api, members: wanted, filter, peers, timeout, json } = args;
-    let (client, timeout) = (api.client()?, timeout.get());
+    let (mut client, timeout) = (api.client().await?, timeout.get());
     let filter = &filter.parse()?;
     let mut members = MembershipTracker { counts_peers: peers, ..MembershipTracker::default() };
-    let mut waiting = Waiting { client: &client, filter, wanted, state: WaitState::Connecting };
+    let mut waiting =
+        Waiting { api: &api, client: &mut client, filter, wanted, state: WaitState::Connecting };
     let reached = tokio::time::timeout(timeout, waiting.until_reached(&mut members)).await;
     let reached = match reached {
         Ok(reached) => reached.map(|()| true)?,
@@ -136,7 +137,8 @@ enum WaitState {
 }
 
 struct Waiting<'a> {
-    client: &'a Client,
+    api: &'a ApiArgs,
+    client: &'a mut Client,
     filter: &'a MemberFilter,
     wanted: usize,
     state: WaitState,
@@ -146,6 +148,10 @@ impl Waiting<'_> {
     /// Follows the events until enough members are up, even across daemon restarts.
     async fn until_reached(&mut self, members: &mut MembershipTracker) -> Result<(), ClientError> {
         loop {
+            // Which socket is the right one depends on the daemons that have started so far.
+            if let Ok(client) = self.api.client().await {
+                *self.client = client;
+            }
             let error = match self.client.members().await {
                 Ok(current) => {
                     self.state = WaitState::Following;

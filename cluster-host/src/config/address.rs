@@ -44,13 +44,20 @@ pub(crate) struct DerivedAddress {
 
 impl AddressHints {
     /// Collects the hints from a configuration that hasn't been checked yet.
-    pub(super) fn new(config: &Value, path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Self {
+    pub(super) fn new(
+        config: &Value,
+        path: &Path,
+        service: Option<&str>,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Self {
         let text = |pointer| config.pointer(pointer).and_then(Value::as_str);
         let directory = match text("/state/directory") {
             _ if config.pointer("/state/enabled") == Some(&Value::Bool(false)) => None,
             Some(directory) => Some(path.with_file_name("").join(directory)),
             // `check` and `doctor` lack the service's environment, and still have to agree with it.
-            None if env("STATE_DIRECTORY").is_none() => service_state(path).or_else(|| state_home(env)),
+            None if env("STATE_DIRECTORY").is_none() => {
+                service_state(path, service).or_else(|| state_home(env))
+            }
             None => state_home(env),
         };
         let cluster = text("/cluster").unwrap_or(CLUSTER_DEFAULT);
@@ -142,9 +149,10 @@ impl DerivedAddress {
 }
 
 /// Returns the state directory of the systemd service that uses `config`, if this user can read it.
-fn service_state(config: &Path) -> Option<PathBuf> {
+fn service_state(config: &Path, service: Option<&str>) -> Option<PathBuf> {
     let config = std::path::absolute(config).ok()?;
-    let directory = match config.strip_prefix(SYSTEM_DIRECTORY).ok()?.file_stem()?.to_str()? {
+    let stem = config.strip_prefix(SYSTEM_DIRECTORY).ok()?.file_stem()?.to_str()?;
+    let directory = match service.unwrap_or(stem) {
         "cluster" => SERVICE_STATE.to_owned(),
         instance => format!("{SERVICE_STATE}@{instance}"),
     };
@@ -198,7 +206,7 @@ mod tests {
         });
         let chosen = |pod_ip: &str, selector| {
             let env = |name: &str| (name == "POD_IP").then(|| pod_ip.to_owned());
-            let hints = AddressHints::new(&Value::Null, "cluster.toml".as_ref(), &env);
+            let hints = AddressHints::new(&Value::Null, "cluster.toml".as_ref(), None, &env);
             hints.choose(&all, selector).unwrap().address.interface
         };
 

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_sdk::config::ConfigError;
+use cluster_sdk::config::{ConfigError, key_path};
 
 use super::Config;
 use super::address::DerivedAddress;
@@ -135,7 +135,8 @@ impl Diagnostic {
 
     #[must_use]
     pub(super) fn with_help(mut self, help: Option<String>) -> Self {
-        self.help = help;
+        let is_of_service = contains("services", &self.path);
+        self.help = help.map(|help| if is_of_service { help.replace("[node]", "its table") } else { help });
         self
     }
 
@@ -232,16 +233,25 @@ impl LoadedConfig {
 
     /// Whether the file contains a key.
     pub(crate) fn is_written(&self, path: &str) -> bool {
-        self.spans.0.contains_key(path)
+        self.spans.0.contains_key(&self.in_file(path))
+    }
+
+    /// Returns a key as it's written. A service's daemon finds its `node` in `[services]`.
+    fn in_file(&self, path: &str) -> String {
+        match &self.config.service {
+            Some(name) if contains("node", path) => path.replacen("node", &key_path("services", name), 1),
+            _ => path.to_owned(),
+        }
     }
 
     /// Creates an error about a key.
     #[must_use]
     pub fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
+        let path = &self.in_file(path);
         // An error about a missing table points at the first line. JSON from a parent process has no lines.
         let line = (!self.spans.0.is_empty()).then(|| self.line_of(path).unwrap_or(1));
         let mut error = Diagnostic::about_file(&self.file, line, message.into());
-        path.clone_into(&mut error.path);
+        error.path.clone_from(path);
         error.offset = self.spans.position_of(path).map(|(_, offset)| offset);
         error
     }

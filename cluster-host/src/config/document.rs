@@ -7,11 +7,15 @@ use toml::de::{DeFloat, DeInteger, DeTable, DeValue};
 use super::{diagnostic::SpanMap, expand::Expander};
 
 /// A parsed file, along with the errors in individual values.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Document {
     pub(super) value: Value,
     pub(super) spans: SpanMap,
     pub(super) errors: Vec<ConfigError>,
+    /// The names of the `[services]`, once [`Document::select`] has taken their tables out.
+    pub(super) services: Vec<String>,
+    /// The one of them that has become `[node]`.
+    pub(super) service: Option<String>,
 }
 
 struct DocumentReader<'a> {
@@ -34,7 +38,7 @@ impl Document {
             (line, format!("invalid TOML: {}", err.message()))
         })?;
         let value = reader.table(table.get_ref(), "");
-        Ok(Self { value, spans: reader.spans, errors: reader.errors })
+        Ok(Self { value, spans: reader.spans, errors: reader.errors, ..Self::default() })
     }
 }
 
@@ -101,7 +105,10 @@ impl DocumentReader<'_> {
 fn is_port(path: &str) -> bool {
     let mut keys = path.rsplit('.');
     keys.next() == Some("port")
-        && matches!(keys.next(), None | Some("node" | "failure_detector" | "config" | "tcp"))
+        && matches!(
+            (keys.next(), keys.next()),
+            (None | Some("node" | "failure_detector" | "config" | "tcp"), _) | (_, Some("services"))
+        )
 }
 
 fn integer(digits: &DeInteger<'_>) -> Option<Value> {

@@ -11,7 +11,7 @@ use super::{
     secrets::warn_about_secrets,
     topology,
 };
-use crate::net::host_and_port;
+use crate::net::{ListenAddress, host_and_port, is_absent};
 
 /// Returns a configuration's warnings. They don't keep the daemon from using it.
 ///
@@ -42,6 +42,7 @@ pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     warn_about_installation(loaded, &mut warn);
     warn_about_secrets(loaded, &mut warn);
     warn_about_dns(&loaded.config, &mut warn);
+    warn_about_listeners(&loaded.config, &mut warn);
     warn_about_hooks(&loaded.config, &mut warn);
     for (index, (name, topology)) in topologies.iter().enumerate() {
         let path = topology::path(name);
@@ -150,6 +151,25 @@ fn warn_about_local_node(loaded: &LoadedConfig, mut warn: impl FnMut(&str, Strin
             message,
             "add [failure_detector] on all nodes, and do not turn it off in the topology",
         );
+    }
+}
+
+/// An address may appear later, as Docker's bridge does at boot, or it may be a typo.
+fn warn_about_listeners(config: &Config, mut warn: impl FnMut(&str, String, &str)) {
+    let ip = |listen: &Option<ListenAddress>| match listen {
+        Some(ListenAddress::Tcp(address)) => Some(address.ip()),
+        _ => None,
+    };
+    for (path, address) in [
+        ("api.listen", ip(&config.api.listen)),
+        ("api.probe_listen", ip(&config.api.probe_listen)),
+        ("dns.listen", config.dns.as_ref().map(|dns| dns.listen.ip())),
+        ("failure_detector.bind", config.failure_detector.as_ref().and_then(|detector| detector.bind)),
+    ] {
+        if let Some(address) = address.filter(|address| is_absent(*address)) {
+            let help = "the daemon listens there as soon as it exists; if it never will, correct it";
+            warn(path, format!("this machine doesn't have the address {address}"), help);
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use serde_json::{Map, Value};
 use super::{
     Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, TopologyConfig,
     address::{AddressHints, DerivedAddress},
-    diagnostic::{SpanMap, contains},
+    diagnostic::contains,
     document::Document,
     failure_detector::SECRETS_MAX,
     hooks, short_form, topology, validate,
@@ -39,6 +39,8 @@ struct ConfigParser {
     lacks_address: bool,
     /// Whether the file has the default topology's seeds at its top level, so that is where their errors belong.
     has_short_seeds: bool,
+    /// Whether the file has `[services]`.
+    has_services: bool,
     hints: AddressHints,
     derived_address: Option<DerivedAddress>,
 }
@@ -61,7 +63,7 @@ impl Config {
     /// # Errors
     /// Returns the errors in the file, sorted by line.
     pub fn load(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        load(path, read_document(path, env)?, env, None)
+        load_service(path, None, env, None)
     }
 
     /// Parses a config file's text. `path` names the file in errors, and relative paths are resolved against its
@@ -74,7 +76,7 @@ impl Config {
         text: &str,
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        load(path, parse_document(path, text, env)?, env, None)
+        load(path, parse_document(path, text, None, env)?, env, None)
     }
 
     /// Creates a configuration from JSON that has the same keys as the config file.
@@ -132,12 +134,23 @@ pub fn check(
     env: &dyn Fn(&str) -> Option<String>,
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    load(path, read_document(path, env)?, env, Some(registry))
+    load_service(path, None, env, Some(registry))
+}
+
+/// Loads a file for the daemon of `[services.SERVICE]`, or else for the unnamed one. With a registry, this works like
+/// [`check`].
+pub(crate) fn load_service(
+    path: &Path,
+    service: Option<&str>,
+    env: &dyn Fn(&str) -> Option<String>,
+    registry: Option<&mut PluginRegistry>,
+) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    load(path, read_document(path, service, env)?, env, registry)
 }
 
 /// Returns an error for each unset variable in a file. An unreadable file yields none.
 pub(crate) fn unset_variables(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Vec<ConfigError> {
-    read_document(path, env).map(|document| document.errors).unwrap_or_default()
+    read_document(path, None, env).map(|document| document.errors).unwrap_or_default()
 }
 
 /// Reads as much of a file as the plugins need: the pins, the secret and the topologies.
@@ -152,7 +165,7 @@ pub(crate) fn load_plugin_settings(
         return Ok(loaded);
     }
 
-    let mut document = read_document(path, env)?;
+    let mut document = read_document(path, None, env)?;
     document.errors.clear();
     let topologies = take(&mut document.value, "topologies", Value::is_object);
     if let Value::Object(tables) = &mut document.value {
@@ -177,7 +190,7 @@ pub(crate) fn check_json(
     value: Value,
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    let document = Document { value, spans: SpanMap::default(), errors: Vec::new() };
+    let document = Document { value, ..Document::default() };
     load("configuration".as_ref(), document, &|_| None, Some(registry))
 }
 
@@ -194,18 +207,25 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
     validate(loaded, registry)
 }
 
-fn read_document(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<Document, Vec<Diagnostic>> {
+fn read_document(
+    path: &Path,
+    service: Option<&str>,
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Result<Document, Vec<Diagnostic>> {
     let text = read(path).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
-    parse_document(path, &text, env)
+    parse_document(path, &text, service, env)
 }
 
 fn parse_document(
     path: &Path,
     text: &str,
+    service: Option<&str>,
     env: &dyn Fn(&str) -> Option<String>,
 ) -> Result<Document, Vec<Diagnostic>> {
-    Document::parse(text, env)
-        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])
+    let mut document = Document::parse(text, env)
+        .map_err(|(line, message)| vec![Diagnostic::about_file(path, Some(line), message)])?;
+    document.select(service).map_err(|message| vec![Diagnostic::about_file(path, None, message)])?;
+    Ok(document)
 }
 
 /// Creates the typed configuration. Given a registry, this also has the plugins check their options.
@@ -215,7 +235,7 @@ fn load(
     env: &dyn Fn(&str) -> Option<String>,
     registry: Option<&mut PluginRegistry>,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    let Document { mut value, spans, errors } = document;
+    let Document { mut value, spans, errors, services, service } = document;
     let directory = path.parent().unwrap_or_else(|| Path::new(""));
     if let Some(secret) = value.get_mut("secret") {
         resolve_files(secret, directory);
@@ -226,11 +246,13 @@ fn load(
         }
     }
 
-    let hints = AddressHints::new(&value, path, env);
-    let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
+    let hints = AddressHints::new(&value, path, service.as_deref(), env);
+    let mut parser =
+        ConfigParser { errors, hints, has_services: !services.is_empty(), ..ConfigParser::default() };
     let config = parser.config(value);
     let is_parsed = config.is_some();
     let mut loaded = LoadedConfig::new(config.unwrap_or_default(), path, spans);
+    (loaded.config.services, loaded.config.service) = (services, service);
     loaded.config.resolve_paths(directory);
     loaded.derived_address = parser.derived_address;
 
@@ -332,7 +354,7 @@ impl ConfigParser {
         let has_service = value.pointer("/node/service").is_some();
         if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
             for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
-                if has_service || (is_watcher && !topology.contains_key("strategy")) {
+                if has_service || (is_watcher && (self.has_services || !topology.contains_key("strategy"))) {
                     topology.entry("connect").or_insert_with(|| "none".into());
                 }
             }

@@ -23,8 +23,9 @@
 //! events = ["node_down"]
 //! ```
 //!
-//! A file is read in stages. `document` parses the TOML, records each key's line and expands `${VAR}`. `short_form`
-//! derives the node's keys, and `load` builds the typed [`Config`]. Finally, [`validate`] checks the plugins' options,
+//! A file is read in stages. `document` parses the TOML, records each key's line and expands `${VAR}`. `services`
+//! picks this daemon's part of it, `short_form` derives the node's keys,
+//! and `load` builds the typed [`Config`]. Finally, [`validate`] checks the plugins' options,
 //! and [`warnings`] finds settings that are allowed but probably not intended.
 
 pub(crate) mod address;
@@ -44,6 +45,7 @@ mod node;
 mod options;
 mod ready;
 mod secrets;
+mod services;
 mod settings;
 mod short_form;
 mod state;
@@ -75,8 +77,12 @@ pub use self::{
 pub(crate) use self::{
     failure_detector::advertised_address,
     inline::inline,
-    load::{INHERITED_FILE, check_json, load_plugin_settings, pin_and_validate, read, unset_variables},
+    load::{
+        INHERITED_FILE, check_json, load_plugin_settings, load_service, pin_and_validate, read,
+        unset_variables,
+    },
     node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
+    services::{check_all, is_table_removed, service_names, service_of, system_file},
     settings::SYSTEM_DIRECTORY,
     state::state_home,
     validate::load_reason,

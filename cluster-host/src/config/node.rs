@@ -179,6 +179,14 @@ pub(super) fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Optio
     ListenAddress::parse(&text).map(Some).map_err(D::Error::custom)
 }
 
+/// Refuses `[services]`, unless their tables have been taken out, as they are when a file is loaded.
+pub(super) fn services<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    let is_empty = serde_json::Map::deserialize(deserializer)?.is_empty();
+    is_empty
+        .then(Vec::new)
+        .ok_or_else(|| D::Error::custom("only a config file can have several services; use `node`"))
+}
+
 fn service<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     let name = String::deserialize(deserializer)?;
     if is_service_name(&name) {

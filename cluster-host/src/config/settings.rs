@@ -46,6 +46,14 @@ pub struct Config {
     pub seeds: Option<Vec<String>>,
     /// The node that runs next to this daemon. Without one, the daemon only watches the members.
     pub node: Option<NodeConfig>,
+    /// More services on this machine. Each table `[services.NAME]` has the options of `[node]`, and is run by the daemon
+    /// with `--instance NAME`.
+    #[serde(default, deserialize_with = "node::services")]
+    #[schemars(with = "Option<BTreeMap<String, serde_json::Value>>")]
+    pub(crate) services: Vec<String>,
+    /// The table in `[services]` that `node` comes from.
+    #[serde(skip)]
+    pub(crate) service: Option<String>,
     /// The topologies by name.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]

@@ -116,7 +116,7 @@ fn reports_the_first_error_of_each_part() {
         strategy = "x"
         "#,
         &expect![[r#"
-            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `state`, `topologies`
+            host.toml:2: clutser: unknown key; did you mean `cluster`? possible: `api`, `cluster`, `dns`, `failure_detector`, `node`, `on_event`, `plugins`, `ready`, `reload`, `secret`, `seeds`, `services`, `state`, `topologies`
             host.toml:7: topologies.one.conect: unknown key; did you mean `connect`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
             host.toml:9: topologies.two.strategy: environment variable STRATEGY is not set; set it, or write `${STRATEGY:-default}`
             host.toml:10: topologies.two.members_max: expected a whole number from 1, found 0

@@ -79,11 +79,13 @@ fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
 
 /// Returns the topologies whose nodes won't receive the result of `[node.check]`.
 pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<TopologyName> {
-    if config.node.as_ref().is_none_or(|node| node.check.is_none()) {
+    // Next to a watched topology, an unwatched one lists something without daemons, such as a hosted database.
+    let is_watched =
+        config.failure_detector.is_some() && config.topologies.values().any(TopologyConfig::is_watched);
+    if is_watched || config.node.as_ref().is_none_or(|node| node.check.is_none()) {
         return Vec::new();
     }
-    let is_watched = |topology: &TopologyConfig| config.failure_detector.is_some() && topology.is_watched();
-    let silent = config.topologies.iter().filter(|(_, it)| !is_watched(it) && only_lists(it, registry));
+    let silent = config.topologies.iter().filter(|(_, it)| only_lists(it, registry));
     silent.map(|(name, _)| name.clone()).collect()
 }
 

@@ -11,12 +11,13 @@ use tokio::sync::oneshot;
 
 use super::{
     Controller,
+    check::CheckEvent,
     desired::DesiredState,
     diff::{ConfigDiff, RestartRequired},
     failure_detector::FailureDetector,
     local_node::UpdateError,
 };
-use crate::clock;
+use crate::{clock, platform};
 
 /// A request to the controller. Those that need an answer carry a channel for it.
 #[derive(Debug)]
@@ -100,7 +101,13 @@ impl Controller {
     }
 
     fn update_node(&mut self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+        let is_drain = update.draining == Some(true);
         self.ctx.local_node.update(update)?;
+
+        // The application may restart as soon as we answer, so its sockets have to be on record by then.
+        if is_drain && let Some(port) = self.checker.as_ref().and_then(|checker| checker.port) {
+            self.ctx.local_node.handle_check(CheckEvent::Sockets(platform::listening_sockets(port)), false);
+        }
         self.publish_local_node(clock::now());
 
         let snapshot = self.membership.snapshot();

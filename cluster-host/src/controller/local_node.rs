@@ -17,7 +17,7 @@ use std::{
 use cluster_client::NodeUpdate;
 use cluster_core::{
     MAINTENANCE_ATTRIBUTE, Member, MemberState, Node, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode,
-    SavedDrain, TAGS_ATTRIBUTE,
+    SERVICE_ATTRIBUTE, SavedDrain, TAGS_ATTRIBUTE,
     membership::{ConnectorId, LocalState},
 };
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
@@ -62,6 +62,8 @@ pub(crate) struct LocalNodeTracker {
     run: Run,
     /// Whether the daemon has announced the node's leave, although the application may keep running.
     has_left: bool,
+    /// Whether there is a plain drain. The node is leaving while it has either that or a hold.
+    is_drained: bool,
     /// How many drains have been requested so far.
     drains: u64,
     /// The operator's reason for holding the node drained, even across restarts.
@@ -120,7 +122,6 @@ impl LocalNodeTracker {
     /// Picks up where the node was before the daemon restarted. Only a hold survives a reboot.
     pub(crate) fn restore(&mut self, saved: &Member, is_same_boot: bool) {
         self.hold = saved.attributes.get(MAINTENANCE_ATTRIBUTE).map(str::to_owned);
-        self.local.leaving = self.hold.is_some();
 
         if is_same_boot {
             let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
@@ -128,7 +129,8 @@ impl LocalNodeTracker {
             let roles = saved.attributes.list(ROLES_ATTRIBUTE);
             self.roles = roles.map(|role| (role.to_owned(), RoleState::Awaited)).collect();
 
-            self.local.leaving |= saved.evidence.readiness == Readiness::Leaving;
+            self.is_drained = saved.evidence.drain.is_some()
+                || (saved.evidence.readiness == Readiness::Leaving && self.hold.is_none());
             let drain = saved.evidence.drain.as_deref().cloned().unwrap_or_default();
             self.sockets = drain.sockets;
             self.run = match saved.state {
@@ -160,7 +162,15 @@ impl LocalNodeTracker {
         match event {
             // Without a configured check, the checker only watches the sockets.
             CheckEvent::Result(_) if !is_configured => {}
-            CheckEvent::Result(result) => self.check = CheckState::Done(result),
+            CheckEvent::Result(result) => {
+                // The node isn't up, so there is no `node down` that would explain this.
+                if let (Err(reason), CheckState::Pending { was_up: false } | CheckState::Done(Err(_))) =
+                    (&result, &self.check)
+                {
+                    warn!(reason = reason.message(), help = reason.help(), "node is not up");
+                }
+                self.check = CheckState::Done(result);
+            }
             // The remaining events only serve to detect a restart. An attached connector has better evidence
             // of that: the incarnation.
             _ if self.is_expected() => {}
@@ -212,9 +222,9 @@ impl LocalNodeTracker {
 
     fn handle_start(&mut self, ends: Draining) {
         // Only the drain that was requested before this start ends. A newer request is meant for the new run.
-        if self.run == Run::Ended && ends.is_some() && ends == self.draining() && self.hold.is_none() {
-            info!("the application has started again, which ends its drain");
-            self.local.leaving = false;
+        if self.run == Run::Ended && ends.is_some() && ends == self.draining() {
+            info!(hold = self.hold, "the application has started again, which ends its drain");
+            self.is_drained = false;
         }
         self.run = Run::Running;
     }
@@ -230,13 +240,13 @@ impl LocalNodeTracker {
         let drain = SavedDrain { sockets: self.sockets.clone(), has_ended: self.run == Run::Ended };
         LocalState {
             runtime_attributes: self.overrides.keys().cloned().collect(),
-            drain: (self.local.leaving && drain != SavedDrain::default()).then(|| Arc::new(drain)),
+            drain: self.is_drained.then(|| Arc::new(drain)),
             is_unconfirmed: self.awaits_role(),
         }
     }
 
     pub(super) fn draining(&self) -> Draining {
-        self.local.leaving.then_some(self.drains)
+        self.is_drained.then_some(self.drains)
     }
 
     /// Returns what a new check needs to know.
@@ -255,6 +265,12 @@ impl LocalNodeTracker {
             if let Some(error) = attribute_error(&key, value.as_deref().unwrap_or_default()) {
                 return Err(UpdateError::Invalid(format!("attribute {key:.40?}: {error}")));
             }
+            // Otherwise, whoever can open the socket could take another service's traffic.
+            if key == SERVICE_ATTRIBUTE {
+                return Err(UpdateError::Invalid(
+                    "`service` can't change at run time; set it in [node]".to_owned(),
+                ));
+            }
             if let (TAGS_ATTRIBUTE, Some(tag)) = (key.as_str(), value.as_deref().and_then(role_like_tag)) {
                 warn!(tag, help = ROLE_HELP, "tag looks like a role");
             }
@@ -272,14 +288,16 @@ impl LocalNodeTracker {
                 return Err(UpdateError::Invalid(message.to_owned()));
             }
             (Some(false), None) => {
-                next.local.leaving = false;
+                next.is_drained = false;
                 next.hold = None;
             }
-            // A stop hook that drains a held node must not end the hold.
-            (_, hold) => {
-                next.local.leaving = true;
-                next.hold = hold.or(next.hold);
-                next.drains += 1;
+            // A stop hook that drains a held node must not end the hold, nor a release that drain.
+            (draining, hold) => {
+                next.hold = hold.or(next.hold).filter(|reason| !reason.is_empty());
+                if draining.is_some() {
+                    next.is_drained = true;
+                    next.drains += 1;
+                }
             }
         }
         next.refresh();
@@ -489,7 +507,8 @@ impl LocalNodeTracker {
 
     /// Recomputes the fields of the local node that depend on several inputs.
     fn refresh(&mut self) {
-        if !self.local.leaving {
+        self.local.leaving = self.is_drained || self.hold.is_some();
+        if !self.is_drained {
             self.sockets.clear();
         }
         self.local.present = (self.reports.is_empty() || self.is_up()) && !self.is_pending();
@@ -683,6 +702,25 @@ mod tests {
 
         tracker.update(NodeUpdate::draining(false)).unwrap();
         assert!(!tracker.local().leaving && tracker.local().attributes.is_empty());
+    }
+
+    #[test]
+    fn releasing_a_hold_leaves_the_drain_of_a_deploy() {
+        for has_deploy in [true, false] {
+            let mut tracker = tracker();
+            tracker.set_sidecar();
+            tracker.update(NodeUpdate::draining(has_deploy)).unwrap();
+            tracker.update(NodeUpdate::hold("new disks")).unwrap();
+            tracker.update(NodeUpdate::release()).unwrap();
+            assert_eq!((tracker.local().leaving, tracker.local().attributes.len()), (has_deploy, 0));
+        }
+    }
+
+    #[test]
+    fn the_service_cannot_change_at_run_time() {
+        for value in [Some("db"), None] {
+            assert!(tracker().update(NodeUpdate::attributes([("service", value)])).is_err());
+        }
     }
 
     #[test]

@@ -474,7 +474,7 @@ impl Controller {
         let tracker = &self.ctx.local_node;
         self.membership.set_local_state(tracker.state());
         if let Some(checker) = &self.checker {
-            checker.set_draining(tracker.draining());
+            checker.set_draining(tracker.application());
         }
 
         let presence = tracker.absence().map_or(Ok(()), Err);

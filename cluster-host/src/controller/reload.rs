@@ -52,6 +52,8 @@ pub(crate) struct ConfigReloader {
     pub(crate) config: PathBuf,
     /// The node's name in that file. Only a restart can change it.
     pub(crate) node: Option<NodeName>,
+    /// The table in `[services]` that this daemon runs.
+    service: Option<String>,
     meters: Arc<Counters>,
     seen: Mutex<LastSeen>,
     /// Whether the last reload was refused.
@@ -139,7 +141,8 @@ impl ConfigReloader {
         let read = Fingerprint::new(config, &registry);
         let seen = Mutex::new(LastSeen { registry, config: active.clone(), read });
         let node = active.node.as_ref().map(|node| node.name.clone());
-        Self { config: config.to_owned(), node, meters, seen, refused: watch::Sender::new(false) }
+        let service = active.service.clone();
+        Self { config: config.to_owned(), node, service, meters, seen, refused: watch::Sender::new(false) }
     }
 
     /// Returns the active configuration's plugins.
@@ -245,21 +248,26 @@ impl ConfigReloader {
         &self,
         registry: &Arc<PluginRegistry>,
     ) -> Result<(PluginRegistry, Result<ValidatedConfig, ReloadError>), ReloadError> {
-        let path = self.config.clone();
+        let (path, service) = (self.config.clone(), self.service.clone());
         let registry = Arc::clone(registry);
 
         // Reading files and loading plugins both block.
         let task = spawn_blocking(move || {
             let mut registry = registry.rescan();
-            let checked = check(&path, &mut registry);
+            let checked = check(&path, service.as_deref(), &mut registry);
             (registry, checked)
         });
         task.await.map_err(|error| ReloadError::Check(error.to_string()))
     }
 }
 
-fn check(path: &Path, registry: &mut PluginRegistry) -> Result<ValidatedConfig, ReloadError> {
-    let loaded = config::check(path, &platform::variable, registry).map_err(ReloadError::Problems)?;
+fn check(
+    path: &Path,
+    service: Option<&str>,
+    registry: &mut PluginRegistry,
+) -> Result<ValidatedConfig, ReloadError> {
+    let loaded = config::load_service(path, service, &platform::variable, Some(registry))
+        .map_err(ReloadError::Problems)?;
     let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
     let desired = Arc::new(DesiredState::new(loaded.config, registry)?);
     Ok(ValidatedConfig { desired, warnings })

@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener, UdpSocket},
+    net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
 };
 
 use socket2::{Domain, Type};
@@ -51,7 +51,13 @@ pub(crate) fn bind_udp_and_tcp(address: SocketAddr) -> io::Result<(UdpSocket, Tc
     Ok((udp.into(), tcp.into()))
 }
 
-/// Binds a non-blocking socket. `[::]` includes IPv4, whatever `net.ipv6.bindv6only` says.
+/// Whether this machine doesn't have an address at the moment.
+pub(crate) fn is_absent(address: IpAddr) -> bool {
+    UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
+}
+
+/// Binds a non-blocking socket. `[::]` includes IPv4, whatever `net.ipv6.bindv6only` says. On Linux, the address doesn't
+/// have to exist yet, and the socket starts to receive once it does.
 pub(crate) fn bind_socket(address: SocketAddr, kind: Type) -> io::Result<socket2::Socket> {
     let socket = socket2::Socket::new(Domain::for_address(address), kind, None)?;
     if address.is_ipv6() {
@@ -60,6 +66,12 @@ pub(crate) fn bind_socket(address: SocketAddr, kind: Type) -> io::Result<socket2
     // The previous daemon's closed connections must not block the port. For UDP, the option would share the port.
     socket.set_reuse_address(kind == Type::STREAM)?;
     socket.set_nonblocking(true)?;
+    if is_absent(address.ip()) {
+        crate::platform::allow_absent_address(&socket, address.is_ipv6())?;
+        if kind == Type::STREAM {
+            tracing::warn!(%address, "the address doesn't exist yet; listening as soon as it does");
+        }
+    }
     socket.bind(&address.into())?;
     Ok(socket)
 }

@@ -1,7 +1,9 @@
 //! The API's address.
 
 use std::{
-    fmt,
+    collections::BTreeSet,
+    fmt, fs,
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     str::FromStr,
 };
@@ -13,6 +15,8 @@ use crate::platform::RUN_DIRECTORY;
 /// The systemd service's runtime directory. Only root can create a directory in `/run`.
 pub const SERVICE_DIRECTORY: &str = "/run/cluster-host";
 const SERVICE_SOCKET: &str = "cluster-host.sock";
+/// The last resort for a socket. Any user can create files here.
+const SHARED_DIRECTORY: &str = "/tmp";
 
 /// Where the API listens: `unix:PATH`, `http://HOST:PORT` or `https://HOST:PORT`.
 ///
@@ -41,7 +45,7 @@ pub enum Address {
 pub struct AddressError(String);
 
 /// Identifies one of several daemons on a machine, such as `api` for the systemd unit `cluster-host@api`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instance(String);
 
 /// Returns the socket that this user's daemon listens on by default.
@@ -55,15 +59,57 @@ pub struct Instance(String);
 /// effect, because it belongs to the calling process's unit.
 #[must_use]
 pub fn default_socket(instance: Option<&Instance>) -> PathBuf {
+    own_socket(instance, true)
+}
+
+/// Like [`default_socket`], but only considers the service's directory if `may_be_service`.
+fn own_socket(instance: Option<&Instance>, may_be_service: bool) -> PathBuf {
     let session = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from).filter(|path| path.is_absolute());
-    let is_writable = |path: &Path| access(path, Access::WRITE_OK).is_ok();
+    let is_writable = |path: &Path| {
+        (may_be_service || path != service_directory(instance)) && access(path, Access::WRITE_OK).is_ok()
+    };
     socket_path(rustix::process::geteuid().as_raw(), instance, session.as_deref(), &is_writable)
 }
 
 /// Returns the socket of this user's daemon if it exists, and otherwise that of an installed systemd service.
 pub(crate) fn find_socket(instance: Option<&Instance>) -> PathBuf {
     let (own, service) = (default_socket(instance), service_directory(instance));
-    if own.exists() || !service.is_dir() { own } else { service.join(SERVICE_SOCKET) }
+    if is_present(&own) || !service.is_dir() { own } else { service.join(SERVICE_SOCKET) }
+}
+
+/// Whether there is a socket at a default address. What other users have put into the shared directory doesn't count.
+fn is_present(socket: &Path) -> bool {
+    let trusted = [0, rustix::process::geteuid().as_raw()];
+    if socket.parent() == Some(SHARED_DIRECTORY.as_ref()) {
+        socket.symlink_metadata().is_ok_and(|it| it.file_type().is_socket() && trusted.contains(&it.uid()))
+    } else {
+        socket.exists()
+    }
+}
+
+impl Instance {
+    /// Returns the daemons on this machine that [`Client::local`](crate::Client::local) finds, sorted by name. `None`
+    /// stands for the unnamed daemon. They may be restarting, or have crashed.
+    #[must_use]
+    pub fn all() -> Vec<Option<Self>> {
+        let of_user = format!("-{}.sock", rustix::process::geteuid().as_raw());
+        let mut candidates = BTreeSet::from([None]);
+
+        for sibling in [SERVICE_DIRECTORY.into(), own_socket(None, false)] {
+            for entry in fs::read_dir(sibling.with_file_name("")).into_iter().flatten().flatten() {
+                let file = entry.file_name();
+                let Some(name) = file.to_str().and_then(|it| it.strip_prefix("cluster-host@")) else {
+                    continue;
+                };
+                let names = [Some(name), name.strip_suffix(".sock"), name.strip_suffix(&of_user)];
+                candidates.extend(names.into_iter().flatten().map(|name| name.parse().ok()));
+            }
+        }
+
+        candidates
+            .retain(|it| is_present(&default_socket(it.as_ref())) || service_directory(it.as_ref()).is_dir());
+        candidates.into_iter().collect()
+    }
 }
 
 fn socket_path(
@@ -79,7 +125,7 @@ fn socket_path(
         _ if user == 0 => Path::new(RUN_DIRECTORY).join(file),
         Some(directory) => directory.join(file),
         None if is_writable(&of_user) => of_user.join(file),
-        None => PathBuf::from(format!("/tmp/cluster-host{}-{user}.sock", suffix(instance))),
+        None => PathBuf::from(format!("{SHARED_DIRECTORY}/cluster-host{}-{user}.sock", suffix(instance))),
     }
 }
 

@@ -33,7 +33,8 @@ pub struct MemberFilter {
 pub struct FilterError(String);
 
 impl MemberFilter {
-    /// Adds a condition written as a query parameter: `state=up,leaving`, `topology=NAME` or `attribute=KEY=VALUE`.
+    /// Adds a condition written as a query parameter: `state=up,leaving`, `topology=NAME`, `service=NAME` or
+    /// `attribute=KEY=VALUE`.
     ///
     /// # Errors
     /// Fails if the name is unknown or the value is malformed.
@@ -51,13 +52,14 @@ impl MemberFilter {
             "topology" => {
                 self.topologies.push(value.parse().map_err(|_invalid| invalid("the name of a topology"))?);
             }
+            "service" => self.attributes.push((SERVICE_ATTRIBUTE.to_owned(), value.to_owned())),
             "attribute" => {
                 let (key, value) = value.split_once('=').ok_or_else(|| invalid("KEY=VALUE"))?;
                 self.attributes.push((key.to_owned(), value.to_owned()));
             }
             _ => {
                 return Err(FilterError(format!(
-                    "unknown parameter {name:?}; write state, topology or attribute"
+                    "unknown parameter {name:?}; write state, topology, service or attribute"
                 )));
             }
         }

@@ -213,7 +213,7 @@ pub struct NodeUpdate {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draining: Option<bool>,
     /// Drains the node until `draining` is set to false, for this reason. All daemons show it as the attribute
-    /// `maintenance`.
+    /// `maintenance`. An empty string releases the hold, and leaves a plain drain alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold: Option<String>,
     /// Attributes to set. Null removes an attribute, and other attributes stay.
@@ -243,6 +243,12 @@ impl NodeUpdate {
     #[must_use]
     pub fn hold(reason: &str) -> Self {
         Self { hold: Some(reason.to_owned()), ..Self::default() }
+    }
+
+    /// Creates an update that releases a hold. Unlike cancelling, that doesn't end the plain drain of a deploy.
+    #[must_use]
+    pub fn release() -> Self {
+        Self::hold("")
     }
 
     /// Creates an update that sets attributes. `None` removes an attribute.

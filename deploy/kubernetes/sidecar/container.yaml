@@ -31,7 +31,7 @@ spec:
           periodSeconds: 2
         resources:
           requests: { cpu: 10m, memory: 32Mi }
-          limits: { memory: 512Mi }
+          limits: { memory: 768Mi }
         securityContext:
           runAsNonRoot: true
           runAsUser: 65532

@@ -69,7 +69,7 @@ ip address add 10.0.0.2/24 dev eth0
 ip route add default dev eth0
 cluster-host keygen /tmp/secret
 install -o cluster-host -m 400 /tmp/secret /etc/cluster-host/
-sed -n '/^# secret/,$ { /check/d; s/^# \?//p }' /tmp/empty.toml >"$config"
+sed -n '/^# cluster =/,/^# port/ { s/^# \?//p }' /tmp/empty.toml >"$config"
 sed 's/"web"/"api"/; s/8080/8081/' "$config" >/etc/cluster-host/api.toml
 systemctl restart cluster-host
 systemctl enable --now cluster-host@api

@@ -245,7 +245,7 @@ fn discovery(api: u16, probes: u16) -> String {
     let page = fs::read_to_string(page).unwrap();
     let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("yaml\n"));
     let block = blocks.find(|block| block.contains("http_sd_configs:")).unwrap();
-    let url = "url: http://127.0.0.1:4444/v1/prometheus/targets?port=4445&state=any\n";
+    let url = "url: http://127.0.0.1:4444/v1/prometheus/targets?port=4445\n";
     assert!(block.contains(url), "{block}");
     let actual = url.replace("4444", &api.to_string()).replace("4445", &probes.to_string());
     block.replace(url, &format!("{actual}        refresh_interval: 1s\n"))

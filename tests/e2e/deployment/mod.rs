@@ -1,6 +1,7 @@
 //! Files that users install or deploy.
 
 mod install;
+mod machine;
 mod manifests;
 mod short_form;
 mod system_files;

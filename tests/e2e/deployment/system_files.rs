@@ -121,7 +121,10 @@ fn the_unit_is_valid_and_well_protected() {
 #[test]
 fn the_unit_for_further_services_differs_only_in_its_paths() {
     let read = |path: &str| fs::read_to_string(root().join(path)).unwrap();
-    let template =
-        read("deploy/systemd/cluster-host@.service").replace("%i.toml --instance %i", "cluster.toml");
+    let template = read("deploy/systemd/cluster-host@.service");
+    let comment = template.lines().find(|line| line.contains("[services.%i]")).unwrap();
+    let template = template
+        .replace(&format!("{comment}\n"), "")
+        .replace("--instance %i", "--config /etc/cluster-host/cluster.toml");
     assert_eq!(template.replace("@%i", "").replace(", for %i", ""), read(UNIT));
 }

@@ -75,6 +75,11 @@ for file in /run/lab/daemon/cluster.toml /run/lab/etc/cluster.toml; do
     stop
 done
 
+# `--api` names the daemon too.
+CLUSTER_HOST_API=unix:/run/lab/daemon/api.sock start 901 --config /run/lab/etc/cluster.toml --listen unix:/run/lab/daemon/api.sock
+runs_as 901 doctor --api unix:/run/lab/daemon/api.sock --config /run/lab/etc/cluster.toml
+stop
+
 # Root doesn't write where a daemon tells it to.
 start 901 --config /run/lab/etc/cluster.toml --plugins /run/lab/lib/cluster-host/plugins --plugins /run/lab/daemon
 refuses 'pass `--plugins /run/lab/daemon`' plugins install /run/lab/third.so

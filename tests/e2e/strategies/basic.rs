@@ -150,7 +150,7 @@ fn nodes_with_one_name_are_shown_as_a_conflict() {
         write_file(&path, &json!(items).to_string());
     };
     list(&[20_001, 20_002, 20_003]);
-    let config = format!("path = {path:?}\nname_template = \"app@{{Address}}\"");
+    let config = format!("path = {path:?}\nname_template = \"app@{{Address}}\"\nattributes.port = \"Port\"");
     let conflict = format!("3 nodes use the name {A}");
     let plugin_directory = plugins.path().to_str().unwrap();
     let discovered = cluster_host(&["discover", "file", "--plugins", plugin_directory, "--config", &config]);

@@ -311,11 +311,11 @@ async fn prometheus_targets_are_the_selected_members() {
     };
     expect![[r#"
         [{"targets":["h"],"labels":{"__meta_cluster_node":"n2@h","__meta_cluster_self":"false","__meta_cluster_state":"up","__meta_cluster_topologies":","}}]
-    "#]].assert_eq(&targets("").await);
+    "#]].assert_eq(&targets("state=up").await);
     expect![[r#"
         [{"targets":["10.0.0.7:9100"],"labels":{"__meta_cluster_attribute_zone":"eu-1","__meta_cluster_node":"n1@10.0.0.7","__meta_cluster_self":"false","__meta_cluster_state":"down","__meta_cluster_topologies":",gossip,mesh,"}}]
-    "#]].assert_eq(&targets("state=any&port=9100&attribute=zone=eu-1").await);
-    assert_eq!(targets("attribute=zone=eu-1").await, "[]\n");
+    "#]].assert_eq(&targets("port=9100&attribute=zone=eu-1").await);
+    assert_eq!(targets("service=db").await, "[]\n");
     for wrong in ["port=99999", "state=well", "ports=1", "topology=other"] {
         let refused = get(&server, &format!("/v1/prometheus/targets?{wrong}")).await.unwrap_err();
         assert_eq!(status(&refused), 400, "{wrong}");

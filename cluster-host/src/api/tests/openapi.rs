@@ -121,6 +121,7 @@ fn with_filters(mut parameters: Value, states: &str) -> Value {
             &format!("Return only members in one of these states: up, down, leaving, discovered.{states}"),
         ),
         query("topology", &texts, "Return only the local node and the members of this topology."),
+        query("service", &texts, "Return only the instances of this service."),
         query("attribute", &texts, "Return only members with this attribute: KEY=VALUE."),
     ]);
     parameters

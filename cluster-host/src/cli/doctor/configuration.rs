@@ -7,7 +7,7 @@ use cluster_sdk::{Check, config::key_path};
 
 use super::report::{Phase, Report};
 use crate::{
-    config::{self, Config, Diagnostic, DiagnosticOrigin, LoadedConfig},
+    config::{self, Diagnostic, DiagnosticOrigin, LoadedConfig},
     platform,
     text::count,
 };
@@ -16,8 +16,13 @@ use crate::{
 const ERRORS_MAX: usize = 16;
 
 /// Loads a config file, or returns `None` if it has errors. Topologies whose plugins report errors are left out.
-pub(super) fn check(path: &Path, registry: &mut PluginRegistry, report: &mut Report) -> Option<LoadedConfig> {
-    let mut loaded = match Config::load(path, &platform::variable) {
+pub(super) fn check(
+    path: &Path,
+    service: Option<&str>,
+    registry: &mut PluginRegistry,
+    report: &mut Report,
+) -> Option<LoadedConfig> {
+    let mut loaded = match config::load_service(path, service, &platform::variable, None) {
         Ok(loaded) => loaded,
         Err(errors) => {
             add_all(report, &errors);

@@ -24,7 +24,8 @@ use super::{
     topology::TopologyCheck,
 };
 use crate::{
-    config::{Config, LoadedConfig},
+    cli::machine::resolve,
+    config::{Config, LoadedConfig, service_of},
     text::joined,
 };
 
@@ -41,7 +42,8 @@ pub(super) async fn examine(
         report.add_general(Phase::Daemon, Check::skipped("other checks", "they need --config"));
         return Ok(report);
     };
-    let Some(loaded) = configuration::check(config, registry, &mut report) else {
+    let service = service_of(resolve(args.api.instance.as_ref()).await.as_ref(), config);
+    let Some(loaded) = configuration::check(config, service.as_deref(), registry, &mut report) else {
         let skipped = Check::skipped("other checks", "they need a valid configuration");
         report.add_general(Phase::Daemon, skipped);
         return Ok(report);
@@ -75,13 +77,12 @@ async fn read_daemon(args: &DoctorArgs, config: Option<&Config>) -> Daemon {
     if args.without_daemon {
         return Daemon::Skipped;
     }
-    let instance = args.api.instance.as_ref();
+    let instance = resolve(args.api.instance.as_ref()).await;
     // A daemon that listens on a port still has its socket, which needs no token.
-    let has_socket =
-        matches!(Client::local(instance).address(), Address::Unix(path) if UnixStream::connect(path).is_ok());
+    let has_socket = matches!(Client::local(instance.as_ref()).address(), Address::Unix(path) if UnixStream::connect(path).is_ok());
     let configured = config.and_then(|it| it.api.listen.clone()).map(Address::from);
     let configured = configured.filter(|it| matches!(it, Address::Unix(_)) || !has_socket);
-    match args.api.client_or(configured) {
+    match args.api.client_or(configured).await {
         Ok(client) => Daemon::read(&client, config.and_then(|it| Some(&it.node.as_ref()?.name))).await,
         Err(error) => Daemon::Unreachable(error.to_string().into()),
     }

@@ -114,9 +114,10 @@ impl<'a> From<&'a Entry> for CheckJson<'a> {
 pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
     logging::init(LogFormat::default(), args.log_level.clone())?;
     let runtime = clock::runtime()?;
-    let instance = &args.api.instance;
+    let instance = &runtime.block_on(super::machine::resolve(args.api.instance.as_ref()));
     let files = if args.config.is_some() {
-        let daemon = DaemonArgs { directory: args.directory.clone(), instance: instance.clone() };
+        let address = args.api.address.as_ref().map(ToString::to_string);
+        let daemon = DaemonArgs { directory: args.directory.clone(), instance: instance.clone(), address };
         daemon.drop_root(args.config.as_deref())?;
         Files {
             plugins: daemon.directories(args.config.as_deref())?,
@@ -124,7 +125,8 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
             account: None,
         }
     } else {
-        let client = if args.without_daemon { None } else { Some(args.api.client_or(None)?) };
+        let client =
+            if args.without_daemon { None } else { Some(runtime.block_on(args.api.client_or(None))?) };
         let files = runtime.block_on(Files::find(client.as_ref(), instance.as_ref()));
         user::drop_root(files.account, files.config.as_deref())?;
         files

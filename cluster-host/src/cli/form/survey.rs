@@ -41,7 +41,7 @@ struct Instance {
 /// Makes sure that the local node has this ballot, or none.
 pub(super) async fn publish(api: &ApiArgs, ballot: Option<&Ballot>) -> Result<UpdatedNode, CommandError> {
     // The default socket depends on which daemon is running, so look for it each time.
-    let client = api.client()?;
+    let client = api.client().await?;
     let wanted = ballot.map(|ballot| serde_json::json!(ballot).to_string());
 
     let local = client.update_node(&NodeUpdate::default()).await?;
@@ -55,7 +55,7 @@ impl Survey {
     /// Publishes the local ballot and reads everyone else's.
     pub(super) async fn take(api: &ApiArgs, ballot: &Ballot) -> Result<Self, CommandError> {
         let local = publish(api, Some(ballot)).await?;
-        let list = api.client()?.members().await?;
+        let list = api.client().await?.members().await?;
 
         // If this node isn't up without its program, then being up means that the program runs. That reveals a cluster
         // which was started without `form`.

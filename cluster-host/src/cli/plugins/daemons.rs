@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
-use cluster_client::{Address, Client, Instance, SERVICE_DIRECTORY, Topology, default_socket};
+use cluster_client::{Address, Client, Instance, Topology};
 use cluster_plugin::PluginRegistry;
 use nix::unistd::Uid;
 use tokio::net::UnixStream;
@@ -15,12 +15,13 @@ use super::directory::{DirectoryArgs, registry, require_plugins};
 use crate::{
     cli::{
         daemon_files::is_trusted,
+        machine::resolve,
         output::config_error,
         print_error,
         user::{self, Account},
     },
     clock,
-    config::{LoadedConfig, SYSTEM_DIRECTORY, load_plugin_settings},
+    config::{LoadedConfig, SYSTEM_DIRECTORY, load_plugin_settings, system_file},
     platform,
 };
 
@@ -32,6 +33,9 @@ pub(in crate::cli) struct DaemonArgs {
     /// Name of the daemon whose plugins are meant, if the machine has several
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     pub(in crate::cli) instance: Option<Instance>,
+    /// The daemon's address, for a command that has `--api`.
+    #[arg(skip = std::env::var("CLUSTER_HOST_API").ok())]
+    pub(in crate::cli) address: Option<String>,
 }
 
 /// A daemon on this machine, which may or may not be running.
@@ -102,9 +106,12 @@ impl DaemonArgs {
     ///
     /// That's the daemon with the file `config` if there is one, and otherwise the one that `--instance` names.
     pub(super) fn find(&self, config: Option<&Path>) -> Result<(LocalDaemon, Vec<LocalDaemon>)> {
-        let own = match std::env::var("CLUSTER_HOST_API") {
-            Ok(address) => address.parse()?,
-            Err(_) => Client::local(self.instance.as_ref()).address().clone(),
+        let own = match &self.address {
+            Some(address) => address.parse()?,
+            None => {
+                let instance = clock::runtime()?.block_on(resolve(self.instance.as_ref()));
+                Client::local(instance.as_ref()).address().clone()
+            }
         };
         let mut daemons = running(&own)?;
         if !self.directory.is_default() {
@@ -142,8 +149,7 @@ impl DaemonArgs {
         }
         files.retain(|file| file.exists() && file.extension() == Some("toml".as_ref()));
 
-        let name = self.instance.as_ref().map_or_else(|| "cluster".to_owned(), ToString::to_string);
-        let of_service = Path::new(SYSTEM_DIRECTORY).join(format!("{name}.toml"));
+        let of_service = system_file(self.instance.as_ref());
         (if files.contains(&of_service) { of_service } else { local }, files)
     }
 
@@ -186,19 +192,14 @@ impl LocalDaemon {
 
 /// Queries the daemon at `own`, and those at this user's and the systemd services' default sockets.
 fn running(own: &Address) -> Result<Vec<LocalDaemon>> {
+    let usual = Instance::all().into_iter().map(|it| Client::local(it.as_ref()).address().clone());
     let mut sockets = Vec::new();
-    // A daemon reached over TCP may be on another machine.
-    if let Address::Unix(socket) = own {
-        sockets.push(socket.clone());
-    }
-    for usual in [SERVICE_DIRECTORY.into(), default_socket(None)] {
-        for entry in entries(&usual.with_file_name("")) {
-            let is_ours =
-                entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"cluster-host"));
-            let socket = if entry.is_dir() { entry.join("cluster-host.sock") } else { entry };
-            if is_ours && !sockets.contains(&socket) {
-                sockets.push(socket);
-            }
+    for address in [own.clone()].into_iter().chain(usual) {
+        // A daemon reached over TCP may be on another machine.
+        if let Address::Unix(socket) = address
+            && !sockets.contains(&socket)
+        {
+            sockets.push(socket);
         }
     }
 

@@ -13,6 +13,7 @@ use cluster_plugin::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
 use cluster_sdk::{Check, CheckResult};
 
 use crate::{
+    cli::user::{self, Account},
     cli::{Exit, output::plain},
     config, platform,
 };
@@ -42,6 +43,10 @@ pub(super) struct TestArgs {
 }
 
 pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
+    if let Some(file) = args.config.strip_prefix('@') {
+        user::drop_root(Account::of_file(file.as_ref()), None)?;
+    }
+
     let config = config::inline(&args.config, &platform::variable).map_err(|reason| anyhow!(reason))?;
     if std::env::var_os(WORKER).is_some() {
         test_conformance(

@@ -65,7 +65,7 @@ pub(super) enum CheckEvent {
 pub(super) type Draining = Option<u64>;
 
 /// What a new check needs to know about the application.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Application {
     /// Whether it currently counts as healthy. If not, the first failure is reported without waiting for the
     /// threshold.
@@ -81,7 +81,7 @@ pub(super) struct Checker {
     pub(super) config: CheckConfig,
     pub(super) port: Option<u16>,
     events: mpsc::Receiver<CheckEvent>,
-    draining: watch::Sender<Draining>,
+    application: watch::Sender<Application>,
     _task: JoinSet<Option<()>>,
 }
 
@@ -98,15 +98,16 @@ impl Checker {
     pub(super) fn start(config: CheckConfig, port: Option<u16>, application: Application) -> Self {
         let (sender, events) = mpsc::channel(1);
         let mut task = JoinSet::new();
-        let (draining, receiver) = watch::channel(application.draining);
-        task.spawn(repeat(config.clone(), port, application, receiver, sender));
-        Self { config, port, events, draining, _task: task }
+        let (application, receiver) = watch::channel(application);
+        task.spawn(repeat(config.clone(), port, receiver, sender));
+        Self { config, port, events, application, _task: task }
     }
 
     /// Tells the check about a drain. Each request triggers a check right away, so that a restart that
     /// happened before the request isn't noticed later and taken as the end of the drain.
-    pub(super) fn set_draining(&self, draining: Draining) {
-        self.draining.send_if_modified(|old| std::mem::replace(old, draining) != draining);
+    pub(super) fn set_draining(&self, application: Application) {
+        let draining = application.draining;
+        self.application.send_if_modified(|old| std::mem::replace(old, application).draining != draining);
     }
 
     /// Waits for the next event. Cancel safe.
@@ -127,8 +128,7 @@ pub(super) async fn passes_last_check(config: &CheckConfig) -> bool {
 async fn repeat(
     config: CheckConfig,
     port: Option<u16>,
-    application: Application,
-    mut draining: watch::Receiver<Draining>,
+    mut application: watch::Receiver<Application>,
     events: mpsc::Sender<CheckEvent>,
 ) -> Option<()> {
     let mut ticks = interval(config.interval.get());
@@ -140,7 +140,8 @@ async fn repeat(
     let mut keep_alive =
         HttpCheck::new(&config).map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
 
-    let Application { has_passed, draining: mut current, mut sockets } = application;
+    let Application { has_passed, draining: mut current, mut sockets } =
+        application.borrow_and_update().clone();
     let mut failures = if has_passed { 0 } else { threshold };
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
@@ -149,12 +150,17 @@ async fn repeat(
     loop {
         // Losing the idle connection triggers an extra check, but at most one between two regular ones.
         is_extra = tokio::select! {
-            Ok(()) = draining.changed() => false,
+            Ok(()) = application.changed() => false,
             _ = ticks.tick() => false,
             Some(()) = async { keep_alive.as_mut()?.closed().await }, if !is_extra => true,
         };
         let now = Instant::now();
-        let previous = std::mem::replace(&mut current, *draining.borrow_and_update());
+        let requested = application.borrow_and_update().clone();
+        let mut previous = std::mem::replace(&mut current, requested.draining);
+        if current != previous {
+            sockets = requested.sockets;
+        }
+
         // A draining application often restarts between two checks, and only its new sockets give that away.
         match (current, port) {
             (Some(_), Some(port)) => {
@@ -162,9 +168,10 @@ async fn repeat(
                     spawn_blocking(move || platform::listening_sockets(port)).await.unwrap_or_default();
                 if !found.is_empty() && !sockets.is_empty() && found.is_disjoint(&sockets) {
                     events.send(CheckEvent::Ended).await.ok()?;
-                    is_running = Some(false);
+                    // These sockets are newer than the latest request.
+                    (is_running, previous) = (Some(false), current);
                 }
-                if !found.is_empty() && (found != sockets || current != previous) {
+                if !found.is_empty() && found != sockets {
                     sockets.clone_from(&found);
                     events.send(CheckEvent::Sockets(found)).await.ok()?;
                 }
@@ -232,6 +239,11 @@ async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Re
             }
             None if is_refused => {
                 "start the application; it must listen at the address of the check, not only on loopback"
+            }
+            // systemd sets this variable for its services.
+            None if config.exec.is_some() && platform::variable("STATE_DIRECTORY").is_some() => {
+                "if the command works by hand, the unit's sandbox hides other processes, /tmp or ping from it; \
+                 `systemctl is-active UNIT` works there"
             }
             _ => "check the application's log, or fix [node.check]",
         };

@@ -101,11 +101,6 @@ impl Files {
     /// `own` sockets are left out, and so are those with the name that daemons use by default.
     pub(super) fn sockets(&self, own: &[PathBuf]) -> Vec<PathBuf> {
         let own = Vec::from_iter(own.iter().map(|path| identity(path)));
-        let has_our_name = |path: &Path| {
-            let real = path.canonicalize().unwrap_or_default();
-            real.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"cluster-host"))
-        };
-
         let mut sockets = Vec::new();
         for (path, identity) in self.named.iter().chain(&*self.read) {
             if is_socket(*identity) && !own.contains(identity) && !has_our_name(path) {
@@ -200,6 +195,11 @@ impl Files {
             return reason;
         }
 
+        if candidates.iter().any(|path| is_socket(identity(path)) && has_our_name(path)) {
+            return reason
+                .with_help("the sandbox blocks sockets named cluster-host…, which may be a daemon's API");
+        }
+
         let readable = self.allowed();
         let writable: Vec<_> = self.write.iter().map(|(path, _)| path.clone()).collect();
         let mut to_read = Vec::new();
@@ -208,7 +208,7 @@ impl Files {
             if !path.exists() {
                 // Creating a file needs its directory.
                 to_write.extend(path.parent());
-            } else if is_within(path, &readable) || is_socket(identity(path)) {
+            } else if is_within(path, &readable) && !is_socket(identity(path)) {
                 to_write.push(path);
             } else {
                 to_read.push(path);
@@ -257,6 +257,12 @@ fn identity(path: &Path) -> Option<Identity> {
         is_file: metadata.is_file(),
         socket_created: created,
     })
+}
+
+/// Whether a socket has a name that daemons use by default.
+fn has_our_name(path: &Path) -> bool {
+    let real = path.canonicalize().unwrap_or_default();
+    real.file_name().is_none_or(|name| name.as_encoded_bytes().starts_with(b"cluster-host"))
 }
 
 fn is_socket(identity: Option<Identity>) -> bool {

@@ -17,18 +17,21 @@ pub(super) fn split(text: &str) -> Option<(&str, Option<u16>)> {
 
     // A link-local address has its interface after a `%`. Compose puts underscores into host names.
     let is_address = host.split('%').next()?.parse::<IpAddr>().is_ok();
-    let is_label =
-        |label: &str| !label.is_empty() && label.chars().all(|it| it.is_alphanumeric() || "-_".contains(it));
-    let is_name = host.trim_end_matches('.').split('.').all(is_label);
+    let is_label = |label: &str| {
+        label.contains(char::is_alphanumeric)
+            && label.chars().all(|it| it.is_alphanumeric() || "-_".contains(it))
+    };
+    // A container's ID may be all digits, but with dots, that's a mistyped address.
+    let is_mistyped = host.contains('.') && host.chars().all(|it| it.is_ascii_digit() || it == '.');
+    let is_name = !is_mistyped && host.trim_end_matches('.').split('.').all(is_label);
     (is_address || is_name).then_some((host, port))
 }
 
 /// Turns `10.0.1.2/24` into `10.0.1.2`, and leaves any other text alone.
 pub(super) fn without_prefix_length(text: &str) -> &str {
-    match text.split_once('/') {
-        Some((address, length)) if address.parse::<IpAddr>().is_ok() && length.parse::<u8>().is_ok() => {
-            address
-        }
+    let Some((address, length)) = text.split_once('/') else { return text };
+    match (address.parse(), length.parse::<u8>()) {
+        (Ok(IpAddr::V4(_)), Ok(..=32)) | (Ok(IpAddr::V6(_)), Ok(..=128)) => address,
         _ => text,
     }
 }
@@ -48,6 +51,10 @@ mod tests {
             ("fd00::3:9090", Some(("fd00::3:9090", None))),
             ("fe80::1%eth0", Some(("fe80::1%eth0", None))),
             ("shop_web_1.internal.:80", Some(("shop_web_1.internal.", Some(80)))),
+            ("123456789012", Some(("123456789012", None))),
+            ("10.0.0.256", None),
+            ("10.0.0.1/99", None),
+            ("-", None),
             ("web/24", None),
             ("web:http", None),
             ("web:0", None),

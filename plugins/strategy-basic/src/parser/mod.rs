@@ -271,9 +271,7 @@ fn merge_ports(nodes: Vec<Node>) -> Vec<Node> {
     for node in nodes {
         let position = *positions.entry(node.name().clone()).or_insert(merged.len());
         match merged.get_mut(position) {
-            Some(first)
-                if without_ports(first) == without_ports(&node) && first.addresses().ne(node.addresses()) =>
-            {
+            Some(first) if without_ports(first) == without_ports(&node) => {
                 for address in node.addresses() {
                     let longer = first.clone().address(address);
                     if first.addresses().all(|known| known != address) && item::checked(&longer).is_ok() {

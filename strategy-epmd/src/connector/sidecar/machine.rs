@@ -4,7 +4,7 @@
 //! connections. `cluster_host_probe.erl` in the Elixir package does the same.
 
 use std::{
-    io::ErrorKind,
+    io::{self, ErrorKind},
     net::{IpAddr, SocketAddr},
     pin::pin,
     time::Duration,
@@ -13,7 +13,7 @@ use std::{
 use cluster_sdk::NodeName;
 use tokio::{
     io::AsyncWriteExt as _,
-    net::TcpStream,
+    net::{TcpSocket, TcpStream},
     time::{Instant, timeout},
 };
 
@@ -81,7 +81,7 @@ async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
 
 /// Whether a new TCP connection times out, or has no route.
 async fn is_silent(address: SocketAddr, request: &[u8]) -> bool {
-    let connected = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    let connected = timeout(CONNECT_TIMEOUT, connect(address, request.is_empty())).await;
     match connected {
         Ok(Ok(mut stream)) => {
             let _closed = stream.write_all(request).await;
@@ -90,6 +90,19 @@ async fn is_silent(address: SocketAddr, request: &[u8]) -> bool {
         Ok(Err(error)) => matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable),
         Err(_elapsed) => true,
     }
+}
+
+/// On Linux, a `half_open` connection ends with a reset in place of the handshake's last packet. That way, our own checks
+/// don't fill a paused node's backlog.
+async fn connect(address: SocketAddr, half_open: bool) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if half_open {
+        let options = socket2::SockRef::from(&socket);
+        options.set_linger(Some(Duration::ZERO))?;
+        #[cfg(target_os = "linux")]
+        options.set_tcp_quickack(false)?;
+    }
+    socket.connect(address).await
 }
 
 /// Parses `{ok, #net_address{address = {Ip, Port}}}`. Returns `None` for a transport that isn't based on TCP.

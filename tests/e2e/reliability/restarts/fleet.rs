@@ -1,10 +1,12 @@
 //! A cluster that is set up as in `docs/guides/services.md`: four instances, of which two are seeds, and a
-//! watcher. Its network has no multicast.
+//! watcher. Two of the machines also run an exporter from the same file. Its network has no multicast.
 
 use std::{
     collections::BTreeMap,
     fs,
     net::SocketAddr,
+    os::unix::fs::symlink,
+    process::{Command, Output},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -28,6 +30,7 @@ use crate::harness::{
 pub(super) const MACHINES: usize = 5;
 pub(super) const WATCHER: usize = 4;
 const SEEDS: [usize; 2] = [0, 1];
+const WITH_EXPORTER: [usize; 2] = [1, 2];
 /// The first tag is in the config file, so the others override it.
 pub(super) const TAGS: [&str; 3] = ["stable", "canary", "blue"];
 const NO_MULTICAST: &str = "ip daddr 224.0.0.0/4 drop";
@@ -62,21 +65,17 @@ struct Site<'a> {
 
 struct Machine {
     daemon: Host,
+    exporter: Option<Host>,
     application: Option<Server>,
     is_healthy: Arc<AtomicBool>,
-    drain: Drain,
+    is_drained: bool,
+    /// The reason for which all of its services are held.
+    hold: Option<String>,
     /// The attributes that were set or removed at run time.
     attributes: BTreeMap<&'static str, Option<String>>,
     has_vpn: bool,
     fate: Fate,
     boots: usize,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Drain {
-    None,
-    Plain,
-    Held { reason: String },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,8 +93,8 @@ impl<'a> Fleet<'a> {
     }
 
     pub(super) fn wait_formed(&self) {
-        let nodes: Vec<String> =
-            self.instances().into_iter().map(|machine| self.site.node(machine)).collect();
+        let mut nodes = Vec::from_iter(self.instances().into_iter().map(|machine| self.site.node(machine)));
+        nodes.extend(WITH_EXPORTER.map(|machine| self.site.exporter(machine)));
         for machine in &self.machines {
             machine.daemon.wait_up(&nodes);
         }
@@ -117,7 +116,7 @@ impl<'a> Fleet<'a> {
 
     /// Runs a command that must succeed.
     fn run(&self, machine: usize, command: &str) {
-        let (code, out, errors) = outcome(&self.machines[machine].daemon.cli(command));
+        let (code, out, errors) = outcome(&self.site.command_line(machine, command));
         assert_eq!(
             code,
             Some(0),
@@ -128,21 +127,20 @@ impl<'a> Fleet<'a> {
 
     pub(super) fn drain(&mut self, machine: usize) {
         self.run(machine, "drain");
-
-        // A stop hook that drains must not weaken a hold.
-        if self.machines[machine].drain == Drain::None {
-            self.machines[machine].drain = Drain::Plain;
-        }
+        self.machines[machine].is_drained = true;
     }
 
     pub(super) fn hold(&mut self, machine: usize, reason: &str) {
         self.run(machine, &format!("drain --hold --reason {reason}"));
-        self.machines[machine].drain = Drain::Held { reason: reason.to_owned() };
+        self.machines[machine].hold = Some(reason.to_owned());
     }
 
+    /// Releases the machine's hold if it has one, and otherwise ends the drain.
     pub(super) fn cancel_drain(&mut self, machine: usize) {
         self.run(machine, "drain --cancel");
-        self.machines[machine].drain = Drain::None;
+        if self.machines[machine].hold.take().is_none() {
+            self.machines[machine].is_drained = false;
+        }
     }
 
     pub(super) fn set_attribute(&mut self, machine: usize, key: &'static str, value: &str) {
@@ -156,7 +154,7 @@ impl<'a> Fleet<'a> {
     }
 
     pub(super) fn reload(&self, machine: usize, zone: &str) {
-        write_file(&self.machines[machine].daemon.config_file(), &self.site.instance_config(zone));
+        write_file(&self.machines[machine].daemon.config_file(), &self.site.instance_config(machine, zone));
         self.run(machine, "reload");
     }
 
@@ -178,10 +176,7 @@ impl<'a> Fleet<'a> {
     fn start_application(&mut self, number: usize) {
         let machine = &mut self.machines[number];
         machine.application = self.site.serve(number, &machine.is_healthy);
-
-        if machine.drain == Drain::Plain {
-            machine.drain = Drain::None;
-        }
+        machine.is_drained = false;
     }
 
     pub(super) fn add_vpn(&mut self, machine: usize) {
@@ -202,38 +197,46 @@ impl<'a> Fleet<'a> {
 
     /// Runs `forget` on the machine `operator`, as soon as its daemon shows that `machine` is dead.
     pub(super) fn forget(&mut self, machine: usize, operator: usize) {
-        let node = self.site.node(machine);
-        self.machines[operator]
-            .daemon
-            .wait(&format!("{node} to be dead"), |view| view.members.get(&node).is_some_and(is_dead));
+        let address = self.site.address(machine);
+        self.machines[operator].daemon.wait(&format!("{address} to be dead"), |view| {
+            view.members
+                .iter()
+                .filter(|(name, _)| name.ends_with(&format!("@{address}")))
+                .all(|(_, it)| is_dead(it))
+        });
 
-        self.run(operator, &format!("forget {node}"));
+        self.run(operator, &format!("forget {address}"));
         self.machines[machine].fate = Fate::Forgotten;
     }
 
     pub(super) fn stop_daemon(&self, machine: usize, stop: Stop) {
-        let daemon = &self.machines[machine].daemon;
-        match stop {
-            Stop::Clean => assert!(daemon.terminate().success()),
-            Stop::Abrupt => daemon.kill(),
+        for daemon in self.machines[machine].daemons() {
+            match stop {
+                Stop::Clean => assert!(daemon.terminate().success()),
+                Stop::Abrupt => daemon.kill(),
+            }
         }
     }
 
     pub(super) fn start_daemon(&mut self, machine: usize) {
-        self.machines[machine].daemon.restart_with_state();
+        let Machine { daemon, exporter, .. } = &mut self.machines[machine];
+        for daemon in exporter.iter_mut().chain([daemon]) {
+            daemon.restart_with_state();
+        }
     }
 
     pub(super) fn power_off(&mut self, machine: usize, stop: Stop) {
-        let daemon = &self.machines[machine].daemon;
         if matches!(stop, Stop::Clean) {
             // The systemd unit sends this signal when the system shuts down.
-            daemon.signal(Signal::QUIT);
-            assert!(daemon.wait_end().success());
+            for daemon in self.machines[machine].daemons() {
+                daemon.signal(Signal::QUIT);
+                assert!(daemon.wait_end().success());
+            }
         }
 
         self.site.lab.filter(self.site.host(machine), "drop");
         if matches!(stop, Stop::Abrupt) {
-            daemon.kill();
+            self.stop_daemon(machine, stop);
         }
         self.stop_application(machine);
     }
@@ -255,8 +258,11 @@ impl<'a> Fleet<'a> {
             return;
         }
 
-        if self.machines[machine].drain == Drain::Plain {
-            self.cancel_drain(machine);
+        if std::mem::take(&mut self.machines[machine].is_drained) {
+            self.run(machine, "drain --cancel --instance web");
+            if let Some(reason) = self.machines[machine].hold.clone() {
+                self.hold(machine, &reason);
+            }
         }
         self.set_attribute(machine, "tags", TAGS[0]);
         self.remove_attribute(machine, "version");
@@ -277,11 +283,18 @@ impl<'a> Fleet<'a> {
         let node = self.site.node(number);
         let machine = &self.machines[number];
         let what = format!(
-            "the {} to show {node} as {:?}, with the drain {:?}, the attributes {:?}, healthy: {:?}",
-            self.site.name, machine.fate, machine.drain, machine.attributes, machine.is_healthy
+            "the {} to show {node} as {:?}, with the drain and hold {:?}, the attributes {:?}, healthy: {:?}",
+            self.site.name,
+            machine.fate,
+            (machine.is_drained, &machine.hold),
+            machine.attributes,
+            machine.is_healthy
         );
         for observer in self.living() {
-            self.machines[observer].daemon.wait(&what, |view| machine.is_shown_by(view.members.get(&node)));
+            self.machines[observer].daemon.wait(&what, |view| {
+                let exporter = view.members.get(&self.site.exporter(number));
+                machine.is_shown_by(view.members.get(&node)) && machine.has_exporter(exporter)
+            });
         }
     }
 
@@ -307,7 +320,7 @@ impl<'a> Fleet<'a> {
 
         let destroyed: Vec<String> = (0..MACHINES)
             .filter(|&machine| self.machines[machine].fate == Fate::Destroyed)
-            .map(|machine| self.site.node(machine))
+            .flat_map(|machine| [self.site.node(machine), self.site.exporter(machine)])
             .collect();
 
         for member in list["members"].as_array().into_iter().flatten() {
@@ -355,19 +368,33 @@ impl Site<'_> {
         let is_healthy = Arc::new(AtomicBool::new(true));
         let application = self.serve(machine, &is_healthy);
 
-        let config = if machine == WATCHER { self.watcher_config() } else { self.instance_config("first") };
-        let daemon = Host::start(Launch {
-            config,
-            plugins: self.lab.plugins().to_owned(),
-            starter: self.starter(machine),
-            ..Launch::default()
-        });
+        let config =
+            if machine == WATCHER { self.watcher_config() } else { self.instance_config(machine, "first") };
+        let start = |socket: &str, env| {
+            let daemon = Host::start(Launch {
+                config: config.clone(),
+                plugins: self.lab.plugins().to_owned(),
+                starter: self.starter(machine),
+                env,
+                ..Launch::default()
+            });
+            symlink(daemon.socket(), format!("{}/{socket}", self.run_directory(machine))).unwrap();
+            daemon
+        };
+
+        fs::create_dir(self.run_directory(machine)).unwrap();
+        let daemon = start("cluster-host.sock", Vec::new());
+        let instance = vec![("CLUSTER_HOST_INSTANCE".to_owned(), "exporter".to_owned())];
+        let exporter =
+            WITH_EXPORTER.contains(&machine).then(|| start("cluster-host@exporter.sock", instance));
 
         Machine {
             daemon,
+            exporter,
             application,
             is_healthy,
-            drain: Drain::None,
+            is_drained: false,
+            hold: None,
             attributes: BTreeMap::new(),
             has_vpn: false,
             fate: Fate::Living,
@@ -375,9 +402,11 @@ impl Site<'_> {
         }
     }
 
-    fn instance_config(&self, zone: &str) -> String {
+    fn instance_config(&self, machine: usize, zone: &str) -> String {
         let attributes = format!("[node]\nattributes = {{ zone = {zone:?}, tags = {:?} }}\n", TAGS[0]);
-        self.config_from("../guides/services.md").replace("[node]\n", &attributes)
+        let exporter =
+            if WITH_EXPORTER.contains(&machine) { "[services.exporter]\nport = 9100\n" } else { "" };
+        self.config_from("../guides/services.md").replace("[node]\n", &attributes) + exporter
     }
 
     fn watcher_config(&self) -> String {
@@ -401,6 +430,26 @@ impl Site<'_> {
         command.extend(["unshare", "--mount", "sh", "-c", script].map(str::to_owned));
         command.push(self.boot_id_file(machine));
         command
+    }
+
+    /// Runs `cluster-host` as an operator does, so that it has to find the machine's daemons itself.
+    fn command_line(&self, machine: usize, arguments: &str) -> Output {
+        let script = format!(r#"mount --bind "$0" /run && exec "$1" {arguments}"#);
+        let mut command = Command::new("unshare");
+        command.args([
+            "--mount",
+            "sh",
+            "-c",
+            &script,
+            &self.run_directory(machine),
+            env!("CARGO_BIN_EXE_cluster-host"),
+        ]);
+        command.output().unwrap()
+    }
+
+    /// Returns what that command sees as `/run`.
+    fn run_directory(&self, machine: usize) -> String {
+        format!("/run/machine-{}", self.host(machine))
     }
 
     fn write_boot_id(&self, machine: usize, boots: usize) {
@@ -441,6 +490,10 @@ impl Site<'_> {
         format!("web@{}", self.address(machine))
     }
 
+    fn exporter(&self, machine: usize) -> String {
+        format!("exporter@{}", self.address(machine))
+    }
+
     fn address(&self, machine: usize) -> String {
         self.lab.address(self.host(machine)).to_string()
     }
@@ -451,6 +504,22 @@ impl Site<'_> {
 }
 
 impl Machine {
+    fn daemons(&self) -> impl Iterator<Item = &Host> {
+        self.exporter.iter().chain([&self.daemon])
+    }
+
+    /// Whether the exporter follows the machine's hold, and nothing else.
+    fn has_exporter(&self, member: Option<&Value>) -> bool {
+        match (self.fate, member) {
+            (Fate::Living, Some(member)) => {
+                self.has_hold(member) && state(member) == if self.hold.is_some() { "leaving" } else { "up" }
+            }
+            (Fate::Living, None) => self.exporter.is_none(),
+            (Fate::Destroyed, _) => member.is_none_or(is_dead),
+            (Fate::Forgotten, _) => member.is_none(),
+        }
+    }
+
     /// Whether a daemon's entry for this machine, or the lack of one, matches what has happened to it.
     fn is_shown_by(&self, member: Option<&Value>) -> bool {
         let Some(member) = member else {
@@ -467,7 +536,7 @@ impl Machine {
     }
 
     fn has_state(&self, state: &str) -> bool {
-        let is_draining = self.drain != Drain::None;
+        let is_draining = self.is_drained || self.hold.is_some();
         let is_healthy = self.is_healthy.load(Ordering::Relaxed);
 
         match state {
@@ -482,11 +551,7 @@ impl Machine {
     }
 
     fn has_hold(&self, member: &Value) -> bool {
-        let shown = member["attributes"]["maintenance"].as_str();
-        match &self.drain {
-            Drain::Held { reason } => shown == Some(reason),
-            Drain::None | Drain::Plain => shown.is_none(),
-        }
+        member["attributes"]["maintenance"].as_str() == self.hold.as_deref()
     }
 }
 

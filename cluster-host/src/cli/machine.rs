@@ -1,0 +1,133 @@
+//! The daemons on this machine, for the commands that are about all of its services.
+
+use std::{path::Path, sync::Arc};
+
+use cluster_client::{Client, Error as ClientError, Instance};
+use cluster_core::{Member, SERVICE_ATTRIBUTE};
+use futures_util::future::join_all;
+
+use super::{ApiArgs, CommandError, print_error};
+use crate::{
+    config::{service_names, system_file},
+    text::joined,
+};
+
+/// A daemon that runs on this machine, or that should.
+pub(super) struct LocalDaemon {
+    /// `None` for the unnamed daemon.
+    pub(super) instance: Option<Instance>,
+    pub(super) client: Client,
+    /// Its node, or `None` if it's a watcher.
+    pub(super) node: Result<Option<Arc<Member>>, ClientError>,
+    /// The shared file that has its table.
+    file: Option<String>,
+}
+
+impl LocalDaemon {
+    async fn ask(instance: Option<Instance>, client: Client) -> Self {
+        let members = client.members().await;
+        let node = members.map(|list| list.members.into_iter().find(|member| member.is_self));
+        Self { instance, client, node, file: None }
+    }
+
+    async fn at_default_socket(instance: Option<Instance>) -> Self {
+        let client = Client::local(instance.as_ref());
+        Self::ask(instance, client).await
+    }
+
+    pub(super) fn member(&self) -> Option<&Member> {
+        self.node.as_ref().ok()?.as_deref()
+    }
+
+    /// Returns what `--instance` needs to select this daemon. The unnamed one answers to the name of its service.
+    fn selector(&self) -> Option<String> {
+        let service = || Some(self.member()?.attributes.get(SERVICE_ATTRIBUTE)?.to_owned());
+        self.instance.as_ref().map(ToString::to_string).or_else(service)
+    }
+
+    pub(super) fn label(&self) -> String {
+        self.selector().unwrap_or_else(|| "the unnamed daemon".to_owned())
+    }
+
+    /// Returns the command that starts the daemon.
+    pub(super) fn start_command(&self) -> String {
+        match (&self.instance, &self.file) {
+            (Some(name), Some(file)) if system_file(None) != Path::new(file) => {
+                format!("cluster-host run --config {file} --instance {name}")
+            }
+            (Some(name), _) => format!("systemctl enable --now cluster-host@{name}"),
+            (None, _) => "systemctl start cluster-host".to_owned(),
+        }
+    }
+}
+
+impl ApiArgs {
+    /// Whether the command line names one daemon.
+    pub(super) fn selects_one(&self) -> bool {
+        self.address.is_some() || self.instance.is_some()
+    }
+
+    /// Returns the daemon that the command line names, or else all of the machine's. Fails unless one of them answers.
+    pub(super) async fn daemons(&self) -> Result<Vec<LocalDaemon>, CommandError> {
+        let mut daemons = if self.selects_one() {
+            vec![LocalDaemon::ask(self.instance.clone(), self.client().await?).await]
+        } else {
+            all().await
+        };
+        if daemons.iter().all(|daemon| daemon.node.is_err()) {
+            daemons.swap_remove(0).node?;
+        }
+        Ok(daemons)
+    }
+}
+
+/// Returns the daemons that have a socket, followed by those that only have a table in one of their files.
+async fn all() -> Vec<LocalDaemon> {
+    let mut daemons = with_sockets().await;
+    let answers = join_all(daemons.iter().filter(|it| it.node.is_ok()).map(|it| it.client.daemon())).await;
+    let mut files = Vec::from_iter(answers.into_iter().filter_map(|daemon| daemon.ok()?.config_file));
+    files.sort();
+    files.dedup();
+
+    for file in files {
+        let names = service_names(file.as_ref()).unwrap_or_else(|error| {
+            print_error(&format_args!("warning: {file} may have services without a daemon: {error}"));
+            Vec::new()
+        });
+        for instance in names.iter().filter_map(|name| name.parse().ok()).map(Some) {
+            if !daemons.iter().any(|daemon| daemon.instance == instance) {
+                daemons.push(LocalDaemon::at_default_socket(instance.clone()).await);
+            }
+            for daemon in daemons.iter_mut().filter(|daemon| daemon.instance == instance) {
+                daemon.file = Some(file.clone());
+            }
+        }
+    }
+    daemons
+}
+
+async fn with_sockets() -> Vec<LocalDaemon> {
+    let mut instances = Instance::all();
+    // Without any daemon, the error is about the usual one.
+    if instances.is_empty() {
+        instances.push(None);
+    }
+    join_all(instances.into_iter().map(LocalDaemon::at_default_socket)).await
+}
+
+/// Returns the instance whose socket reaches a service. That's none if the unnamed daemon runs it.
+pub(super) async fn resolve(name: Option<&Instance>) -> Option<Instance> {
+    let name = name?.clone();
+    if Instance::all().contains(&Some(name.clone())) {
+        return Some(name);
+    }
+    let unnamed = LocalDaemon::at_default_socket(None).await;
+    (unnamed.selector() != Some(name.to_string())).then_some(name)
+}
+
+/// Names the daemons that answer, for an error about one that doesn't, or that has no node.
+pub(super) async fn choices() -> Option<String> {
+    let daemons = with_sockets().await;
+    let names = joined(daemons.iter().filter(|it| it.node.is_ok()).filter_map(LocalDaemon::selector), ", ");
+    (!names.is_empty()).then(|| format!("on this machine, --instance can select: {names}"))
+}

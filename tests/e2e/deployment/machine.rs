@@ -1,0 +1,85 @@
+//! Several services and several users on one machine. `make test-machines` covers the same under systemd.
+
+use std::{
+    net::SocketAddr,
+    process::Command,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
+};
+
+use test_support::{
+    free_port,
+    server::{Reply, Server},
+};
+
+use crate::harness::{
+    host::{Host, Launch, Plugins},
+    recipe,
+};
+
+const NAMESPACES: [&str; 7] =
+    ["--map-root-user", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+
+#[test]
+#[ignore = "needs namespaces, ip, curl, python3"]
+fn one_file_and_one_command_cover_all_services() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/one_machine.sh");
+    let program = env!("CARGO_BIN_EXE_cluster-host");
+    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
+}
+
+#[test]
+#[ignore = "needs namespaces, root"]
+fn as_root_another_users_file_in_tmp_hides_no_daemon() {
+    let script = r#"
+        mount -t tmpfs -o mode=755 none /run
+        install "$0" /run/cluster-host-program
+        mount -t tmpfs -o mode=1777 none /tmp
+        install -d -o 901 -g 901 -m 750 /run/cluster-host
+        echo 'node.name = "real@127.0.0.1"' > /run/cluster.toml
+        setpriv --reuid 901 --regid 901 --clear-groups /run/cluster-host-program run --config /run/cluster.toml --socket-group 901 &
+
+        application='setpriv --reuid 902 --regid 902 --groups 901 env -u XDG_RUNTIME_DIR /run/cluster-host-program'
+        $application wait --members 1
+        setpriv --reuid 903 --regid 903 --clear-groups touch /tmp/cluster-host-902.sock /tmp/cluster-host@web-902.sock
+        $application members
+        $application drain --hold
+    "#;
+    let program = env!("CARGO_BIN_EXE_cluster-host");
+    recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));
+}
+
+/// The check hangs during the drain, so only the request itself can record the application's socket.
+#[test]
+fn a_drain_ends_with_a_restart_that_follows_at_once() {
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let (gate, checks) = (Arc::new(Mutex::new(())), Arc::new(AtomicUsize::new(0)));
+    let serve = || {
+        let (gate, checks) = (Arc::clone(&gate), Arc::clone(&checks));
+        Server::at(address, move |_| {
+            checks.fetch_add(1, Ordering::Relaxed);
+            drop(gate.lock().unwrap());
+            checks.fetch_sub(1, Ordering::Relaxed);
+            Reply::new(200, "")
+        })
+    };
+    let application = serve();
+    let plugins = Plugins::with(&[]);
+    let config =
+        format!("[node]\nname = 'web@127.0.0.1'\ncheck = {{ http = 'http://{address}/', timeout = '60s' }}");
+    let mut host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.wait_up(&["web@127.0.0.1"]);
+
+    let closed = gate.lock().unwrap();
+    host.wait_for("a check in flight", || (checks.load(Ordering::Relaxed) > 0).then_some(()));
+    assert!(host.cli("drain").status.success());
+    host.kill();
+    drop(closed);
+    drop(application);
+
+    let _application = serve();
+    host.restart_with_state();
+    host.wait_up(&["web@127.0.0.1"]);
+}

@@ -1,0 +1,102 @@
+# Runs several services from one file, and the commands that are about the whole machine.
+#
+#     one_machine.sh PROGRAM
+#
+# It needs its own network, mount and process namespaces.
+set -euo pipefail
+PATH=$(dirname "$1"):$PATH
+ip link set lo up
+mount -t tmpfs -o mode=755 none /run
+mkdir /run/home && cd /run/home
+export HOME=$PWD
+unset XDG_RUNTIME_DIR XDG_STATE_HOME
+trap 'echo "line $LINENO failed"; tail -n 20 ./*.log' ERR
+
+# PATTERN COMMAND...
+prints() { "${@:2}" &> last.log || true; grep --quiet --perl-regexp --null-data -- "$1" last.log; }
+await() {
+    local end=$((SECONDS + 60))
+    until prints "$@"; do ((SECONDS < end)) || return 1; sleep 0.1; done
+}
+# CODE COMMAND...
+exits() { local code=0; "${@:2}" &> last.log || code=$?; ((code == $1)); }
+leaving() { cluster-host members --state leaving | grep -o '^[a-z]*@' | tr -d '\n'; echo .; }
+start() { cluster-host run --config cluster.toml --instance "$1" 2>> "$1.log" & }
+
+cluster-host keygen secret > /dev/null
+cat > cluster.toml <<'EOF'
+cluster = "production"
+secret = { file = "secret" }
+seeds = ["127.0.0.1"]
+dns.listen = "172.17.0.1:8600"
+api.listen = "127.0.0.1:4444"
+node = { service = "web", port = 8080, interface = "lo" }
+services.api = { port = "${API_PORT:-8081}", interface = "lo" }
+services.exporter = { port = 9100, interface = "lo", check.exec = ["test", "-e", "/run/home/alive"] }
+EOF
+prints 'ok: 1 topology, services: api, exporter' cluster-host check --config cluster.toml
+
+# `check` validates each table, and refuses what can't be shared.
+refused() { sed "$1" cluster.toml > bad.toml; prints "$2" cluster-host check --config bad.toml; exits 1 cluster-host check --config bad.toml; }
+refused 's/9100/"x"/' 'bad.toml:8: services.exporter.port: '
+refused 's/9100/8080/' 'services.exporter: has the same name or port as web@127.0.0.1'
+refused 's/services.api/services.web/' 'web is the service in \[node\]'
+refused '$a failure_detector.advertise = "10.0.0.5:21000"' "advertise: can't be shared"
+
+# The address for DNS comes late, and only the unnamed daemon listens there.
+cluster-host run --config cluster.toml 2> web.log &
+start api
+await 'warn  exporter: .*\n +run .cluster-host run --config /run/home/cluster.toml --instance exporter' cluster-host status
+await "doesn't have the address 172.17.0.1" cluster-host status
+ip address add 172.17.0.1/16 dev lo label lo:1
+await '8081' python3 -c 'import socket
+query = b"\0\1\0\0\0\1\0\0\0\0\0\0\3api\7service\7cluster\10internal\0\0\41\0\1"
+client = socket.socket(type=socket.SOCK_DGRAM); client.settimeout(1); client.sendto(query, ("172.17.0.1", 8600))
+print(8081 if (8081).to_bytes(2, "big") in client.recv(999) else "none")'
+ip address delete 172.17.0.1/16 dev lo
+
+# A hold fails if a service is missing, but still holds the others.
+exits 3 cluster-host drain --hold
+grep --quiet 'exporter is unchanged' last.log
+await '^api@web@\.' leaving
+exits 3 cluster-host drain --cancel
+prints 'can select: web, api' cluster-host members --instance exporter
+
+# The journal gets priorities, and a check that has never passed.
+touch exporter.log
+JOURNAL_STREAM=$(stat -c %d:%i exporter.log) start exporter
+exporter=$!
+await '\n<4>cluster_host\S+ node is not up reason="its check fails' cat exporter.log
+await 'exporter@127.0.0.1' curl --silent 'http://127.0.0.1:4444/v1/prometheus/targets?service=exporter'
+touch alive
+await 'this node: web\S+ is up\nthis node: api\S+ is up\nthis node: exporter\S+ is up' cluster-host status
+
+# Releasing the machine leaves the drain of a deploy.
+cluster-host drain --instance web
+cluster-host drain --hold --reason disk
+await '^api@exporter@web@\.' leaving
+cluster-host drain --cancel
+await '^web@\.' leaving
+cluster-host drain --cancel
+await '^\.' leaving
+prints "can't change at run time" cluster-host attributes service=db
+
+# An error in one table doesn't keep another service from reloading. An empty file removes nothing.
+cp cluster.toml good.toml
+sed -i 's/9100/"x"/; s/port = "${API_PORT:-8081}"/port = 8082/' cluster.toml
+await '127.0.0.1:8082' cluster-host services api
+: > cluster.toml
+exits 2 cluster-host reload --instance exporter
+
+# A daemon whose table is removed leaves, and exits with success.
+sed '/^services.exporter/d' good.toml > cluster.toml
+wait $exporter
+await '^[^@]*api@[^@]*web@[^@]*$' cluster-host members --state up
+exits 2 cluster-host run --config cluster.toml --instance exporter
+
+# Without `[node]`, the commands refuse to guess.
+kill %1 && wait %1
+sed -i '/^node/d' cluster.toml
+cluster-host run --config cluster.toml 2> watcher.log &
+await 'has no node; .*can select: api' cluster-host drain
+exits 2 cluster-host attributes tags=canary
