@@ -1,5 +1,6 @@
 """Runs the recipes of docs/guides/forming.md, as printed, with the real programs.
 
+Where a static list of peers is an alternative, it runs as the control, and its result is only reported.
 Each scenario must end with exactly one cluster that has all machines, and that still has a value written earlier.
 A machine has its own network, host name, /run and /var/lib, and a loop stands in for systemd's Restart=always.
 The programs must be on the PATH. `make test-forming` installs etcd and NATS, and starts this script in namespaces.
@@ -31,6 +32,7 @@ GUIDE = (ROOT / "docs/guides/forming.md").read_text()
 MACHINES_MAX = 6
 FOUNDERS = (0, 1, 2)
 WAIT_SECONDS_MAX = 300
+CONTROL_SECONDS_MAX = 60
 COMMAND_SECONDS_MAX = 120
 VALUE = "written-earlier"
 
@@ -95,9 +97,10 @@ def power_cut(site):
     site.check()
 
     # The daemons have to learn that there is a cluster.
-    site.boot(*FOUNDERS, start=False)
-    site.boot(3, join_only=True)
-    site.check()
+    if not site.is_static:
+        site.boot(*FOUNDERS, start=False)
+        site.boot(3, join_only=True)
+        site.check()
 
 
 def replaced(site):
@@ -139,7 +142,38 @@ def adopted(site):
     site.check()
 
 
-SCENARIOS = {it.__name__: it for it in (apart, three_added, partition, power_cut, replaced, wiped, adopted, together)}
+def moved(site):
+    """All three reboot with new addresses. Only NATS supports that."""
+    site.boot(*FOUNDERS)
+    site.write()
+    site.power_off(*FOUNDERS)
+
+    for old, new in zip(FOUNDERS, (3, 4, 5)):
+        (site.directory / str(old)).rename(site.directory / str(new))
+        site.host_names[new] = site.host_names[old]
+    site.boot(3, 4, 5)
+    site.check()
+    assert site.is_static or all(site.starts(machine) == ["restart"] for machine in (3, 4, 5)), "it took a second restart"
+
+
+def shared(site):
+    """etcd and NATS run on the same machines, from one file."""
+    other = Site(site.options, site.directory, Nats, site.network)
+    try:
+        for each in (site, other):
+            each.boot(*FOUNDERS)
+        for each in (site, other):
+            each.write()
+            each.check()
+            each.check_starts("new", *FOUNDERS)
+    finally:
+        other.power_off(*FOUNDERS)
+
+
+SCENARIOS = {it.__name__: it for it in (apart, three_added, partition, power_cut, replaced, wiped, adopted, moved, shared, together)}
+# The only recipe that a scenario applies to.
+ONLY_FOR = {"moved": "nats", "shared": "etcd"}
+WITH_CONTROL = ("power_cut", "wiped", "moved")
 
 
 class Program:
@@ -149,7 +183,7 @@ class Program:
         self.site = site
         section = GUIDE.split(f"\n## {self.heading}\n")[1].split("\n## ")[0]
         blocks = dict(re.findall(r"^```(\w+)\n(.*?)^```$", section, re.M | re.S))
-        self.node_table = blocks["toml"]
+        self.service = re.search(r"services\.(\w+)", blocks["toml"])[1]
         self.script = blocks["sh"]
         self.command = re.search(r"^ExecStart=(.+)", blocks["ini"], re.M)[1]
 
@@ -296,17 +330,20 @@ PROGRAMS = {"etcd": Etcd, "nats": Nats, "rabbitmq": RabbitMq, "mongodb": MongoDb
 class Site:
     """The machines of one scenario."""
 
-    def __init__(self, options, directory, program):
+    def __init__(self, options, directory, program, network, is_static=False):
         self.options = options
         self.directory = directory
-        self.network = Network(MACHINES_MAX)
+        self.network = network
+        self.is_static = is_static
+        self.host_names = {machine: f"m{machine}" for machine in network.nodes}
         self.program = program(self)
         self.daemons = {}
         self.programs = {}
 
         scripts = directory / "bin"
-        scripts.mkdir()
+        scripts.mkdir(exist_ok=True)
         subprocess.run(f"{self.program.script}chmod +x start-*", shell=True, cwd=scripts, check=True)
+        (scripts / "cluster-host").unlink(missing_ok=True)
         (scripts / "cluster-host").symlink_to(options.program.resolve())
         self.environment = os.environ | {
             "PATH": f"{scripts}:{os.environ['PATH']}",
@@ -319,10 +356,11 @@ class Site:
         (directory / "hosts").write_text(
             "127.0.0.1 localhost\n" + "".join(f"{address(it)} m{it}\n" for it in self.network.nodes)
         )
+        tables = "".join(re.findall(r"^```toml\n(.*?)^```$", GUIDE, re.M | re.S))
         (directory / "cluster.toml").write_text(f"""cluster = "forming"
 secret = "the secret of the tests"
-seeds = {json.dumps([address(it) for it in FOUNDERS])}
-{self.program.node_table}
+seeds = {json.dumps([address(it) for it in (*FOUNDERS, 3)])}
+{tables}
 """)
 
     def boot(self, *machines, start=True, join_only=False):
@@ -331,12 +369,15 @@ seeds = {json.dumps([address(it) for it in FOUNDERS])}
             boot_id = self.directory / f"boot-{uuid.uuid4()}"
             boot_id.write_text(f"{uuid.uuid4()}\n")
             daemon = f"cluster-host run --config {self.directory}/cluster.toml --plugins {self.options.plugins.resolve()}"
+            daemon += f" --instance {self.program.service}"
             script = f"mount --bind {boot_id} /proc/sys/kernel/random/boot_id; exec {daemon}"
             self.daemons[machine] = self.spawn(machine, "daemon", script)
             if start:
                 self.start(machine, join_only)
 
     def start(self, machine, join_only=False):
+        if self.is_static:
+            return self.start_by_hand(machine)
         command = self.program.command
         self.supervise(machine, command.replace("--expect 3", "--join-only") if join_only else command)
 
@@ -345,7 +386,7 @@ seeds = {json.dumps([address(it) for it in FOUNDERS])}
         words = shlex.split(self.program.command)
         template = words[words.index("--format") + 1] if "--format" in words else "{host}"
         entries = [template.format(host=address(it)) for it in FOUNDERS]
-        variables = f"CLUSTER_START=new CLUSTER_PEERS={','.join(entries)} CLUSTER_SELF={entries[machine]}"
+        variables = f"CLUSTER_START=new CLUSTER_PEERS={','.join(entries)} CLUSTER_SELF={template.format(host=address(machine))}"
         self.supervise(machine, f"env {variables} CLUSTER_ADDRESS={address(machine)} CLUSTER_FIRST={address(0)} {words[-1]}")
 
     def supervise(self, machine, command):
@@ -383,7 +424,7 @@ seeds = {json.dumps([address(it) for it in FOUNDERS])}
     def count_members(self, machine):
         # Starting a process for this would distort the time that `together` reports.
         with socket.socket(socket.AF_UNIX) as client:
-            client.connect(f"{self.directory}/{machine}/run/cluster-host.sock")
+            client.connect(f"{self.directory}/{machine}/run/cluster-host@{self.program.service}.sock")
             client.sendall(b"GET /v1/members?format=text HTTP/1.0\r\nHost: localhost\r\n\r\n")
             return client.makefile().read().count("@")
 
@@ -392,7 +433,7 @@ seeds = {json.dumps([address(it) for it in FOUNDERS])}
         return re.findall(r"starting with CLUSTER_START=(\w+)", self.log(machine, "program").read_text(errors="replace"))
 
     def check_starts(self, kind, *machines):
-        for machine in machines:
+        for machine in () if self.is_static else machines:
             wait_until(f"a start as {kind} on machine {machine}", lambda: kind in self.starts(machine))
             assert self.starts(machine).count("new") <= (machine in FOUNDERS), f"machine {machine} has founded again"
 
@@ -400,7 +441,7 @@ seeds = {json.dumps([address(it) for it in FOUNDERS])}
         assert not any(self.starts(machine) for machine in self.programs), "a program has started without its peers"
 
     def log(self, machine, name):
-        return self.directory / f"{machine}-{name}.log"
+        return self.directory / f"{machine}-{self.program.service}-{name}.log"
 
     def spawn(self, machine, name, script):
         with self.network.inside(machine), self.log(machine, name).open("a") as log:
@@ -422,7 +463,7 @@ seeds = {json.dumps([address(it) for it in FOUNDERS])}
             (home / "run").mkdir(exist_ok=True)
             self.program.prepare(home / "lib")
         setup = (
-            f"hostname m{machine}; mount --bind {self.directory}/hosts /etc/hosts; "
+            f"hostname {self.host_names[machine]}; mount --bind {self.directory}/hosts /etc/hosts; "
             f"mount --bind {home}/lib /var/lib; mount --bind {home}/run /run"
         )
         return ["unshare", "--mount", "--uts", "sh", "-ec", f"{setup}; {script}"]
@@ -443,14 +484,22 @@ def wait_until(what, condition, pause=1):
 
 
 def run_scenario(job):
-    options, program, scenario = job
+    global WAIT_SECONDS_MAX
+    options, program, scenario, is_static = job
+    if is_static:
+        WAIT_SECONDS_MAX = CONTROL_SECONDS_MAX
+        program_label = f"{program} with a static list,"
+    else:
+        program_label = program
     began = now()
     with tempfile.TemporaryDirectory(prefix="forming-") as directory:
-        site = Site(options, Path(directory), PROGRAMS[program])
+        site = Site(options, Path(directory), PROGRAMS[program], Network(MACHINES_MAX), is_static)
         try:
             remark = SCENARIOS[scenario](site) or "one cluster"
-            return True, f"ok    {program} {scenario} ({now() - began:.0f} s): {remark}"
-        except Exception:
+            return True, f"ok    {program_label} {scenario} ({now() - began:.0f} s): {remark}"
+        except Exception as error:
+            if is_static and isinstance(error, TimeoutError):
+                return True, f"none  {program_label} {scenario}: no cluster within {CONTROL_SECONDS_MAX} s"
             logs = subprocess.run("tail -n 20 *.log", shell=True, cwd=directory, capture_output=True, text=True).stdout
             return False, f"FAIL  {program} {scenario}\n{traceback.format_exc()}{logs}"
         finally:
@@ -470,7 +519,13 @@ def main():
         if not shutil.which(PROGRAMS[recipe].executable):
             sys.exit(f"error: {PROGRAMS[recipe].executable} is not on the PATH; install it, or leave out {recipe}")
 
-    jobs = [(options, recipe, scenario) for scenario in options.scenarios for recipe in options.recipes]
+    jobs = [
+        (options, recipe, scenario, is_static)
+        for scenario in options.scenarios
+        for recipe in options.recipes
+        for is_static in {False, scenario in WITH_CONTROL and recipe in ("etcd", "nats")}
+        if ONLY_FOR.get(scenario, recipe) == recipe
+    ]
     failures = 0
     with multiprocessing.Pool(options.jobs, maxtasksperchild=1) as pool:
         for has_passed, report in pool.imap_unordered(run_scenario, jobs):

@@ -9,7 +9,7 @@
 //! [`Ballot::step`] compares it with the ballots of the others, which may be out of date or missing altogether.
 //!
 //! A disk is *undecided* while it has no vote, *bound* while it waits for the outcome of its vote, and *started* once
-//! the program has been started on it.
+//! the program has been started on it. Once that program has data or passes its check, the disk is also *established*.
 //!
 //! ```text
 //!                 votes for a list                 every founder has cast that vote
@@ -51,6 +51,9 @@ pub struct Ballot {
     pub lost: Vec<DiskId>,
     /// Whether the program has been started on this disk. The vote is final from then on.
     pub started: bool,
+    /// Whether the program has ever had data on this disk, or passed its check. It never founds a cluster from then on.
+    #[serde(default)]
+    pub established: bool,
 }
 
 /// What an instance knows about the other instances of its service.
@@ -147,12 +150,12 @@ impl Ballot {
         }
     }
 
-    /// Whether a founder can repeat its start. Its program has exited before it wrote any data, as it does after a typo in
-    /// its options.
+    /// Whether a founder can repeat its start. Its program has exited before it wrote any data or passed its check, as it does
+    /// after a typo in its options.
     fn may_found_again(&self, outlook: Outlook<'_>) -> bool {
         // A founder that is out of reach might have the cluster's data by now.
         let agrees = |other: &Self| self.has_same_vote(other) && outlook.answering.contains(&other.disk);
-        let is_founder = self.expect > 0 && !self.founders.is_empty();
+        let is_founder = self.expect > 0 && !self.founders.is_empty() && !self.established;
 
         is_founder && outlook.is_settled && self.other_founders_without(outlook, agrees).is_empty()
     }

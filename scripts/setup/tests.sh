@@ -116,11 +116,12 @@ dist)
     # The Buildah of Debian 12 does not define TARGETARCH for FROM. The newer version requires netavark.
     conda_environment buildah buildah=1.43.0
     ;;
-# Installed here, nginx and systemd-resolved would take over port 80 and /etc/resolv.conf. So only the lab installs them.
+# Installed here, these servers would take over their ports and /etc/resolv.conf. So only the lab installs them.
 machines)
     install_packages dbus dnsmasq-base jq procps systemd systemd-container
     mkdir -p "${tools%/*}/machines/partial"
-    apt-get install --download-only --yes --quiet --no-install-recommends -o Dir::Cache::archives="${tools%/*}/machines" nginx systemd-resolved
+    apt-get install --download-only --yes --quiet --no-install-recommends -o Dir::Cache::archives="${tools%/*}/machines" \
+        etcd-client etcd-server nats-server nginx systemd-resolved
     ;;
 faults) install_packages libfaketime postgresql patroni python3-etcd etcd-server ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;

@@ -12,6 +12,7 @@ import tempfile
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -50,7 +51,7 @@ def unit(command):
 
 def wait_all_up(machines):
     for machine in machines:
-        machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE ' up +3 of 3 +3 ') = 3")
+        machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE '^(web|worker|exporter) +up +3 of 3 +3 ') = 3")
         machine.wait_for("test $(grep -o ':8080' /etc/nginx/conf.d/upstream-web.conf | wc -l) = 3")
 
 
@@ -193,10 +194,38 @@ def read_journal(machines):
     wait_all_up(machines)
 
 
+def form_clusters(machines):
+    """Debian's etcd and NATS form their clusters, and keep them through a reboot of all machines"""
+    for machine in machines:
+        machine.run("systemctl stop etcd nats-server; rm -rf /var/lib/etcd/*")
+        for service, unit_name in [("etcd", "etcd"), ("nats", "nats-server")]:
+            machine.write(f"/etc/systemd/system/{unit_name}.service.d/form.conf", block("forming.md", f"form --instance {service}"))
+            machine.run(block("forming.md", f"cat > start-{service}") + f"""
+                install start-{service} /usr/local/bin/
+                echo '{block("forming.md", f"[services.{service}]")}' >> {CONFIG}
+                systemctl daemon-reload
+                systemctl enable --now cluster-host@{service} {unit_name}
+            """)
+
+    def check(kind):
+        for machine in machines:
+            machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE '^(etcd|nats) +up +3 of 3') = 2")
+            machine.wait_for("curl --silent 127.0.0.1:8222/jsz | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'")
+            machine.run(f"test $(journalctl --boot --unit etcd --unit nats-server | grep -c 'CLUSTER_START={kind} .*1.*2.*3') = 2")
+
+    check("new")
+    machines[0].run("etcdctl put key value")
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(Machine.reboot, machines))
+    check("restart")
+    machines[1].wait_for("etcdctl get key | grep value")
+
+
 def retire_machine(machines):
     """One command retires a dead machine"""
+    wait_all_up(machines)
     machines[2].power_off()
-    machines[0].wait_for("test $(cluster-host members --state down | grep -c @10.0.0.3) = 3")
+    machines[0].wait_for("test $(cluster-host members --state down | grep -c @10.0.0.3) = 5")
     machines[0].wait_for("cluster-host forget 10.0.0.3")
     machines[1].wait_for("test $(cluster-host members | grep -c @10.0.0.3) = 0")
 
@@ -225,7 +254,7 @@ def main():
             machine.wait_booted()
         print(install.__doc__)
         install(machines, files)
-        for step in [set_up_nginx, set_up_resolver, rotate_secret, reboot_each, hold_machine, read_journal, retire_machine]:
+        for step in [set_up_nginx, set_up_resolver, rotate_secret, reboot_each, hold_machine, read_journal, form_clusters, retire_machine]:
             print(step.__doc__)
             step(machines)
         print("test result: ok")

@@ -60,6 +60,7 @@ class Machine:
             cd {self.root.parent}
             mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
             systemd-id128 new > root/etc/machine-id
+            echo {self.name} > root/etc/hostname
             rm -f root/usr/sbin/policy-rc.d root/etc/systemd/system/*.wants/* root/etc/rc?.d/S*
             ip netns add {self.name}
             ip link add {self.name} up master hub type veth peer name eth0 netns {self.name}

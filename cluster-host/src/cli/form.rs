@@ -2,28 +2,27 @@
 //!
 //! The rule is in [`cluster_core::formation`]. This module connects it to the disk, the daemon and the program.
 
+mod companion;
 mod record;
 mod survey;
 
 use std::{
-    env,
     ffi::OsString,
     fs::{DirBuilder, File, TryLockError},
-    os::unix::{
-        fs::DirBuilderExt as _,
-        process::{CommandExt as _, parent_id},
-    },
+    os::unix::{fs::DirBuilderExt as _, process::CommandExt as _},
     path::PathBuf,
-    process::{self, Command, Stdio},
+    process::Command,
     time::Duration,
 };
 
 use anyhow::{Context as _, anyhow};
 use clap::Args;
-use cluster_core::{formation::Step, host_and_port};
+use cluster_client::NodeUpdate;
+use cluster_core::{NodeName, formation::Step, host_and_port};
 use cluster_sdk::ConfigDuration;
+use futures_util::future::select_all;
 use record::{Record, find_data};
-use survey::{Survey, publish};
+use survey::{Survey, ballot_of, is_healthy, publish, replace};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{sleep, timeout},
@@ -39,16 +38,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The timeout for requests that the program can do without. Only a frozen daemon hits it.
 const OPTIONAL_REQUEST_MAX: Duration = Duration::from_secs(2);
-/// How often the companion process runs its checks.
-const COMPANION_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a restart waits for the other instances' daemons.
+const RESTART_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How long a check may go on passing after an earlier run of the program.
+const STALE_CHECK_MAX: Duration = Duration::from_secs(10);
 
 /// Start a program such as etcd as one cluster with the other instances
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Waits for the other instances of the local service, and then replaces itself with COMMAND.
-If DIR already has data, COMMAND starts right away, even without the daemon. It gets these variables:
+If DIR already has data, COMMAND starts within 10 s, even without the daemon. It gets these variables:
   CLUSTER_START    new, join or restart
-  CLUSTER_PEERS    the peers and this node, in FORMAT, separated by commas
+  CLUSTER_PEERS    the peers and this node, sorted, in FORMAT, separated by commas
   CLUSTER_SELF     this node, in FORMAT
   CLUSTER_ADDRESS  this node's host
   CLUSTER_FIRST    the first founder's host; for join, that of a running instance
@@ -57,8 +58,8 @@ There is never a second cluster as long as at most 2N-1 data directories take pa
 Switch to --join-only once the cluster is running.
 
 Examples:
-  cluster-host form --expect 3 --data /var/lib/etcd --format '{host}=http://{host}:2380' -- ./start-etcd
-  cluster-host form --join-only --data /var/lib/nats --format 'nats://{host}:6222' -- ./start-nats")]
+  cluster-host form --instance etcd --expect 3 --data /var/lib/etcd --format '{host}=http://{host}:2380' -- ./start-etcd
+  cluster-host form --instance nats --join-only --data /var/lib/nats --format 'nats://{host}:6222' -- ./start-nats")]
 pub(super) struct FormArgs {
     /// Number of instances that found the cluster, from 1 to 15
     // A ballot with 15 founders still leaves room for other attributes in a node's 700 bytes.
@@ -93,79 +94,196 @@ struct Formation {
     record: Record,
     /// The last message, so that it isn't repeated.
     status: String,
+    /// The instances that the last warning about invalid addresses has named.
+    skipped: Vec<NodeName>,
+    /// Whether any other directory's ballot has been removed from the daemon. That happens only once.
+    has_daemon: bool,
 }
 
 pub(super) async fn run(args: FormArgs) -> Result<Exit, CommandError> {
+    // As PID 1 in a container, we would ignore these signals unless we install handlers. And if the program is PID 1, it
+    // inherits the companion, which must then not look as if it had crashed.
+    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()];
+    let mut signals = kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>()?;
+    let signaled = select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
+
+    if let Some(program) = args.companion_of {
+        let Some(record) = companion::detach()? else { return Ok(Exit::Success) };
+        let mut formation = Formation::new(args, record);
+        tokio::select! {
+            () = formation.accompany(program) => {}
+            _ = signaled => {}
+        }
+        return Ok(Exit::Success);
+    }
+
     let data =
         find_data(&args.data).with_context(|| format!("cannot read --data {}", args.data.display()))?;
     let record = match Record::read(&args.data) {
-        // The data has been deleted, so this disk's votes mean nothing any more.
-        Ok(record) if record.has_had_data && data.is_none() => Record::new(),
-        Ok(record) => record,
         Err(error) if data.is_some() => {
             print_error(&format!("warning: {error:#}"));
             Record::new()
         }
-        Err(error) => return Err(error.into()),
+        record => record?,
     };
-    let mut formation = Formation { args, record, status: String::new() };
+    let limit = args.timeout.map_or(Duration::MAX, ConfigDuration::get);
+    let mut formation = Formation::new(args, record);
 
-    if let Some(parent) = formation.args.companion_of {
-        formation.accompany(parent).await;
-        return Ok(Exit::Success);
+    let start = async {
+        match &data {
+            Some(file) => {
+                formation.report(format!("found existing data: {}", file.display()));
+                formation.prepare_restart(limit).await.then_some(Ok("restart"))
+            }
+            None => timeout(limit, formation.first_start()).await.ok(),
+        }
+    };
+    let (kind, cause) = tokio::select! {
+        biased;
+        _ = signaled => (None, "received a signal"),
+        kind = start => (kind, "timed out"),
+    };
+    if let Some(kind) = kind {
+        return Err(formation.exec(kind?).into());
     }
-    if let Some(data) = data {
-        formation.report(format!("found existing data: {}", data.display()));
-        formation.prepare_restart().await;
-        return Err(formation.exec("restart").into());
+
+    // The others must not choose an instance that has dropped out. A vote stays, because they may need it.
+    let ballot = &formation.record.ballot;
+    if formation.has_daemon && !ballot.started && ballot.founders.is_empty() {
+        let withdraw = async { replace(&formation.args.api.client().await?, None).await };
+        let _best_effort = timeout(OPTIONAL_REQUEST_MAX, withdraw).await;
     }
-    formation.first_start().await
+    print_error(&format!("{cause} while {}", formation.status));
+    Ok(Exit::Negative)
 }
 
 impl Formation {
-    /// Updates the record on a best-effort basis. Nothing here may keep the program from starting.
-    async fn prepare_restart(&mut self) {
-        self.record.note_data();
-        match timeout(OPTIONAL_REQUEST_MAX, Survey::take(&self.args.api, &self.record.ballot)).await {
-            Ok(Ok(survey)) => self.record.note_peers(survey.own_address(), &survey.addresses()),
-            Ok(Err(error)) => self.report(format!("warning: using the saved peers, if any: {error}")),
-            Err(_elapsed) => {
-                self.report("warning: using the saved peers, if any: the daemon doesn't respond".into());
-            }
-        }
-        self.save_or_warn();
+    fn new(args: FormArgs, record: Record) -> Self {
+        Self { args, record, status: String::new(), skipped: Vec::new(), has_daemon: false }
     }
 
-    fn save_or_warn(&mut self) {
+    /// Waits a little for the peers' daemons, and updates the record. Returns `false` if there's no list to start with
+    /// after `limit`. Nothing else may keep the program from starting.
+    async fn prepare_restart(&mut self, limit: Duration) -> bool {
+        self.record.establish();
+        let saved = self.record.peers.clone();
+        let wanted = if saved.is_empty() { self.args.expect.map_or(2, usize::from) } else { saved.len() };
+        let mut began = clock::now().instant;
+        let give_up_at = began.checked_add(limit);
+        let mut last = None;
+
+        loop {
+            match self.survey_briefly().await {
+                Ok(survey) => {
+                    let dead = survey.dead().into_iter().filter(|it| saved.contains(it)).count();
+                    let missing = wanted.saturating_sub(survey.addresses().len() + dead);
+                    last = Some(survey);
+                    if missing == 0 {
+                        break;
+                    }
+                    self.report(format!("waiting for the daemons of {missing} more of {wanted} instances"));
+                }
+                Err(error) => self.report(format!("waiting for the daemon: {error}")),
+            }
+
+            // To some programs, such as Galera, an empty list means that they should found a cluster.
+            let now = clock::now().instant;
+            let has_list = last.is_some() || !saved.is_empty();
+            if !has_list {
+                began = now;
+            }
+            if now >= began + RESTART_WAIT_MAX || give_up_at.is_some_and(|end| now >= end) {
+                if !has_list {
+                    return false;
+                }
+                break;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+
+        if let Some(survey) = last {
+            self.record.follow(survey.own_address(), survey.addresses(), &survey.dead());
+        }
         if let Err(error) = self.record.write(&self.args.data) {
             self.report(format!("warning: {error:#}"));
         }
+        true
     }
 
-    /// Waits until the program can start without data, and starts it.
-    async fn first_start(mut self) -> Result<Exit, CommandError> {
-        // Two processes voting with the same disk could break its promises. `exec` releases the lock.
-        let _lock = self.lock().with_context(|| format!("cannot use --data {}", self.args.data.display()))?;
-
-        // As PID 1 in a container, we would ignore these signals unless we install handlers.
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let limit = self.args.timeout.map_or(Duration::MAX, ConfigDuration::get);
-
-        let cause = tokio::select! {
-            biased;
-            _ = terminate.recv() => "received SIGTERM",
-            _ = interrupt.recv() => "received SIGINT",
-            () = sleep(limit) => "timed out",
-            kind = self.decide() => return Err(self.exec(kind?).into()),
+    /// Takes a survey for a program that has started, or will in any case. Its ballot replaces another directory's.
+    async fn survey_briefly(&mut self) -> Result<Survey, CommandError> {
+        let client = self.args.api.client().await?;
+        let survey = async {
+            if !self.has_daemon {
+                replace(&client, Some(&self.record.ballot)).await?;
+                self.has_daemon = true;
+            }
+            self.survey().await
         };
+        let answer = timeout(OPTIONAL_REQUEST_MAX, survey).await;
+        answer.map_err(|_elapsed| CommandError::NoResponse(client.address().clone()))?
+    }
 
-        // The others must not choose an instance that has dropped out. A vote stays, because they may need it.
-        if self.record.ballot.founders.is_empty() {
-            let _best_effort = timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, None)).await;
+    async fn survey(&mut self) -> Result<Survey, CommandError> {
+        let survey = Survey::take(&self.args.api, &self.record.ballot).await?;
+        let skipped = survey.skipped();
+        for name in skipped.iter().filter(|name| !self.skipped.contains(name)) {
+            print_error(&format_args!(
+                "warning: skipping {:?}, which has no valid host name or IP address",
+                name.as_str()
+            ));
         }
-        print_error(&format!("{cause} while {}", self.status));
-        Ok(Exit::Negative)
+        self.skipped = skipped;
+        Ok(survey)
+    }
+
+    /// Waits until the program can start without data, and returns the kind of start.
+    async fn first_start(&mut self) -> Result<&'static str, CommandError> {
+        // Two processes voting with the same disk could break its promises.
+        let _lock = self.lock().with_context(|| format!("cannot use --data {}", self.args.data.display()))?;
+        self.status = "waiting for the daemon".into();
+        self.record.ballot.expect =
+            if self.args.join_only { 0 } else { self.args.expect.unwrap_or(0).into() };
+        // The others may choose this disk as soon as they see it, so it has to keep its ID from then on.
+        self.record.write(&self.args.data)?;
+
+        loop {
+            match self.decide().await {
+                Err(CommandError::Daemon(error)) if error.is_transient() => {
+                    self.report(format!("waiting for the daemon: {error}"));
+                    sleep(POLL_INTERVAL).await;
+                }
+                decision => return decision,
+            }
+        }
+    }
+
+    /// Makes sure that the daemon can tell whether this program runs, and that no other directory is using it.
+    async fn claim_daemon(&mut self) -> Result<(), CommandError> {
+        let client = self.args.api.client().await?;
+        let local = async || Ok::<_, CommandError>(client.update_node(&NodeUpdate::default()).await?.member);
+
+        let deadline = clock::now().instant + STALE_CHECK_MAX;
+        let mut member = local().await?;
+        while is_healthy(&member) {
+            let problem = format!("{} is healthy, although this program isn't running", member.name);
+            if clock::now().instant >= deadline {
+                let fix = "give the node a `check` that only this program passes; if it belongs to another program, add a \
+                           table in [services], and pass --instance SERVICE";
+                return Err(anyhow!("{problem}; {fix}").into());
+            }
+            self.report(format!("waiting, because {problem}"));
+            sleep(POLL_INTERVAL).await;
+            member = local().await?;
+        }
+
+        // If that ballot isn't just a leftover, its owner restores it, and `publish` then fails.
+        if ballot_of(&member).is_some_and(|other| other.disk != self.record.ballot.disk) {
+            replace(&client, None).await?;
+            sleep(companion::INTERVAL * 5 / 2).await;
+        }
+        self.has_daemon = true;
+        Ok(())
     }
 
     fn lock(&self) -> anyhow::Result<File> {
@@ -182,26 +300,14 @@ impl Formation {
 
     /// Follows the rule until it lets the program start, and returns the kind of start.
     async fn decide(&mut self) -> Result<&'static str, CommandError> {
-        self.status = "waiting for the daemon".into();
-        self.record.ballot.expect =
-            if self.args.join_only { 0 } else { self.args.expect.unwrap_or(0).into() };
-        // The others may choose this disk as soon as they see it, so it has to keep its ID from then on.
-        self.record.write(&self.args.data)?;
+        if !self.has_daemon {
+            self.claim_daemon().await?;
+        }
 
         let mut last_seen = Vec::new();
         let mut changed_at = clock::now().instant;
         let kind = loop {
-            let survey = match Survey::take(&self.args.api, &self.record.ballot).await {
-                Ok(survey) => survey,
-                Err(CommandError::Daemon(error)) if error.is_transient() => {
-                    self.report(format!("waiting for the daemon: {error}"));
-                    last_seen.clear();
-                    sleep(POLL_INTERVAL).await;
-                    continue;
-                }
-                Err(error) => return Err(error),
-            };
-
+            let survey = self.survey().await?;
             self.record.address = survey.own_address();
             if self.args.format.contains("{port}") && host_and_port(&self.record.address).1.is_none() {
                 return Err(
@@ -240,7 +346,7 @@ impl Formation {
                     self.record.write(&self.args.data)?;
                 }
                 Step::Found if can_found => break "new",
-                Step::Found if survey.running().is_empty() => {
+                Step::Found if survey.running().len() < 2 => {
                     let status = "waiting for a running instance to join, because the addresses have changed since \
                                   the vote; if the cluster has never worked, empty --data on all machines";
                     self.report(status.to_owned());
@@ -248,11 +354,10 @@ impl Formation {
                 }
                 Step::Found | Step::Join => {
                     self.record.peers = survey.running();
-                    self.record.peers.push(survey.own_address());
                     break "join";
                 }
                 waiting => {
-                    self.report(survey.explain(&waiting));
+                    self.report(survey.explain(&waiting, &self.args.api));
                     sleep(POLL_INTERVAL).await;
                 }
             }
@@ -261,8 +366,8 @@ impl Formation {
         self.record.ballot.started = true;
         self.record.write(&self.args.data)?;
         // If this fails, the companion publishes the ballot later.
-        let _best_effort =
-            timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, Some(&self.record.ballot))).await;
+        let announce = async { publish(&self.args.api.client().await?, &self.record.ballot).await };
+        let _best_effort = timeout(OPTIONAL_REQUEST_MAX, announce).await;
         Ok(kind)
     }
 
@@ -278,12 +383,12 @@ impl Formation {
 
     /// Replaces this process with the program. It only returns if that fails.
     fn exec(&self, kind: &str) -> anyhow::Error {
-        if let Err(error) = start_companion() {
+        if let Err(error) = companion::start(&self.record) {
             print_error(&format!("warning: cannot start the process that announces this instance: {error}"));
         }
 
         let Record { address, peers, .. } = &self.record;
-        let first = peers.first().unwrap_or(address);
+        let first = peers.iter().find(|peer| kind != "join" || *peer != address).unwrap_or(address);
         let entry = |address: &String| expand(&self.args.format, address);
         let peers = joined(peers.iter().map(entry), ",");
         print_error(&format!("starting with CLUSTER_START={kind} CLUSTER_PEERS={peers}"));
@@ -301,30 +406,6 @@ impl Formation {
         anyhow!("cannot start {}: {error}; check the command after --", program.display())
     }
 
-    /// Keeps the ballot published for as long as the program runs.
-    ///
-    /// The daemon may start after the program, or restart without its state. Without the ballot, new instances couldn't
-    /// tell that a cluster exists.
-    async fn accompany(&mut self, parent: u32) {
-        // The parent may have failed to save this.
-        self.record.ballot.started = true;
-
-        while parent_id() == parent {
-            // From now on, an empty directory means that the data was lost, not that the first start failed.
-            if !self.record.has_had_data && matches!(find_data(&self.args.data), Ok(Some(_))) {
-                self.record.note_data();
-                self.save_or_warn();
-            }
-
-            match timeout(OPTIONAL_REQUEST_MAX, publish(&self.args.api, Some(&self.record.ballot))).await {
-                Ok(Err(error)) => self.report(format!("warning: cannot announce this instance: {error}")),
-                Ok(Ok(_)) => self.status.clear(),
-                Err(_elapsed) => {}
-            }
-            sleep(COMPANION_INTERVAL).await;
-        }
-    }
-
     /// Prints a message, unless it's the same as the last one.
     fn report(&mut self, status: String) {
         if status != self.status {
@@ -334,16 +415,6 @@ impl Formation {
     }
 }
 
-/// Spawns this command again, to run [`Formation::accompany`] alongside the program.
-fn start_companion() -> std::io::Result<process::Child> {
-    Command::new(env::current_exe()?)
-        .args(["form", "--companion-of", &process::id().to_string()])
-        .args(env::args_os().skip(2))
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .spawn()
-}
-
 fn parse_format(format: &str) -> Result<String, &'static str> {
     if !format.contains("{host}") || expand(format, "host").contains(['{', '}']) {
         return Err("write {host}, optionally {port}, and no other braces, as in nats://{host}:6222");
@@ -351,11 +422,8 @@ fn parse_format(format: &str) -> Result<String, &'static str> {
     Ok(format.to_owned())
 }
 
-/// Fills in `format` with an address. An unknown address yields an empty string.
+/// Fills in `format` with an address.
 fn expand(format: &str, address: &str) -> String {
-    if address.is_empty() {
-        return String::new();
-    }
     let (host, port) = host_and_port(address);
     let before_port = if host.contains(':') { format!("[{host}]:") } else { format!("{host}:") };
     let port = port.unwrap_or(0).to_string();

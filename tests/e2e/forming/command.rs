@@ -11,6 +11,8 @@ use crate::harness::{
     lan::Lan,
 };
 
+const RECORD: &str = "data/cluster-host-form.json";
+
 /// Starts the daemon of `db-NUMBER`. `node` has more lines for its table `[node]`.
 fn boot(lan: &Lan, number: usize, node: &str) -> Instance {
     let host = if number == 3 { "[fd00::3]".to_owned() } else { format!("10.0.0.{number}") };
@@ -65,30 +67,126 @@ fn a_restart_needs_neither_the_peers_nor_the_daemon() {
     // A frozen daemon accepts connections, and never answers.
     for signal in [Signal::STOP, Signal::KILL] {
         survivor.daemon.signal(signal);
-        survivor.form("--expect 2");
+        survivor.form("--expect 2 --timeout 1s");
         let start = survivor.start();
         assert_eq!([start.kind, start.peers, start.address], ["restart", "10.0.0.1,10.0.0.2", "10.0.0.1"]);
     }
 
-    // A companion that is still running would repair the file.
+    // Without the record, the list would be empty.
     survivor.stop();
-    fs::write(survivor.path("data/cluster-host-form.json"), "damaged").unwrap();
-    survivor.form_with("--expect 2", "echo this is a $CLUSTER_START; exec sleep 1000");
+    fs::write(survivor.path(RECORD), "damaged").unwrap();
+    survivor.form("--expect 1");
     survivor.process().wait_line("warning: cannot read data/cluster-host-form.json");
-    survivor.process().wait_line("this is a restart");
+    survivor.process().wait_line("waiting for the daemon");
+    survivor.daemon.restart();
+    let start = survivor.start();
+    assert_eq!([start.kind, start.peers], ["restart", "10.0.0.1"]);
 }
 
-/// Without a health check, only the ballot shows that the program runs.
+/// Founds a cluster of the instances with these numbers.
+fn found<const N: usize>(lan: &Lan, numbers: [usize; N], script: &str) -> [Instance; N] {
+    let mut founders = numbers.map(|number| boot(lan, number, "CHECK"));
+    for founder in &mut founders {
+        founder.form_with(&format!("--expect {N}"), script);
+    }
+    for founder in &founders {
+        assert_eq!(founder.start().kind, "new");
+        wait_record(founder, r#""established":true"#);
+    }
+    founders
+}
+
+#[track_caller]
+fn wait_record(instance: &Instance, text: &str) {
+    let has_text = || fs::read_to_string(instance.path(RECORD)).is_ok_and(|record| record.contains(text));
+    instance.process().wait_for(&format!("{text} in the record"), || has_text().then_some(()));
+}
+
+#[test]
+fn the_saved_list_follows_a_replacement_and_a_restart_gets_the_new_addresses() {
+    let lan = Lan::new();
+    let [first, second] = found(&lan, [1, 2], PROGRAM);
+    assert!(second.daemon.terminate().success());
+    drop(second);
+    first.daemon.wait("the leave", |view| view.up().len() == 1);
+
+    let _replacement = boot(&lan, 4, "CHECK");
+    wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);
+    fs::remove_file(first.path(RECORD)).unwrap();
+    wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);
+
+    // Both machines return with other addresses, and the program comes before the other daemon.
+    let lan = Lan::new();
+    let mut moved = boot(&lan, 6, "CHECK");
+    fs::rename(first.path("data"), moved.path("data")).unwrap();
+    moved.form("--join-only");
+    moved.process().wait_line("waiting for the daemons of 1 more of 2");
+    let _other = boot(&lan, 5, "CHECK");
+    let start = moved.start();
+    assert_eq!([start.kind, start.peers], ["restart", "10.0.0.5,10.0.0.6"]);
+}
+
+#[test]
+fn a_founder_that_has_passed_its_check_joins_even_without_data() {
+    let lan = Lan::new();
+    let script = PROGRAM.replace("data/db ", "");
+    let [mut first, _second] = found(&lan, [1, 2], &script);
+
+    first.form_with("--expect 2", &script);
+    let start = first.start();
+    assert_eq!([start.kind, start.peers, start.first], ["join", "10.0.0.1,10.0.0.2", "10.0.0.2"]);
+}
+
+#[test]
+fn a_first_start_needs_a_check_and_a_daemon_of_its_own() {
+    let lan = Lan::new();
+    let mut unchecked = boot(&lan, 2, "");
+    unchecked.form("--expect 1");
+
+    // The first program runs, but doesn't pass its check yet.
+    let other_lan = Lan::new();
+    let mut shared = boot(&other_lan, 1, "CHECK");
+    shared.form_with("--expect 1", &PROGRAM.replace(" healthy", ""));
+    shared.start();
+    let second = shared.spawn_in("other", "--expect 1", PROGRAM);
+    assert_eq!(second.wait().code(), Some(2));
+    assert!(second.log().contains("another directory is using the daemon"), "{}", second.log());
+
+    // Once it has stopped, its vote is just a leftover.
+    shared.stop();
+    shared.spawn_in("other", "--expect 1", PROGRAM).wait_line("started: new");
+
+    assert_eq!(unchecked.process().wait().code(), Some(2));
+    assert!(unchecked.process().log().contains("give the node a `check`"), "{}", unchecked.process().log());
+}
+
+#[test]
+fn the_program_has_no_child_and_receives_only_valid_hosts() {
+    let lan = Lan::new();
+    let config = lan.config("db@not'a;host", "").replace("[node]", "[node]\nservice = 'db'");
+    let _odd = Instance::boot(Launch { config, plugins: lan.plugins.path().to_owned(), ..Launch::default() });
+    let mut instance = boot(&lan, 1, "CHECK");
+    instance.daemon.wait("the other member", |view| view.members.len() == 2);
+
+    fs::create_dir(instance.path("data")).unwrap();
+    fs::write(instance.path("data/db"), "").unwrap();
+    instance.form("--expect 1");
+    let start = instance.start();
+    assert_eq!(start.peers, "10.0.0.1");
+    instance.process().wait_line("warning: skipping");
+    assert_eq!(fs::read_to_string(format!("/proc/{0}/task/{0}/children", start.pid)).unwrap(), "");
+}
+
 #[test]
 fn a_daemon_that_has_lost_its_state_learns_again_that_the_cluster_exists() {
     let lan = Lan::new();
-    let mut first = boot(&lan, 1, "");
+    let mut first = boot(&lan, 1, "CHECK");
     first.form("--expect 1");
     assert_eq!(first.start().kind, "new");
     first.daemon.kill();
     first.daemon.restart();
 
-    let mut second = boot(&lan, 2, "");
+    let mut second = boot(&lan, 2, "CHECK");
     second.wait_ballots(1);
     second.form("--expect 1");
     assert_eq!(second.start().kind, "join");
@@ -126,10 +224,7 @@ fn a_failed_first_start_is_repeated_unless_it_had_written_data() {
     pair[0].daemon.wait("the stopped founder", |view| view.state("db-2@127.0.0.1") == Some("down"));
 
     let [wiped, _] = &mut pair;
-    let record = || fs::read_to_string(wiped.path("data/cluster-host-form.json")).unwrap();
-    wiped
-        .process()
-        .wait_for("a note about the data", || record().contains("\"has_had_data\":true").then_some(()));
+    wait_record(wiped, r#""established":true"#);
     wiped.stop();
     fs::remove_file(wiped.path("data/db")).unwrap();
     wiped.assert_waits("--expect 2");
@@ -143,7 +238,7 @@ fn prepare_disk(instance: &Instance, disk: u32, peers: &[&str]) {
     let ballot = json!({
         "disk": disk, "expect": 2, "round": round, "founders": founders, "hosts": hosts, "lost": [], "started": false,
     });
-    let record = json!({ "ballot": ballot, "address": "", "peers": peers, "has_had_data": false });
+    let record = json!({ "ballot": ballot, "address": "", "peers": peers });
     fs::create_dir(instance.path("data")).unwrap();
     fs::write(instance.path("data/cluster-host-form.json"), record.to_string()).unwrap();
 }
@@ -187,8 +282,11 @@ fn a_founder_that_moves_after_its_vote_joins_the_others() {
 fn a_restart_does_not_depend_on_a_working_log() {
     let data = private_directory();
     fs::write(data.path().join("db"), "").unwrap();
+    let ballot = json!({ "disk": 1, "expect": 0, "round": 0, "founders": [], "hosts": 0, "lost": [], "started": true });
+    let record = json!({ "ballot": ballot, "address": "10.0.0.1", "peers": ["10.0.0.1"] });
+    fs::write(data.path().join("cluster-host-form.json"), record.to_string()).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_cluster-host"))
-        .args(["form", "--join-only", "--api", "unix:/nonexistent", "--data"])
+        .args(["form", "--join-only", "--timeout", "1s", "--api", "unix:/nonexistent", "--data"])
         .arg(data.path())
         .args(["--", "printenv", "CLUSTER_START"])
         .stderr(fs::File::create("/dev/full").unwrap())

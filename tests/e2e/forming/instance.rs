@@ -69,9 +69,13 @@ impl Instance {
 
     /// Runs `form` next to any earlier one.
     pub(super) fn spawn(&self, options: &str, script: &str) -> Process {
+        self.spawn_in("data", options, script)
+    }
+
+    pub(super) fn spawn_in(&self, data: &str, options: &str, script: &str) -> Process {
         let mut command = tied(env!("CARGO_BIN_EXE_cluster-host"));
         command.current_dir(self.directory.path());
-        command.args(["form", "--data", "data", "--api", &self.daemon.api()]).args(options.split(' '));
+        command.args(["form", "--data", data, "--api", &self.daemon.api()]).args(options.split(' '));
         Process::start(command.args(["--", "sh", "-c", script]))
     }
 
@@ -122,7 +126,7 @@ impl Instance {
     #[track_caller]
     pub(super) fn assert_waits(&mut self, options: &str) -> String {
         self.daemon.members();
-        self.form(&format!("{options} --timeout 5s"));
+        self.form(&format!("{options} --timeout 8s"));
         let process = self.process();
         let status = process.wait_for("the timeout", || {
             assert!(!process.log().contains("started: "), "the program has started");

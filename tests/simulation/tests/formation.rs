@@ -8,6 +8,8 @@
 //! | a partition, a broken link, a daemon that has lost its state | the view lacks some disks |
 //! | a delayed message, saved state, a crash between saving and publishing | the view has an earlier ballot |
 //! | a crash at any other time | the disk takes no step for a while, because a step depends on nothing but the disk |
+//! | a program that fails before it writes data or passes its check | the disk takes more steps after it has started |
+//! | a program that fails later, and has kept no data | the same, with an established ballot |
 //! | a wiped disk | it never takes a step again, its ballots stay visible, and another disk takes its first step |
 //!
 //! Views are independent of each other, so they can also go back in time. States that differ only in the disks' IDs
@@ -52,6 +54,8 @@ enum Violation {
     Split,
     /// A founder has walked away from a cluster that counts on it. With more disks, that leads to a split.
     Desertion,
+    /// A disk whose program has worked founds a cluster again.
+    Refounding,
     /// The faults are over, and some instance still never starts.
     Stuck,
 }
@@ -75,6 +79,19 @@ fn three_disks_found_one_cluster_whatever_an_operator_declares_lost() {
 #[test]
 fn four_disks_found_one_cluster_in_the_first_round() {
     assert_safe(Bounds { disks: 4, rounds_max: 1, lag_max: 1, lost_max: 0 });
+}
+
+#[test]
+fn a_disk_whose_program_has_worked_never_founds_again() {
+    // The control only knows whether the program has been started.
+    fn forgetful(own: &Ballot, outlook: Outlook<'_>) -> Step {
+        Ballot { established: false, ..own.clone() }.step(outlook)
+    }
+
+    let bounds = Bounds { disks: 4, rounds_max: 1, lag_max: 1, lost_max: 0 };
+    let explore = |rule| Checker::new(rule, bounds).explore(|disks| find_refounding(rule, disks));
+    assert_eq!(explore(Ballot::step).map(drop), Ok(()));
+    assert_eq!(explore(forgetful).unwrap_err().0, Violation::Refounding);
 }
 
 #[test]
@@ -182,6 +199,27 @@ fn find_desertion(disks: &[Disk]) -> Option<Violation> {
     let winner = foundings(disks).next()?;
     let has_deserted = |other: &Ballot| winner.founders.contains(&other.disk) && differ(winner, other);
     living(disks).any(has_deserted).then_some(Violation::Desertion)
+}
+
+/// Lets the program of each started disk work and then fail, and looks for a view in which that disk does anything but
+/// join or wait. No other disk reads `established`, so this needs no states of its own.
+fn find_refounding(rule: Rule, disks: &[Disk]) -> Option<Violation> {
+    let mut violation = None;
+    for own in living(disks).filter(|ballot| ballot.started) {
+        let own = Ballot { established: true, ..own.clone() };
+        let others = Vec::from_iter(disks.iter().filter(|other| other.ballot().disk != own.disk));
+
+        for_each_view(&others, &mut Vec::new(), &mut Vec::new(), &mut |ballots, answering| {
+            for is_running in [false, true] {
+                let step =
+                    rule(&own, Outlook { ballots, answering, lost: &[], is_running, is_settled: true });
+                if step != if is_running { Step::Join } else { Step::AwaitCluster } {
+                    violation = Some(Violation::Refounding);
+                }
+            }
+        });
+    }
+    violation
 }
 
 /// Ends all faults, and lets the living disks take turns with a complete and current view.

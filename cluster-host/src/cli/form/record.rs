@@ -2,11 +2,12 @@
 
 use std::{
     fs, io,
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
 use anyhow::Context as _;
-use cluster_core::formation::Ballot;
+use cluster_core::{formation::Ballot, host_and_port};
 use serde::{Deserialize, Serialize};
 
 use crate::io::atomic_file::atomic_write;
@@ -15,15 +16,14 @@ use crate::io::atomic_file::atomic_write;
 const FILE: &str = "cluster-host-form.json";
 
 /// What an instance has to remember across a power cut.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) ballot: Ballot,
     /// The node's own address. It's empty if the daemon has never answered.
     pub(super) address: String,
-    /// The peers' addresses, including the node's own. During a vote, these are the founders.
+    /// The peers' addresses, sorted, including the node's own. Until the disk is established, these are the ones that it
+    /// votes for or starts with.
     pub(super) peers: Vec<String>,
-    /// Whether the program has ever had data in this directory.
-    pub(super) has_had_data: bool,
 }
 
 impl Record {
@@ -37,11 +37,16 @@ impl Record {
         let path = directory.join(FILE);
         let record = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::new()),
-            read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
+            read => read.and_then(|bytes| Ok(serde_json::from_slice::<Self>(&bytes)?)),
         };
-        record.with_context(|| {
+        let mut record = record.with_context(|| {
             format!("cannot read {} (without that file, this is a new disk)", path.display())
-        })
+        })?;
+        record.peers.retain(|address| is_valid(address));
+        if !is_valid(&record.address) {
+            record.address.clear();
+        }
+        Ok(record)
     }
 
     pub(super) fn write(&self, directory: &Path) -> anyhow::Result<()> {
@@ -50,31 +55,39 @@ impl Record {
             .with_context(|| format!("cannot write {}", path.display()))
     }
 
-    /// Records that the program has data, so the instance belongs to a cluster.
-    pub(super) fn note_data(&mut self) {
+    /// Records that the program has data or has passed its check, so the instance belongs to a cluster.
+    pub(super) fn establish(&mut self) {
         // The data got here some other way, such as from a backup, so it doesn't prove that our vote won.
         if self.ballot.is_bound() {
             self.ballot.founders.clear();
         }
         self.ballot.started = true;
-        self.has_had_data = true;
+        self.ballot.established = true;
     }
 
-    /// Updates the addresses on a restart. Known ones keep their order, so the first founder stays first.
-    pub(super) fn note_peers(&mut self, own: String, answering: &[String]) {
-        self.address = own;
+    /// Replaces the peers with those that answer, and fills the list up to its old length.
+    ///
+    /// After a power cut, the others may not be back yet. So a silent peer only loses its place to a new one, and those
+    /// that are known to be `dead` lose it first.
+    pub(super) fn follow(&mut self, own: String, answering: Vec<String>, dead: &[String]) {
+        let old_address = std::mem::replace(&mut self.address, own);
+        let mut silent = std::mem::replace(&mut self.peers, answering);
+        let room = silent.len().saturating_sub(self.peers.len());
 
-        // After a power cut, the others may not be back yet. So a silent peer is only dropped to make room for a new one,
-        // which also keeps the list from growing with each replaced machine.
-        for address in answering {
-            if !self.peers.contains(address) {
-                if let Some(silent) = self.peers.iter().position(|peer| !answering.contains(peer)) {
-                    self.peers.remove(silent);
-                }
-                self.peers.push(address.clone());
-            }
-        }
+        silent.retain(|address| *address != old_address && !self.peers.contains(address));
+        silent.sort_by_key(|address| dead.contains(address));
+        self.peers.extend(silent.into_iter().take(room));
+        self.peers.sort();
     }
+}
+
+/// Whether an address is an IP address or a host name, with an optional port. Any member can claim any text as its
+/// address, and scripts put ours into commands and config files.
+pub(super) fn is_valid(address: &str) -> bool {
+    let (host, _port) = host_and_port(address);
+    let is_name = host.starts_with(|it: char| it.is_ascii_alphanumeric())
+        && host.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+    is_name || host.parse::<IpAddr>().is_ok()
 }
 
 /// Returns a file that belongs to the program, if a directory has one at any depth.
@@ -127,14 +140,26 @@ mod tests {
     #[test]
     fn a_silent_peer_stays_until_another_one_takes_its_place() {
         let mut record = Record::new();
-        let mut restart = |answering: &[&str]| {
-            record.note_peers("b".to_owned(), &Vec::from_iter(answering.iter().map(ToString::to_string)));
+        let mut follow = |own: &str, answering: &str, dead: &str| {
+            let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
+            record.follow(own.to_owned(), list(answering), &list(dead));
             record.peers.join(" ")
         };
 
-        assert_eq!(restart(&["a", "b", "c"]), "a b c");
-        assert_eq!(restart(&["b"]), "a b c");
-        assert_eq!(restart(&["a", "b", "d"]), "a b d");
-        assert_eq!(restart(&["0", "a", "b", "d"]), "a b d 0");
+        assert_eq!(follow("b", "a b c", ""), "a b c");
+        assert_eq!(follow("b", "b", ""), "a b c");
+        assert_eq!(follow("b", "b d", "a"), "b c d");
+        assert_eq!(follow("e", "e", ""), "c d e", "the node has moved");
+        assert_eq!(follow("e", "a c d e", ""), "a c d e");
+    }
+
+    #[test]
+    fn only_host_names_and_ip_addresses_are_valid() {
+        for address in ["10.0.0.1", "10.0.0.1:80", "[fd00::1]:80", "fd00::1", "db_0.shop.example:80"] {
+            assert!(is_valid(address), "{address}");
+        }
+        for address in ["", "a b", "a,b", "a'b", "a;b", "-a", "a\0b", "a:b", "a/b:80", "fe80::1%eth0"] {
+            assert!(!is_valid(address), "{address}");
+        }
     }
 }

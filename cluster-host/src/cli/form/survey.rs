@@ -2,13 +2,15 @@
 
 use std::{fmt::Write as _, sync::Arc};
 
-use cluster_client::{NodeUpdate, UpdatedNode};
+use anyhow::anyhow;
+use cluster_client::{Client, MemberFilter, NodeUpdate, UpdatedNode};
 use cluster_core::{
-    Member, MemberState, SERVICE_ATTRIBUTE,
+    Member, MemberState, NodeName, Readiness, SERVICE_ATTRIBUTE,
     formation::{Ballot, DiskId, Outlook, Step},
     host_and_port,
 };
 
+use super::record::is_valid;
 use crate::{
     cli::{ApiArgs, CommandError, output::headline},
     text::{joined, prefixed},
@@ -25,6 +27,7 @@ const NAMED_MAX: usize = 20;
 pub(super) struct Survey {
     ballot: Ballot,
     local: UpdatedNode,
+    own_address: String,
     others: Vec<Instance>,
     lost: Vec<DiskId>,
     /// Whether every topology has answered.
@@ -33,33 +36,65 @@ pub(super) struct Survey {
 
 struct Instance {
     member: Arc<Member>,
+    /// `None` if it has no valid one. Such an instance doesn't count as answering.
+    address: Option<String>,
     ballot: Option<Ballot>,
     answers: bool,
     is_running: bool,
 }
 
-/// Makes sure that the local node has this ballot, or none.
-pub(super) async fn publish(api: &ApiArgs, ballot: Option<&Ballot>) -> Result<UpdatedNode, CommandError> {
-    // The default socket depends on which daemon is running, so look for it each time.
-    let client = api.client().await?;
-    let wanted = ballot.map(|ballot| serde_json::json!(ballot).to_string());
+/// Sets or removes the local node's ballot, whichever directory the old one came from.
+pub(super) async fn replace(client: &Client, ballot: Option<&Ballot>) -> Result<UpdatedNode, CommandError> {
+    let text = ballot.map(|ballot| serde_json::json!(ballot).to_string());
+    Ok(client.update_node(&NodeUpdate::attributes([(BALLOT_ATTRIBUTE, text.as_deref())])).await?)
+}
 
+/// Makes sure that the local node has this ballot. Fails if it has another directory's, or the two would keep
+/// overwriting each other.
+pub(super) async fn publish(client: &Client, ballot: &Ballot) -> Result<UpdatedNode, CommandError> {
     let local = client.update_node(&NodeUpdate::default()).await?;
-    if local.member.attributes.get(BALLOT_ATTRIBUTE) == wanted.as_deref() {
-        return Ok(local);
+    match ballot_of(&local.member) {
+        Some(published) if published == *ballot => Ok(local),
+        Some(other) if other.disk != ballot.disk => Err(anyhow!(
+            "'cluster-host form' for another directory is using the daemon of {}; give each program a table in \
+             [services], and pass --instance SERVICE",
+            local.member.name
+        )
+        .into()),
+        _ => replace(client, Some(ballot)).await,
     }
-    Ok(client.update_node(&NodeUpdate::attributes([(BALLOT_ATTRIBUTE, wanted.as_deref())])).await?)
+}
+
+pub(super) fn ballot_of(member: &Member) -> Option<Ballot> {
+    serde_json::from_str(member.attributes.get(BALLOT_ATTRIBUTE)?).ok()
+}
+
+/// Whether the local node passes its check and is ready in its source, as far as it has either. A drain hides that.
+pub(super) fn is_healthy(local: &Member) -> bool {
+    let evidence = &local.evidence;
+    let is_drained = local.state == MemberState::Leaving && evidence.readiness == Readiness::Leaving;
+    local.is_up() || (is_drained && evidence.failure.is_none() && !evidence.unlisted)
 }
 
 impl Survey {
     /// Publishes the local ballot and reads everyone else's.
     pub(super) async fn take(api: &ApiArgs, ballot: &Ballot) -> Result<Self, CommandError> {
-        let local = publish(api, Some(ballot)).await?;
-        let list = api.client().await?.members().await?;
+        // The default socket depends on which daemon is running, so look for it each time.
+        let client = api.client().await?;
+        let local = publish(&client, ballot).await?;
+        let own_address = address(&local.member).ok_or_else(|| {
+            anyhow!(
+                "{:?} has no valid host name or IP address; correct it in [node]",
+                local.member.name.as_str()
+            )
+        })?;
 
-        // If this node isn't up without its program, then being up means that the program runs. That reveals a cluster
-        // which was started without `form`.
-        let has_check = matches!(local.member.state, MemberState::Discovered | MemberState::Down);
+        // The companion asks every second, and has no use for the rest of a large cluster.
+        let mut filter = MemberFilter::default();
+        if let Some(service) = local.member.attributes.get(SERVICE_ATTRIBUTE).filter(|_| ballot.established) {
+            filter.add("service", service)?;
+        }
+        let list = client.members_matching(&filter).await?;
 
         let mut others = Vec::new();
         let mut lost = Vec::new();
@@ -70,20 +105,19 @@ impl Survey {
                 continue;
             }
 
-            let ballot = member.attributes.get(BALLOT_ATTRIBUTE);
-            let ballot: Option<Ballot> = ballot.and_then(|json| serde_json::from_str(json).ok());
+            let (ballot, address) = (ballot_of(&member), address(&member));
             lost.extend(
                 member.attributes.list(LOST_ATTRIBUTE).filter_map(|disk| disk.parse::<DiskId>().ok()),
             );
             lost.extend(ballot.iter().flat_map(|ballot| &ballot.lost));
 
-            // A member without an incarnation is only up because a list says so.
-            let has_started =
-                ballot.as_ref().map_or_else(|| has_check && member.incarnation.is_some(), |it| it.started);
-            let answers = member.answers() && !list.unconfirmed.contains(&member.name);
+            // A first start needs a check, so being up reveals a cluster that was started without `form`. But a member
+            // without an incarnation is only up because a list says so.
+            let has_started = ballot.as_ref().map_or(member.incarnation.is_some(), |it| it.started);
+            let answers = member.answers() && !list.unconfirmed.contains(&member.name) && address.is_some();
             let is_running = answers && has_started && member.is_up();
             if !member.is_self {
-                others.push(Instance { member, ballot, answers, is_running });
+                others.push(Instance { member, address, ballot, answers, is_running });
             }
         }
 
@@ -95,7 +129,7 @@ impl Survey {
             it.answers || it.ballot.as_ref().is_none_or(|old| old.started || !present.contains(&old.disk))
         });
 
-        Ok(Self { ballot: ballot.clone(), local, others, lost, is_complete: list.complete })
+        Ok(Self { ballot: ballot.clone(), local, own_address, others, lost, is_complete: list.complete })
     }
 
     /// Applies the rule. `is_quiet` says whether the same instances have been answering for a while.
@@ -110,7 +144,24 @@ impl Survey {
     }
 
     pub(super) fn own_address(&self) -> String {
-        address(&self.local.member)
+        self.own_address.clone()
+    }
+
+    /// Whether the local program passes its check.
+    pub(super) fn is_healthy(&self) -> bool {
+        is_healthy(&self.local.member)
+    }
+
+    /// Returns the addresses of the instances that were up, and whose daemons have stopped answering.
+    pub(super) fn dead(&self) -> Vec<String> {
+        let dead =
+            self.others.iter().filter(|it| it.member.state == MemberState::Down && !it.member.answers());
+        dead.filter_map(|it| it.address.clone()).collect()
+    }
+
+    /// Returns the instances that are left out because they have no valid address.
+    pub(super) fn skipped(&self) -> Vec<NodeName> {
+        self.others.iter().filter(|it| it.address.is_none()).map(|it| it.member.name.clone()).collect()
     }
 
     /// Returns the addresses of all instances that answer, including this one.
@@ -125,14 +176,14 @@ impl Survey {
         })
     }
 
-    /// Returns the addresses of the instances whose program is running.
+    /// Returns the addresses of the instances whose program is running, and of this one.
     pub(super) fn running(&self) -> Vec<String> {
-        self.others.iter().filter(|it| it.is_running).map(|it| address(&it.member)).collect()
+        self.addresses_where(|it| it.is_running)
     }
 
     fn addresses_where(&self, is_wanted: impl Fn(&Instance) -> bool) -> Vec<String> {
-        let members = self.answering().filter(|it| is_wanted(it)).map(|it| &it.member);
-        let mut addresses = Vec::from_iter(members.chain([&self.local.member]).map(|it| address(it)));
+        let others = self.answering().filter(|it| is_wanted(it)).filter_map(|it| it.address.clone());
+        let mut addresses = Vec::from_iter(others.chain([self.own_address()]));
         addresses.sort();
         addresses
     }
@@ -142,7 +193,7 @@ impl Survey {
     }
 
     /// Says what a step is waiting for, with a line for each of the other instances.
-    pub(super) fn explain(&self, step: &Step) -> String {
+    pub(super) fn explain(&self, step: &Step, api: &ApiArgs) -> String {
         let mut text = match step {
             Step::AwaitVotes(_) => "waiting for the other founders' votes".to_owned(),
             Step::AwaitCluster => "waiting for a running instance to join".to_owned(),
@@ -181,11 +232,12 @@ impl Survey {
             let is_gone = |disk: &&DiskId| !self.answering().any(|it| it.disk() == Some(**disk));
             let gone = joined(missing.iter().filter(is_gone), ",");
             if !gone.is_empty() {
+                let option = prefixed(" --instance ", api.instance.as_ref());
                 add(&format!("the vote can't end without disk {gone}, so bring it back if you can"));
                 add(
                     "if it's off or wiped for good, and no machine has joined it, run this on any waiting machine:",
                 );
-                add(&format!("  cluster-host attributes {LOST_ATTRIBUTE}={gone}"));
+                add(&format!("  cluster-host attributes {LOST_ATTRIBUTE}={gone}{option}"));
             }
         }
         text
@@ -226,8 +278,8 @@ impl Instance {
     }
 }
 
-/// Returns a member's first address that has a port, falling back to its first address.
-fn address(member: &Member) -> String {
-    let addresses = member.addresses_or_host();
-    addresses.min_by_key(|address| host_and_port(address).1.is_none()).unwrap_or_default().to_owned()
+/// Returns a member's first valid address that has a port, falling back to its first valid one.
+fn address(member: &Member) -> Option<String> {
+    let addresses = member.addresses_or_host().filter(|address| is_valid(address));
+    addresses.min_by_key(|address| host_and_port(address).1.is_none()).map(str::to_owned)
 }
