@@ -54,6 +54,9 @@ pub struct Ballot {
     /// Whether the program has ever had data on this disk, or passed its check. It never founds a cluster from then on.
     #[serde(default)]
     pub established: bool,
+    /// Number of instances that founded the cluster, or 0 if that's unknown. It plays no part in the vote.
+    #[serde(default)]
+    pub size: usize,
 }
 
 /// What an instance knows about the other instances of its service.

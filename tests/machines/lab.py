@@ -61,7 +61,7 @@ class Machine:
             mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
             systemd-id128 new > root/etc/machine-id
             echo {self.name} > root/etc/hostname
-            rm -f root/usr/sbin/policy-rc.d root/etc/systemd/system/*.wants/* root/etc/rc?.d/S*
+            rm -f root/usr/sbin/policy-rc.d root/etc/systemd/system/*.wants/* root/etc/init.d/*
             ip netns add {self.name}
             ip link add {self.name} up master hub type veth peer name eth0 netns {self.name}
             ip -netns {self.name} address add {self.address}/24 dev eth0

@@ -47,12 +47,13 @@ const STALE_CHECK_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Waits for the other instances of the local service, and then replaces itself with COMMAND.
-If DIR already has data, COMMAND starts within 10 s, even without the daemon. It gets these variables:
+If DIR already has data, COMMAND starts within 10 s. That needs the daemon only if no peers are saved.
+COMMAND must stay in the foreground. It gets these variables:
   CLUSTER_START    new, join or restart
   CLUSTER_PEERS    the peers and this node, sorted, in FORMAT, separated by commas
   CLUSTER_SELF     this node, in FORMAT
   CLUSTER_ADDRESS  this node's host
-  CLUSTER_FIRST    the first founder's host; for join, that of a running instance
+  CLUSTER_FIRST    the first peer's host; for join, that of a running instance
 
 There is never a second cluster as long as at most 2N-1 data directories take part, counting an emptied one again.
 Switch to --join-only once the cluster is running.
@@ -103,12 +104,14 @@ struct Formation {
 pub(super) async fn run(args: FormArgs) -> Result<Exit, CommandError> {
     // As PID 1 in a container, we would ignore these signals unless we install handlers. And if the program is PID 1, it
     // inherits the companion, which must then not look as if it had crashed.
-    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()];
+    let kinds = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::quit()];
     let mut signals = kinds.into_iter().map(signal).collect::<Result<Vec<_>, _>>()?;
     let signaled = select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv())));
 
     if let Some(program) = args.companion_of {
         let Some(record) = companion::detach()? else { return Ok(Exit::Success) };
+        // A hangup is meant for the program, which may well go on.
+        let _ignored = signal(SignalKind::hangup())?;
         let mut formation = Formation::new(args, record);
         tokio::select! {
             () = formation.accompany(program) => {}
@@ -158,7 +161,8 @@ pub(super) async fn run(args: FormArgs) -> Result<Exit, CommandError> {
 }
 
 impl Formation {
-    fn new(args: FormArgs, record: Record) -> Self {
+    fn new(args: FormArgs, mut record: Record) -> Self {
+        record.ballot.size = args.expect.map_or(record.ballot.size, usize::from);
         Self { args, record, status: String::new(), skipped: Vec::new(), has_daemon: false }
     }
 
@@ -167,7 +171,9 @@ impl Formation {
     async fn prepare_restart(&mut self, limit: Duration) -> bool {
         self.record.establish();
         let saved = self.record.peers.clone();
-        let wanted = if saved.is_empty() { self.args.expect.map_or(2, usize::from) } else { saved.len() };
+        // Unless we know that the cluster is one instance, there is somebody to wait for.
+        let size = self.record.ballot.size;
+        let wanted = saved.len().max(if size == 0 { 2 } else { size });
         let mut began = clock::now().instant;
         let give_up_at = began.checked_add(limit);
         let mut last = None;
@@ -202,7 +208,7 @@ impl Formation {
         }
 
         if let Some(survey) = last {
-            self.record.follow(survey.own_address(), survey.addresses(), &survey.dead());
+            self.record.follow(survey.own_address(), survey.addresses(), &survey.dead(), wanted);
         }
         if let Err(error) = self.record.write(&self.args.data) {
             self.report(format!("warning: {error:#}"));
@@ -226,6 +232,10 @@ impl Formation {
 
     async fn survey(&mut self) -> Result<Survey, CommandError> {
         let survey = Survey::take(&self.args.api, &self.record.ballot).await?;
+        if self.record.ballot.size == 0 {
+            self.record.ballot.size = survey.size();
+        }
+
         let skipped = survey.skipped();
         for name in skipped.iter().filter(|name| !self.skipped.contains(name)) {
             print_error(&format_args!(

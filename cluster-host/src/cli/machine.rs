@@ -1,15 +1,15 @@
 //! The daemons on this machine, for the commands that are about all of its services.
 
-use std::{path::Path, sync::Arc};
+use std::{fs, path::Path, sync::Arc};
 
-use cluster_client::{Client, Error as ClientError, Instance};
+use cluster_client::{Client, Error as ClientError, ErrorKind, Instance};
 use cluster_core::{Member, SERVICE_ATTRIBUTE};
 use futures_util::future::join_all;
 
 use super::{ApiArgs, CommandError, print_error};
 use crate::{
-    config::{service_names, system_file},
-    text::joined,
+    config::{file_nodes, system_file},
+    text::{joined, prefixed},
 };
 
 /// A daemon that runs on this machine, or that should.
@@ -49,14 +49,18 @@ impl LocalDaemon {
         self.selector().unwrap_or_else(|| "the unnamed daemon".to_owned())
     }
 
-    /// Returns the command that starts the daemon.
-    pub(super) fn start_command(&self) -> String {
-        match (&self.instance, &self.file) {
-            (Some(name), Some(file)) if system_file(None) != Path::new(file) => {
-                format!("cluster-host run --config {file} --instance {name}")
+    /// Says what to do about a daemon that doesn't answer.
+    pub(super) fn advice(&self, error: &ClientError) -> String {
+        if error.kind != ErrorKind::NotRunning {
+            return error.help.clone().unwrap_or_else(|| "see its log".to_owned());
+        }
+        match (&self.instance, self.file.as_ref().filter(|file| system_file(None) != Path::new(file))) {
+            (name, Some(file)) => {
+                format!("run 'cluster-host run --config {file}{}'", prefixed(" --instance ", name.as_ref()))
             }
-            (Some(name), _) => format!("systemctl enable --now cluster-host@{name}"),
-            (None, _) => "systemctl start cluster-host".to_owned(),
+            (name, None) => {
+                format!("run 'systemctl enable --now cluster-host{}'", prefixed("@", name.as_ref()))
+            }
         }
     }
 }
@@ -90,11 +94,15 @@ async fn all() -> Vec<LocalDaemon> {
     files.dedup();
 
     for file in files {
-        let names = service_names(file.as_ref()).unwrap_or_else(|error| {
+        let names = file_nodes(file.as_ref()).unwrap_or_else(|error| {
             print_error(&format_args!("warning: {file} may have services without a daemon: {error}"));
             Vec::new()
         });
-        for instance in names.iter().filter_map(|name| name.parse().ok()).map(Some) {
+        // In a file without `[services]`, the daemon that has named it runs `[node]`.
+        if names.iter().all(Option::is_none) {
+            continue;
+        }
+        for instance in names.iter().map(|name| name.as_ref()?.parse().ok()) {
             if !daemons.iter().any(|daemon| daemon.instance == instance) {
                 daemons.push(LocalDaemon::at_default_socket(instance.clone()).await);
             }
@@ -108,11 +116,26 @@ async fn all() -> Vec<LocalDaemon> {
 
 async fn with_sockets() -> Vec<LocalDaemon> {
     let mut instances = Instance::all();
+    for instance in enabled_with_own_file().map(Some) {
+        if !instances.contains(&instance) {
+            instances.push(instance);
+        }
+    }
+
     // Without any daemon, the error is about the usual one.
     if instances.is_empty() {
         instances.push(None);
     }
     join_all(instances.into_iter().map(LocalDaemon::at_default_socket)).await
+}
+
+/// Returns the instances that systemd starts at boot with a file of their own. A stopped one has no other trace.
+fn enabled_with_own_file() -> impl Iterator<Item = Instance> {
+    let links = fs::read_dir("/etc/systemd/system/multi-user.target.wants").into_iter().flatten().flatten();
+    let instances = links.filter_map(|link| {
+        link.file_name().to_str()?.strip_prefix("cluster-host@")?.strip_suffix(".service")?.parse().ok()
+    });
+    instances.filter(|instance| system_file(Some(instance)) != system_file(None))
 }
 
 /// Returns the instance whose socket reaches a service. That's none if the unnamed daemon runs it.

@@ -85,10 +85,11 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     };
     for daemon in &daemons {
         if let Err(error) = &daemon.node {
-            fail(daemon, &format_args!("{}; run '{}', and try again", error.message, daemon.start_command()));
+            fail(daemon, &format_args!("{}; {}", error.message, daemon.advice(error)));
         }
     }
-    if targets.is_empty() {
+    // A daemon that doesn't answer may be the one that is held.
+    if targets.is_empty() && daemons.iter().all(|it| it.node.is_ok()) {
         targets.extend(daemons.iter().find(|it| it.instance.is_none() && it.member().is_some()));
     }
     for daemon in &targets {

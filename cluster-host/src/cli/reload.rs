@@ -13,6 +13,7 @@ use super::{
 };
 
 const EXAMPLES: &str = "\
+Without --instance, this reloads all of the machine's daemons, and stops at the first that refuses.
 Unchanged topologies keep running. If the configuration has errors, the command prints them and nothing changes.
 SIGHUP also reloads, and so does a change of the files, unless the configuration has [reload] watch = false.
 
@@ -27,7 +28,7 @@ pub(super) struct ReloadArgs {
     /// Print what would change, and which nodes would join and leave, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Print one JSON object
+    /// Print one JSON object per daemon
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -35,9 +36,18 @@ pub(super) struct ReloadArgs {
 }
 
 pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client().await?;
-    let response = client.post(&format!("/v1/reload?dry_run={}", args.dry_run)).await?;
-    show(out, &response, args.json, |out| Ok(print(out, &response.json()?)?))
+    let path = format!("/v1/reload?dry_run={}", args.dry_run);
+    let daemons = args.api.daemons().await?;
+
+    // A daemon that isn't running reads the files when it starts.
+    for daemon in daemons.iter().filter(|daemon| daemon.node.is_ok()) {
+        if daemons.len() > 1 && !args.json {
+            writeln!(out, "{}:", daemon.label())?;
+        }
+        let response = daemon.client.post(&path).await?;
+        show(out, &response, args.json, |out| Ok(print(out, &response.json()?)?))?;
+    }
+    Ok(Exit::Success)
 }
 
 /// Prints a line for each changed topology, and for each node that joins or leaves.

@@ -45,6 +45,8 @@ const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
 /// How long to wait for the previously used interface to get its address, before falling back to another one. This is
 /// well below systemd's 90 s start timeout.
 const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How long a service's table has to be gone before its daemon stops, since the file may be only half written.
+const REMOVAL_DELAY: Duration = Duration::from_secs(5);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until a signal stops it.
@@ -228,11 +230,11 @@ async fn table_removal(file: Option<&Path>, service: Option<&String>, handle: Ho
     let (file, service, mut refused) = (file?, service?, handle.reload_refused()?);
     loop {
         drop(refused.wait_for(|is_refused| *is_refused).await.ok()?);
-        if config::is_table_removed(file, service) {
+        let was_removed = config::is_table_removed(file, service);
+        tokio::time::sleep(REMOVAL_DELAY).await;
+        if was_removed && config::is_table_removed(file, service) {
             return Some(());
         }
-        // A second refusal in a row isn't signaled.
-        tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
     }
 }
 

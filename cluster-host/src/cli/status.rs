@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Service, Status, StatusCheck, Verdict};
+use cluster_client::{Error as ClientError, Service, Status, StatusCheck, Verdict};
 use cluster_core::Member;
 use serde_json::json;
 
@@ -45,7 +45,7 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
 
     for daemon in &daemons {
         if let Err(error) = &daemon.node {
-            checks.push(unreachable(daemon, &error.message));
+            checks.push(unreachable(daemon, error));
             continue;
         }
 
@@ -80,13 +80,13 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
     Ok(Exit::success_if(!has_failure))
 }
 
-fn unreachable(daemon: &LocalDaemon, error: &str) -> StatusCheck {
+fn unreachable(daemon: &LocalDaemon, error: &ClientError) -> StatusCheck {
     StatusCheck {
         name: daemon.label(),
         topology: None,
         result: Verdict::Warn,
-        message: format!("its daemon doesn't answer: {error}"),
-        help: Some(format!("run '{}'", daemon.start_command())),
+        message: format!("its daemon doesn't answer: {}", error.message),
+        help: Some(daemon.advice(error)),
     }
 }
 

@@ -82,7 +82,7 @@ pub(crate) use self::{
         unset_variables,
     },
     node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
-    services::{check_all, is_table_removed, service_names, service_of, system_file},
+    services::{check_all, file_nodes, is_table_removed, service_of, system_file},
     settings::SYSTEM_DIRECTORY,
     state::state_home,
     validate::load_reason,

@@ -33,23 +33,27 @@ pub(crate) fn system_file(instance: Option<&Instance>) -> PathBuf {
     own.filter(|file| file.exists()).unwrap_or_else(|| directory.join("cluster.toml"))
 }
 
-/// Returns the names of a file's `[services]`.
+/// Returns the names of a file's `[services]`, after `None` if it has a `[node]`.
 ///
 /// # Errors
 /// Returns why the file can't be read or parsed.
-pub(crate) fn service_names(path: &Path) -> Result<Vec<String>, String> {
-    let document = Document::parse(&read(path)?, &|_| None).map_err(|(_, message)| message)?;
-    let tables = document.value.get("services").and_then(Value::as_object);
-    Ok(tables.into_iter().flatten().map(|(name, _)| name.clone()).collect())
+pub(crate) fn file_nodes(path: &Path) -> Result<Vec<Option<String>>, String> {
+    let Document { value, .. } = Document::parse(&read(path)?, &|_| None).map_err(|(_, message)| message)?;
+    let tables = value.get("services").and_then(Value::as_object).into_iter().flatten();
+    let names = tables.map(|(name, _)| Some(name.clone()));
+    Ok(value.get("node").map(|_| None).into_iter().chain(names).collect())
+}
+
+fn service_names(path: &Path) -> Vec<String> {
+    file_nodes(path).into_iter().flatten().flatten().collect()
 }
 
 /// Returns the table that an instance runs. In a file without any, it runs `[node]`.
 pub(crate) fn service_of(instance: Option<&Instance>, path: &Path) -> Option<String> {
-    let has_tables = service_names(path).is_ok_and(|names| !names.is_empty());
-    instance.filter(|_| has_tables).map(ToString::to_string)
+    instance.filter(|_| !service_names(path).is_empty()).map(ToString::to_string)
 }
 
-/// Whether the table of a running service has been removed on purpose. An empty or half-written file doesn't count.
+/// Whether the table of a running service has been removed. An empty or invalid file doesn't count.
 pub(crate) fn is_table_removed(path: &Path, service: &String) -> bool {
     Config::load(path, &platform::variable).is_ok_and(|LoadedConfig { config, .. }| {
         !config.topologies.is_empty() && !config.services.contains(service)
@@ -62,7 +66,7 @@ pub(crate) fn check_all(
     registry: &mut PluginRegistry,
 ) -> Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>> {
     let (mut configs, mut errors, mut all_warnings) = (Vec::<Config>::new(), Vec::new(), Vec::new());
-    let names = service_names(path).unwrap_or_default();
+    let names = service_names(path);
 
     for service in [None].into_iter().chain(names.iter().map(|name| Some(name.as_str()))) {
         match load_service(path, service, &platform::variable, Some(registry)) {

@@ -85,6 +85,8 @@ prints "can't change at run time" cluster-host attributes service=db
 cp cluster.toml good.toml
 sed -i 's/9100/"x"/; s/port = "${API_PORT:-8081}"/port = 8082/' cluster.toml
 await '127.0.0.1:8082' cluster-host services api
+exits 2 cluster-host reload
+prints 'services.exporter.port' cluster-host doctor
 : > cluster.toml
 exits 2 cluster-host reload --instance exporter
 
@@ -94,8 +96,12 @@ wait $exporter
 await '^[^@]*api@[^@]*web@[^@]*$' cluster-host members --state up
 exits 2 cluster-host run --config cluster.toml --instance exporter
 
-# Without `[node]`, the commands refuse to guess.
+# A hold misses the unnamed daemon too.
 kill %1 && wait %1
+exits 3 cluster-host drain --hold
+grep --quiet 'the unnamed daemon is unchanged' last.log
+
+# Without `[node]`, the commands refuse to guess.
 sed -i '/^node/d' cluster.toml
 cluster-host run --config cluster.toml 2> watcher.log &
 await 'has no node; .*can select: api' cluster-host drain

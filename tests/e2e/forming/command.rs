@@ -106,11 +106,15 @@ fn wait_record(instance: &Instance, text: &str) {
 fn the_saved_list_follows_a_replacement_and_a_restart_gets_the_new_addresses() {
     let lan = Lan::new();
     let [first, second] = found(&lan, [1, 2], PROGRAM);
-    assert!(second.daemon.terminate().success());
-    drop(second);
-    first.daemon.wait("the leave", |view| view.up().len() == 1);
-
     let _replacement = boot(&lan, 4, "CHECK");
+    wait_record(&first, r#"["10.0.0.1:7001","10.0.0.2:7002","10.0.0.4:7004"]"#);
+
+    // Another directory's start leaves its ballot behind, which must not stop the companion.
+    fs::create_dir(first.path("other")).unwrap();
+    fs::write(first.path("other/db"), "").unwrap();
+    assert!(first.spawn_in("other", "--expect 1", "true").wait().success());
+
+    second.daemon.signal(Signal::QUIT);
     wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);
     fs::remove_file(first.path(RECORD)).unwrap();
     wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);

@@ -29,7 +29,12 @@ pub(super) fn check(
             return None;
         }
     };
-    let errors = config::pin_and_validate(&mut loaded, registry);
+    let mut errors = config::pin_and_validate(&mut loaded, registry);
+    for table in loaded.config.services.iter().filter(|_| service.is_none()) {
+        errors.extend(
+            config::load_service(path, Some(table), &platform::variable, None).err().into_iter().flatten(),
+        );
+    }
     add_all(report, &errors);
     add_all(report, &config::warnings(&loaded));
     if errors.iter().all(|error| error.origin == DiagnosticOrigin::Plugin) {

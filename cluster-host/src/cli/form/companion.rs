@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use tokio::time::sleep;
 
 use super::{
-    Formation,
+    CommandError, Formation, POLL_INTERVAL,
     record::{Record, find_data},
 };
 use crate::platform;
@@ -53,6 +53,8 @@ fn this_command() -> io::Result<Command> {
 impl Formation {
     /// Runs until the `program` has exited.
     pub(super) async fn accompany(&mut self, program: u32) {
+        let mut conflicts = 0_u32;
+
         while platform::is_running(program) {
             if matches!(find_data(&self.args.data), Ok(Some(_))) {
                 self.record.establish();
@@ -63,10 +65,19 @@ impl Formation {
                 // Until then, the list is the one that a founder would have to repeat its start with.
                 Ok(survey) if self.record.ballot.established || survey.is_healthy() => {
                     self.record.establish();
-                    self.record.follow(survey.own_address(), survey.addresses(), &survey.dead());
+                    let size = self.record.ballot.size;
+                    let length = if size == 0 { self.record.peers.len() } else { size };
+                    self.record.follow(survey.own_address(), survey.addresses(), &survey.dead(), length);
                 }
                 Ok(_starting) => {}
-                Err(error) => warning = Some(format!("warning: cannot announce this instance: {error}")),
+                Err(error) => {
+                    // The other ballot may be a leftover. If it isn't, the two directories take turns ever more slowly.
+                    if matches!(error, CommandError::Unusable(_)) {
+                        conflicts = conflicts.saturating_add(1);
+                        self.has_daemon = !conflicts.is_power_of_two();
+                    }
+                    warning = Some(format!("warning: cannot announce this instance: {error}"));
+                }
             }
 
             // A state transfer may have deleted the file. But once the program has exited, the directory isn't ours.
@@ -82,7 +93,9 @@ impl Formation {
                 Some(warning) => self.report(warning),
                 None => self.status.clear(),
             }
-            sleep(INTERVAL).await;
+
+            // A program that passes its check only briefly must not be missed.
+            sleep(if self.record.ballot.established { INTERVAL } else { POLL_INTERVAL }).await;
         }
     }
 }

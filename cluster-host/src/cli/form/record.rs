@@ -14,6 +14,8 @@ use crate::io::atomic_file::atomic_write;
 
 /// The name has no leading dot, so that `rm DIR/*` removes the file together with the data.
 const FILE: &str = "cluster-host-form.json";
+/// RFC 1035.
+const LABEL_BYTES_MAX: usize = 63;
 
 /// What an instance has to remember across a power cut.
 #[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,14 +67,14 @@ impl Record {
         self.ballot.established = true;
     }
 
-    /// Replaces the peers with those that answer, and fills the list up to its old length.
+    /// Replaces the peers with those that answer, and fills the list up to `length` with the old ones.
     ///
     /// After a power cut, the others may not be back yet. So a silent peer only loses its place to a new one, and those
     /// that are known to be `dead` lose it first.
-    pub(super) fn follow(&mut self, own: String, answering: Vec<String>, dead: &[String]) {
+    pub(super) fn follow(&mut self, own: String, answering: Vec<String>, dead: &[String], length: usize) {
         let old_address = std::mem::replace(&mut self.address, own);
         let mut silent = std::mem::replace(&mut self.peers, answering);
-        let room = silent.len().saturating_sub(self.peers.len());
+        let room = length.saturating_sub(self.peers.len());
 
         silent.retain(|address| *address != old_address && !self.peers.contains(address));
         silent.sort_by_key(|address| dead.contains(address));
@@ -85,9 +87,15 @@ impl Record {
 /// address, and scripts put ours into commands and config files.
 pub(super) fn is_valid(address: &str) -> bool {
     let (host, _port) = host_and_port(address);
-    let is_name = host.starts_with(|it: char| it.is_ascii_alphanumeric())
-        && host.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
-    is_name || host.parse::<IpAddr>().is_ok()
+    let is_label = |label: &str| {
+        label.len() <= LABEL_BYTES_MAX
+            && label.starts_with(|it: char| it.is_ascii_alphanumeric())
+            && label.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+    };
+    match host.parse::<IpAddr>() {
+        Ok(ip) => !ip.is_unspecified(),
+        Err(_) => host.trim_end_matches('.').split('.').all(is_label) && host.contains(char::is_alphabetic),
+    }
 }
 
 /// Returns a file that belongs to the program, if a directory has one at any depth.
@@ -142,7 +150,7 @@ mod tests {
         let mut record = Record::new();
         let mut follow = |own: &str, answering: &str, dead: &str| {
             let list = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_owned));
-            record.follow(own.to_owned(), list(answering), &list(dead));
+            record.follow(own.to_owned(), list(answering), &list(dead), 3);
             record.peers.join(" ")
         };
 
@@ -151,6 +159,7 @@ mod tests {
         assert_eq!(follow("b", "b d", "a"), "b c d");
         assert_eq!(follow("e", "e", ""), "c d e", "the node has moved");
         assert_eq!(follow("e", "a c d e", ""), "a c d e");
+        assert_eq!(follow("e", "a d e", ""), "a d e", "a machine was added before the old one was removed");
     }
 
     #[test]
@@ -158,7 +167,21 @@ mod tests {
         for address in ["10.0.0.1", "10.0.0.1:80", "[fd00::1]:80", "fd00::1", "db_0.shop.example:80"] {
             assert!(is_valid(address), "{address}");
         }
-        for address in ["", "a b", "a,b", "a'b", "a;b", "-a", "a\0b", "a:b", "a/b:80", "fe80::1%eth0"] {
+        for address in [
+            "",
+            "a b",
+            "a,b",
+            "a'b",
+            "a;b",
+            "-a",
+            "a\0b",
+            "a:b",
+            "a..b",
+            "0.0.0.0",
+            "999.1.1.1",
+            "a/b:80",
+            "fe80::1%eth0",
+        ] {
             assert!(!is_valid(address), "{address}");
         }
     }

@@ -91,7 +91,7 @@ impl Survey {
 
         // The companion asks every second, and has no use for the rest of a large cluster.
         let mut filter = MemberFilter::default();
-        if let Some(service) = local.member.attributes.get(SERVICE_ATTRIBUTE).filter(|_| ballot.established) {
+        if let Some(service) = local.member.attributes.get(SERVICE_ATTRIBUTE).filter(|_| ballot.started) {
             filter.add("service", service)?;
         }
         let list = client.members_matching(&filter).await?;
@@ -157,6 +157,11 @@ impl Survey {
         let dead =
             self.others.iter().filter(|it| it.member.state == MemberState::Down && !it.member.answers());
         dead.filter_map(|it| it.address.clone()).collect()
+    }
+
+    /// Returns how many instances founded the cluster, according to the others. Returns 0 if none of them knows.
+    pub(super) fn size(&self) -> usize {
+        self.answering().filter_map(|it| Some(it.ballot.as_ref()?.size)).max().unwrap_or(0)
     }
 
     /// Returns the instances that are left out because they have no valid address.
