@@ -199,7 +199,7 @@ mod tests {
     fn the_boot_id_is_a_stable_uuid() {
         let id = boot_id().unwrap();
 
-        assert_eq!(Vec::from_iter(id[..36].split('-').map(str::len)), [8, 4, 4, 4, 12]);
+        assert_eq!(Vec::from_iter(id.split(['-', ' ']).take(5).map(str::len)), [8, 4, 4, 4, 12]);
         assert_eq!(boot_id().unwrap(), id);
     }
 

@@ -208,7 +208,11 @@ impl Formation {
         }
 
         if let Some(survey) = last {
-            self.record.follow(survey.own_address(), survey.addresses(), &survey.dead(), wanted);
+            // Beyond the number of founders, a dead peer has been replaced already.
+            let dead = survey.dead();
+            let alive = saved.iter().filter(|it| !dead.contains(it)).count();
+            let length = if size == 0 { wanted } else { alive.max(size) };
+            self.record.follow(survey.own_address(), survey.addresses(), &dead, length);
         }
         if let Err(error) = self.record.write(&self.args.data) {
             self.report(format!("warning: {error:#}"));
@@ -275,6 +279,13 @@ impl Formation {
 
         let deadline = clock::now().instant + STALE_CHECK_MAX;
         let mut member = local().await?;
+        // The companion may have missed that the last run passed its check.
+        if is_healthy(&member)
+            && ballot_of(&member).is_some_and(|it| it.started && it.disk == self.record.ballot.disk)
+        {
+            self.record.establish();
+            self.record.write(&self.args.data)?;
+        }
         while is_healthy(&member) {
             let problem = format!("{} is healthy, although this program isn't running", member.name);
             if clock::now().instant >= deadline {

@@ -52,8 +52,10 @@ impl Account {
         let owner =
             [file.symlink_metadata(), file.metadata()].into_iter().flatten().find(|it| it.uid() != 0)?;
         // The file's group may be root's, so it isn't used.
-        let gid =
-            User::from_uid(owner.uid().into()).ok().flatten().map_or(owner.uid(), |user| user.gid.as_raw());
+        let gid = User::from_uid(owner.uid().into())
+            .ok()
+            .flatten()
+            .map_or_else(|| owner.uid(), |user| user.gid.as_raw());
         Some(Self::new(owner.uid(), gid))
     }
 

@@ -133,8 +133,10 @@ impl Config {
             local.attributes.clone_from(&node.attributes);
             if node.interface.is_some() {
                 // The selected address has become the node's address, or else the host in its name.
-                let host =
-                    node.addresses.first().map_or(node.name.host(), |address| host_and_port(address).0);
+                let host = node
+                    .addresses
+                    .first()
+                    .map_or_else(|| node.name.host(), |address| host_and_port(address).0);
                 local.interface = host.parse().ok();
             }
         }

@@ -103,7 +103,9 @@ impl TopologyConfig {
 
     /// Whether a node counts as `leaving` once the strategy stops listing it.
     pub(crate) fn missing_is_leaving(&self) -> bool {
-        self.prune.is_leaving.unwrap_or(self.properties.missing_is_leaving && !self.prune.policy().never)
+        self.prune
+            .is_leaving
+            .unwrap_or_else(|| self.properties.missing_is_leaving && !self.prune.policy().never)
     }
 
     /// Returns the Erlang cookie that serves as the strategy's secret, if one does.

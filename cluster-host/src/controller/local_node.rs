@@ -46,6 +46,7 @@ pub enum UpdateError {
 }
 
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct LocalNodeTracker {
     local: LocalNode,
     /// The latest report from each connector that attaches to the node.

@@ -533,7 +533,7 @@ impl Scenario {
                     self.dialled.push(node);
                 }
                 Effect::Disconnect { operation, node, only_if_dead: true, .. } => {
-                    self.check_machine(operation, node)
+                    self.check_machine(operation, node);
                 }
                 Effect::Disconnect { operation, node, .. } => {
                     let is_kept = self.kept.contains(short(&node));

@@ -113,7 +113,7 @@ impl Survey {
 
             // A first start needs a check, so being up reveals a cluster that was started without `form`. But a member
             // without an incarnation is only up because a list says so.
-            let has_started = ballot.as_ref().map_or(member.incarnation.is_some(), |it| it.started);
+            let has_started = ballot.as_ref().map_or_else(|| member.incarnation.is_some(), |it| it.started);
             let answers = member.answers() && !list.unconfirmed.contains(&member.name) && address.is_some();
             let is_running = answers && has_started && member.is_up();
             if !member.is_self {

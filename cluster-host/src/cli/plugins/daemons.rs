@@ -66,7 +66,7 @@ impl DaemonArgs {
         let Some(file) = config else { return user::drop_root(daemon.account, daemon.config.as_deref()) };
         // A file that the daemon doesn't use is only meant for it if root has written it.
         let of_file = if daemon.has_config(file) { None } else { Account::of_file(file) };
-        match of_file.or(daemon.running_account().or_else(|| Account::of_file(file))) {
+        match of_file.or_else(|| daemon.running_account()).or_else(|| Account::of_file(file)) {
             Some(account) if !account.uid.is_root() => account.run_again(Some(file)),
             _ => Ok(()),
         }

@@ -212,7 +212,7 @@ impl LoadedPlugin {
     }
 
     fn ask<T: DeserializeOwned>(
-        &self,
+        self,
         kind: ExportCode,
         name: &str,
         config: &Value,

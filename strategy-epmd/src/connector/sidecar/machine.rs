@@ -70,8 +70,9 @@ async fn is_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeName) -> bool {
     let at = |port| {
         is_silent(SocketAddr::new(peer.ip(), port), if port == dialer.epmd_port { EPMD_NAMES } else { &[] })
     };
-    let ports =
-        async { tokio::join!(at(peer.port()), at(dialer.port.unwrap_or(peer.port())), at(dialer.epmd_port)) };
+    let ports = async {
+        tokio::join!(at(peer.port()), at(dialer.port.unwrap_or_else(|| peer.port())), at(dialer.epmd_port))
+    };
     tokio::select! {
         biased;
         _answer = ping => false,
