@@ -7,7 +7,7 @@ use std::{
     env::consts::DLL_SUFFIX,
     fs::{self, DirBuilder, File},
     io::{self, Write},
-    os::unix::fs::DirBuilderExt as _,
+    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -121,6 +121,8 @@ const SHIPPED_NAMES: &str = "authenticated_gossip dns ec2 ecs epmd erlang erlang
 
 /// The mode for new directories, before the umask. A plugin isn't loaded if other users can write to its directory.
 const DIRECTORY_MODE: u32 = 0o755;
+/// Root only uses the project's `cluster.toml` if nobody else can change it.
+const FILE_MODE: u32 = 0o644;
 
 /// Runs the command.
 ///
@@ -216,7 +218,9 @@ fn ensure_free(directory: &Path) -> Result<()> {
 
 fn write(path: &Path, text: &[u8]) -> Result<()> {
     let written = path.parent().map_or(Ok(()), create_directory);
-    let written = written.and_then(|()| File::create_new(path)?.write_all(text));
+    let written = written.and_then(|()| {
+        File::options().write(true).create_new(true).mode(FILE_MODE).open(path)?.write_all(text)
+    });
     written.with_context(|| path.display().to_string())
 }
 
