@@ -13,6 +13,7 @@ for tool in "$@"; do
     if ! cargo "$tool" --help >/dev/null 2>&1; then
         crate=cargo-$(grep -o "$tool@[0-9.]*" <<<"$versions")
         echo "Installing $crate, which takes minutes"
-        cargo install "$crate" --locked --debug --quiet
+        # cargo-semver-checks optimises its dependencies even in a debug build.
+        cargo install "$crate" --locked --debug --quiet --config 'profile.dev.package."*".opt-level=0'
     fi
 done
