@@ -199,7 +199,8 @@ fn restart_and_isolate(lab: &Lab, load: &Load, watcher: &mut Host, instances: &[
 
     lab.filter(1, "iif eth0 meta l4proto udp drop\niif eth0 tcp sport 7950 drop");
     watcher.wait_for("the isolation", || (watcher.members()["isolated"] == true).then_some(()));
-    assert_eq!(watcher.client().get("/v1/prometheus/targets").unwrap().status(), 503);
+    assert_eq!(watcher.client().get("/v1/prometheus/targets?state=up").unwrap().status(), 503);
+    assert_eq!(watcher.get("/v1/prometheus/targets").as_array().unwrap().len(), instances.len());
     assert_eq!(watcher.get("/v1/endpoints/web")["stale"], true);
     load.wait_servers(instances);
     watcher.terminate();
