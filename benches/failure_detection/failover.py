@@ -23,7 +23,7 @@ from statistics import mean, median, variance
 from cluster import end_with_parent, now, spawn
 from mesh import FIXED_PORT, Mesh, Variant, build, pause, resume, wait_until
 from name_server import QUERY
-from netsplits import CLOSING_SECONDS_MAX, HEALING_SECONDS_MAX, Run, form, sleep
+from netsplits import CLOSING_SECONDS_MAX, HEALING_SECONDS_MAX, Run, become_root, form, sleep
 from network import address
 from setups import DETECTOR_PORT, ROOT
 
@@ -278,9 +278,7 @@ def turned_off(run):
 
 def main():
     options = parse_arguments()
-    os.environ["PATH"] += ":/usr/sbin:/sbin"
-    if os.geteuid() != 0:
-        os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
+    become_root()
     options.logs.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as directory:
         build(Path(directory), options.program)

@@ -346,11 +346,16 @@ def dropped_machine(run):
     resume(processes)
 
 
-def main():
-    options = parse_arguments()
+def become_root():
+    """Starts this script again in a user namespace, unless it's root already. Either way, `ip` and `nft` are on the PATH."""
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if os.geteuid() != 0:
         os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
+
+
+def main():
+    options = parse_arguments()
+    become_root()
     options.logs.mkdir(parents=True, exist_ok=True)
     context = multiprocessing.get_context("fork")
     with tempfile.TemporaryDirectory() as directory:

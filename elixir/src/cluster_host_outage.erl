@@ -18,8 +18,7 @@
 start(Port) ->
     spawn_opt(?MODULE, watch, [Port], [{priority, high}]).
 
-%% Closes connections at once. With TLS and a full send buffer, `erlang:disconnect_node/1` would block `net_kernel`
-%% until the tick (OTP 29.0.1).
+%% Closes connections at once. `erlang:disconnect_node/1` can block `net_kernel` (OTP 29.0.1).
 -spec close([node()]) -> ok.
 close(Nodes) ->
     [exit(Controller, kill) || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],

@@ -34,8 +34,8 @@ pub(super) async fn disconnect_if_dead(rpc: &Rpc, dialer: &Dialer, node: &NodeNa
     }
     tracing::warn!(%node, reason = "its source has dropped it, and its machine does not answer", "connection closed");
 
-    // With TLS and a full send buffer, `erlang:disconnect_node/1` blocks `net_kernel` until the tick (OTP 29.0.1). So we
-    // kill the connection's controller instead. If that fails, the next check tries again.
+    // `erlang:disconnect_node/1` can block `net_kernel` (OTP 29.0.1), so we kill the connection's controller instead. If
+    // that fails, the next check tries again.
     let Ok(controllers) = rpc.call("erlang", "system_info", vec![Term::atom("dist_ctrl")], CHECK_MAX).await
     else {
         return;
