@@ -30,6 +30,7 @@ DETECTOR_RUNS = [
 BENCHMARKS = {
     **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
     "proxies": [[*PYTHON, "benches/failure_detection/proxies.py", *PROGRAM]],
+    "load": [[*PYTHON, "benches/failure_detection/load.py", *PROGRAM]],
     "fixed_servers": [[*PYTHON, "benches/failure_detection/fixed_servers.py", *PROGRAM, *TONIC]],
     "detector": [[*PYTHON, "benches/failure_detection", *options.split()] for options in DETECTOR_RUNS],
 }

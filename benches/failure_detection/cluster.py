@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 import time
 from collections import defaultdict, namedtuple
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from network import Network, libc
@@ -46,6 +46,29 @@ def spawn(command, **options):
 def cpu_seconds(process):
     """Reads the clock of a process, as clock_getcpuclockid(3) computes it on Linux. It ends with `wait` or `poll`."""
     return time.clock_gettime(~process.pid << 3 | 2) if process.returncode is None else 0
+
+
+def memory_of(processes):
+    """Returns the total memory of processes.
+
+    The proportional figure splits each shared page among its users. The unreclaimable one is what the kernel can't
+    free without swap. Both include each plugin's private copy in full, although only a part of it is mapped.
+    """
+    proportional_kib = unreclaimable_kib = 0
+    for process in processes:
+        directory = Path(f"/proc/{process.pid}")
+        rollup = (directory / "smaps_rollup").read_text()
+        kib = {name: int(value) for name, value in re.findall(r"^(\w+): +(\d+)", rollup, re.MULTILINE)}
+        copies = {}
+        for descriptor in (directory / "fd").iterdir():
+            # A socket may be closed in the meantime.
+            with suppress(FileNotFoundError):
+                if "memfd:" in os.readlink(descriptor):
+                    status = descriptor.stat()
+                    copies[status.st_ino] = status.st_size / 1024
+        proportional_kib += kib["Pss"] - kib["Pss_Shmem"] + sum(copies.values())
+        unreclaimable_kib += kib["Anonymous"] + sum(copies.values())
+    return dict(proportional_mib=proportional_kib / 1024, unreclaimable_mib=unreclaimable_kib / 1024)
 
 
 def finish_command(process):
@@ -225,8 +248,3 @@ class Cluster:
     def cpu_seconds(self):
         """Returns the CPU time of all nodes, including those that have ended."""
         return self.ended_cpu_seconds + sum(cpu_seconds(processes[-1]) for processes in self.processes.values())
-
-    def memory_kib(self, kind):
-        """Returns the total memory of all nodes: "Rss" for all that is resident, "Anonymous" for what can't be reclaimed."""
-        rollups = [Path(f"/proc/{processes[-1].pid}/smaps_rollup").read_text() for processes in self.processes.values()]
-        return sum(int(re.search(rf"^{kind}: +(\d+)", rollup, re.MULTILINE)[1]) for rollup in rollups)

@@ -216,7 +216,7 @@ check.http = "http://127.0.0.1:8080/"'''
     return f'''cluster = "proxies"
 state.directory = "state-{machine}"
 dns = {{ listen = "127.0.0.1:8600", domain = "consul" }}
-failure_detector.secret = "secret"
+secret = "only for this benchmark, 0123456789abcdef"
 {node if machine else ""}
 [topologies.web]
 seeds = ["{address(1)}"]

@@ -114,19 +114,22 @@ class Daemon(Setup):
 
     def config(self, node):
         settings = self.nodes[node]
-        lines = ['cluster = "bench"', "[node]", f'name = "{self.name(node)}"']
+        lines = ['cluster = "bench"', f'secret = "{self.secret}"', "[node]", f'name = "{self.name(node)}"']
         if settings.attribute:
             lines.append(f'attributes.text = "{settings.attribute}"')
         if self.checks_application:
             lines.append(f'check.tcp = "127.0.0.1:{APPLICATION_PORT}"')
         if not self.options.without_detector:
-            lines += ["[failure_detector]", f'secret = "{self.secret}"', *self.detector_options]
+            lines += ["[failure_detector]", *self.detector_options]
             if self.advertises_ports:
                 lines.append(f'advertise = "{settings.address}:{settings.published_ports[DETECTOR_PORT]}"')
         # With this `dead_after`, only the failure detector can report a node during a case.
         held = f'{{ tcp = {{ port = {APPLICATION_PORT}, hold = true, dead_after = "60s" }} }}'
         connect = held if self.holds_connections else self.connect
-        lines += ["[topologies.bench]", f"connect = {connect}", *self.discovery(node)]
+        lines += ["[topologies.bench]", f"connect = {connect}"]
+        if self.options.without_detector:
+            lines.append("failure_detector = false")
+        lines += self.discovery(node)
         return "\n".join(lines) + "\n"
 
     def discovery(self, node):
@@ -174,7 +177,7 @@ class Gossip(Daemon):
     strategy = "authenticated_gossip"
 
     def strategy_options(self, _node):
-        return [f'secret = "{self.secret}"', *self.options.gossip_option]
+        return self.options.gossip_option
 
 
 class FixedList(Daemon):

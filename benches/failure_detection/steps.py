@@ -10,7 +10,7 @@ import random
 import signal
 import sys
 
-from cluster import CommandError, NodeError, finish_command, now, spawn
+from cluster import CommandError, NodeError, finish_command, memory_of, now, spawn
 from network import NODES_MAX, address
 from setups import SEEDS
 
@@ -64,8 +64,8 @@ def rest(cluster, options):
     after = (*cluster.network.packets(), cluster.cpu_seconds())
     node_seconds = len(cluster.nodes) * (now() - began)
     sent, received, cpu = ((end - start) / node_seconds for start, end in zip(before, after))
-    resident_mib, anonymous_mib = (cluster.memory_kib(kind) / len(cluster.nodes) / 1024 for kind in ("Rss", "Anonymous"))
-    memory = dict(resident_mib=resident_mib, anonymous_mib=anonymous_mib)
+    totals = memory_of(processes[-1] for processes in cluster.processes.values())
+    memory = {kind: total / len(cluster.nodes) for kind, total in totals.items()}
     false_downs = len(cluster.downs)
     yield dict(sent=sent, received=received, cpu_ms=cpu * 1000, false_downs=false_downs, **memory)
 

@@ -1,6 +1,8 @@
 //! Measures the memory and the CPU time of a process, from `/proc`.
 
-use std::{error::Error, fs, process::Child, time::Duration};
+use std::{
+    collections::BTreeMap, error::Error, fs, os::unix::fs::MetadataExt as _, process::Child, time::Duration,
+};
 
 /// A process that is killed when this is dropped.
 #[derive(Debug)]
@@ -15,9 +17,8 @@ pub struct Memory {
     pub dirty: u64,
     /// Complete resident memory.
     pub rss: u64,
-    /// Memory that is not backed by a file. The kernel can free program code when memory is short, but not
-    /// this memory.
-    pub anonymous: u64,
+    /// Memory that the kernel can't free without swap: all that isn't backed by a file, and the plugins' private copies.
+    pub unreclaimable: u64,
 }
 
 impl Process {
@@ -58,8 +59,26 @@ impl Memory {
         };
         let dirty = kib("Private_Dirty:")?;
         let private = kib("Private_Clean:")? + dirty;
-        Ok(Self { private, dirty, rss: kib("Rss:")?, anonymous: kib("Anonymous:")? })
+        Ok(Self {
+            private,
+            dirty,
+            rss: kib("Rss:")?,
+            unreclaimable: kib("Anonymous:")? + plugin_copies_kib(process)?,
+        })
     }
+}
+
+/// Returns the size of the files in memory that a process has open.
+fn plugin_copies_kib(process: u32) -> Result<u64, Box<dyn Error>> {
+    let mut bytes_by_inode = BTreeMap::new();
+    for descriptor in fs::read_dir(format!("/proc/{process}/fd"))? {
+        let path = descriptor?.path();
+        if fs::read_link(&path).is_ok_and(|target| target.to_string_lossy().contains("memfd:")) {
+            let metadata = fs::metadata(&path)?;
+            bytes_by_inode.insert(metadata.ino(), metadata.len());
+        }
+    }
+    Ok(bytes_by_inode.values().sum::<u64>() / 1_024)
 }
 
 impl Drop for Process {

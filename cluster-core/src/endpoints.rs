@@ -10,14 +10,18 @@
 //! DNS, the API, the metrics and the library all return the result of one pure function, [`Selected::new`]. Its `match`
 //! is the table in `docs/guides/proxies.md`.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use crate::{
     address::host_and_port,
     attributes::{ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
-    member::{Member, MemberState},
+    member::Member,
+    member_map::differences,
     name::TopologyName,
-    reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach},
+    reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach, SETTLE_TIME},
     reason::{Reason, ReasonCode},
     snapshot::Snapshot,
     unknown::{Scope, Unknown},
@@ -29,8 +33,7 @@ const PANIC_MAX: Duration = Duration::from_secs(30);
 const STALE_MAX: Duration = Duration::from_mins(5);
 
 /// Members that a client is looking for. Case is ignored.
-#[derive(Clone, Copy)]
-#[expect(missing_debug_implementations, reason = "it may be a closure")]
+#[derive(Debug, Clone, Copy)]
 pub enum Instances<'a> {
     /// The instances of a service.
     Service {
@@ -41,8 +44,9 @@ pub enum Instances<'a> {
     },
     /// The instances of this service whose daemons answer, healthy or not.
     Peers(&'a str),
-    /// The members for which this function returns `true`, healthy or not.
-    Nodes(&'a dyn Fn(&Member) -> bool),
+    /// The members whose daemons answer, and whose name or its part before the `@` matches this DNS label. A hyphen
+    /// stands for any character other than a letter or digit.
+    Node(&'a str),
 }
 
 /// The endpoints at one moment.
@@ -74,34 +78,8 @@ impl<'a> Selected<'a> {
     /// # Errors
     /// The endpoints are [`Unknown`]. Clients should keep the ones that they have.
     pub fn new(snapshot: &'a Snapshot, instances: Instances<'_>, now: Instant) -> Result<Self, Unknown> {
-        Self::among(snapshot, snapshot.members.values().map(AsRef::as_ref), instances, now)
-    }
-
-    /// Like [`new`](Self::new), for a caller that has already grouped the members by service. The `candidates` must
-    /// include the service's instances, and all members without a service.
-    ///
-    /// # Errors
-    /// As for [`new`](Self::new).
-    pub fn among(
-        snapshot: &'a Snapshot,
-        candidates: impl IntoIterator<Item = &'a Member>,
-        instances: Instances<'_>,
-        now: Instant,
-    ) -> Result<Self, Unknown> {
         let reach = &snapshot.reach;
-        let mut members = Vec::new();
-        let mut may_match = Vec::new();
-        for member in candidates {
-            if instances.contains(snapshot, member) {
-                members.push(member);
-            } else if !matches!(instances, Instances::Nodes(_))
-                && member.state == MemberState::Discovered
-                && member.attributes.get(SERVICE_ATTRIBUTE).is_none()
-            {
-                may_match.push(member);
-            }
-        }
-
+        let members = instances.members(snapshot);
         let tag = instances.tag();
         let is_role = tag.is_some_and(|tag| is_role(&members, tag));
         let mut groups = Groups::default();
@@ -131,12 +109,12 @@ impl<'a> Selected<'a> {
 
         // After a start, the local node is up before any other. Answering with it alone would send it all the requests,
         // so wait until the others have had a chance to answer.
-        let is_starting = reach.connected_at.is_none() && !has_no_seed && snapshot.up().all(|it| it.is_self);
+        let is_starting = || !has_no_seed && is_alone_since_start(snapshot);
         let scope = Scope {
             members: &members,
-            has_answer: !groups.up.is_empty() && !is_starting,
+            has_answer: !groups.up.is_empty() && !is_starting(),
             is_source: &is_source,
-            may_match: &may_match,
+            may_match: &|member| !matches!(instances, Instances::Node(_)) && has_no_service(member),
         };
         let unknown = scope.unknown(snapshot, now);
 
@@ -184,6 +162,48 @@ impl<'a> Selected<'a> {
         Ok(Self { is_complete, ..Self::with_addresses(snapshot, chosen, is_role) })
     }
 
+    /// Returns when the result of [`new`](Self::new) may next change although the snapshot doesn't, such as when a stale
+    /// answer expires.
+    #[must_use]
+    pub fn expiry(snapshot: &Snapshot, instances: Instances<'_>, now: Instant) -> Option<Instant> {
+        let reach = &snapshot.reach;
+        let members = instances.members(snapshot).into_iter().chain(snapshot.undescribed());
+        let outages = members.filter_map(|member| reach.outage(member));
+        let ends = outages
+            .flat_map(|outage| [LOSS_SPREAD_MAX, PANIC_MAX, STALE_MAX].map(|time| outage.since + time));
+        ends.chain(reach.connected_at.map(|at| at + SETTLE_TIME)).filter(|end| now < *end).min()
+    }
+
+    /// Returns the services whose endpoints may differ between two snapshots, in lower case, or `None` if that goes
+    /// for all services. The cost depends on how much has changed, not on the number of members.
+    #[must_use]
+    pub fn changed_services(old: &Snapshot, new: &Snapshot) -> Option<BTreeSet<String>> {
+        if conditions(old) != conditions(new) {
+            return None;
+        }
+
+        let changed = old
+            .members
+            .differences(&new.members)
+            .chain(old.unconfirmed.differences(&new.unconfirmed))
+            .chain(differences(&old.reach.outages, &new.reach.outages))
+            .chain(old.reach.contested.differences(&new.reach.contested))
+            .chain(old.reach.last_resort.differences(&new.reach.last_resort));
+
+        let mut services = BTreeSet::new();
+        for name in changed {
+            for snapshot in [old, new] {
+                let Some(member) = snapshot.members.get(name) else { continue };
+                // These members don't show which services they belong to.
+                if has_no_service(member) && (member.is_self || snapshot.reach.undescribed.contains(name)) {
+                    return None;
+                }
+                services.extend(member.services().map(str::to_ascii_lowercase));
+            }
+        }
+        Some(services)
+    }
+
     /// Leaves out the unreachable addresses, unless that would empty a service.
     fn with_addresses(snapshot: &Snapshot, mut members: Vec<&'a Member>, is_role: bool) -> Self {
         members.sort_by_key(|member| &member.name);
@@ -209,6 +229,24 @@ impl<'a> Selected<'a> {
         }
         selected
     }
+}
+
+/// Returns everything that the selection reads from a snapshot, apart from what is about single members.
+fn conditions(snapshot: &Snapshot) -> impl PartialEq {
+    let Reach { unjoined, reaches_remote, reaches_nearby, cut_off_at, connected_at, .. } = &*snapshot.reach;
+    let sources =
+        snapshot.topologies.iter().map(|(name, status)| (name, status.answered, status.includes_self));
+    let contact = (reaches_remote, reaches_nearby, cut_off_at, connected_at);
+    (Vec::from_iter(sources), unjoined, contact, snapshot.is_isolated, is_alone_since_start(snapshot))
+}
+
+/// Whether the daemon has yet to make contact, and no member other than its own node is up.
+fn is_alone_since_start(snapshot: &Snapshot) -> bool {
+    snapshot.reach.connected_at.is_none() && snapshot.up().all(|member| member.is_self)
+}
+
+fn has_no_service(member: &Member) -> bool {
+    member.attributes.get(SERVICE_ATTRIBUTE).is_none()
 }
 
 /// Returns a member's addresses, first those with a port. So A records, SRV records and the API name the same one.
@@ -288,18 +326,20 @@ impl<'a> Groups<'a> {
 }
 
 impl<'a> Instances<'a> {
-    /// Whether a member is an instance, with any tags.
-    fn contains(self, snapshot: &Snapshot, member: &Member) -> bool {
-        match (self, member.attributes.get(SERVICE_ATTRIBUTE)) {
-            (Self::Nodes(is_instance), _) => is_instance(member),
-            (Self::Service { name, .. } | Self::Peers(name), Some(service)) => {
-                service.eq_ignore_ascii_case(name)
-            }
-            _ if member.is_self => {
-                snapshot.topologies.iter().any(|(name, status)| status.includes_self && self.is_named(name))
-            }
-            _ => member.topologies.iter().any(|topology| self.is_named(&topology.name)),
-        }
+    /// Returns the instances, with any tags and in any state.
+    fn members(self, snapshot: &Snapshot) -> Vec<&Member> {
+        let service = match self {
+            Self::Node(label) => return snapshot.members.labelled(label).map(AsRef::as_ref).collect(),
+            Self::Service { name, .. } | Self::Peers(name) => name,
+        };
+
+        // Without a service, the local node belongs to the topologies that announce or list it.
+        let is_bare_local = |member: &Member| member.is_self && has_no_service(member);
+        let is_included =
+            snapshot.topologies.iter().any(|(name, it)| it.includes_self && self.is_named(name));
+        let local = snapshot.local().filter(|local| is_included && is_bare_local(local));
+        let others = snapshot.members.instances(service).filter(|member| !is_bare_local(member));
+        others.chain(local).map(AsRef::as_ref).collect()
     }
 
     fn is_named(self, topology: &TopologyName) -> bool {
@@ -309,7 +349,7 @@ impl<'a> Instances<'a> {
     fn tag(self) -> Option<&'a str> {
         match self {
             Self::Service { tag, .. } => tag,
-            Self::Peers(_) | Self::Nodes(_) => None,
+            Self::Peers(_) | Self::Node(_) => None,
         }
     }
 }

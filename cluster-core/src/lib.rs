@@ -57,8 +57,12 @@ mod log;
 #[cfg(feature = "membership")]
 mod member;
 #[cfg(feature = "membership")]
+mod member_map;
+#[cfg(feature = "membership")]
 pub mod membership;
 mod name;
+#[cfg(feature = "membership")]
+mod name_set;
 mod node;
 #[cfg(feature = "serde")]
 mod node_fields;
@@ -93,7 +97,9 @@ pub use self::{
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
     member::{ConnectionState, Member, MemberState, MemberTopology, Origins, SavedDrain, SavedEvidence},
+    member_map::MemberMap,
     membership::Membership,
+    name_set::NameSet,
     observation::{Liveness, Observation},
     obstacle::Obstacle,
     reach::Reach,

@@ -214,6 +214,13 @@ impl Member {
         self.addresses.iter().map(String::as_str).chain(self.addresses.is_empty().then(|| self.name.host()))
     }
 
+    /// Returns the services that the member is an instance of: its attribute `service`, or else each of its topologies.
+    pub fn services(&self) -> impl Iterator<Item = &str> {
+        let service = self.attributes.get(SERVICE_ATTRIBUTE);
+        let topologies = if service.is_some() { &[] } else { &*self.topologies };
+        service.into_iter().chain(topologies.iter().map(|topology| topology.name.as_str()))
+    }
+
     /// Whether both members have the same attribute `service`, or both have none.
     #[must_use]
     pub fn has_same_service(&self, other: &Self) -> bool {

@@ -6,16 +6,17 @@
 
 use std::time::{Duration, Instant};
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
 
 use crate::{
     member::Member,
     name::{NodeName, TopologyName},
+    name_set::NameSet,
 };
 
 /// How long the other members get to follow the first one that answers, after a start or an isolation. It covers the
 /// failure detector's first probes, and its witnesses' verdicts.
-const SETTLE_TIME: Duration = Duration::from_secs(3);
+pub(crate) const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// How long a single fault may take to bring down every member it affects. Without the failure detector, that is up to
 /// two gossip intervals.
 pub(crate) const LOSS_SPREAD_MAX: Duration = Duration::from_secs(10);
@@ -29,12 +30,14 @@ pub struct Reach {
     /// Members that would serve if the daemon had contact with them. A member that drains, has left, or fails its check
     /// is not among them.
     pub(crate) outages: OrdMap<NodeName, Outage>,
+    /// Those of them that have never answered, and so haven't told us their attributes.
+    pub(crate) undescribed: NameSet,
     /// Members that haven't answered since another member claimed one of their roles.
-    pub(crate) contested: OrdSet<NodeName>,
+    pub(crate) contested: NameSet,
     /// Members that their source reports as terminating, but that still serve.
-    pub(crate) last_resort: OrdSet<NodeName>,
+    pub(crate) last_resort: NameSet,
     /// Members that no source lists as serving.
-    pub(crate) idle: OrdSet<NodeName>,
+    pub(crate) idle: NameSet,
     /// See [`Snapshot::is_local_serving`](crate::Snapshot::is_local_serving).
     pub(crate) is_local_serving: bool,
     /// Topologies whose seeds haven't led the daemon to its cluster.

@@ -1,35 +1,38 @@
 //! An immutable view of the members and topologies at one revision.
 
-use std::{collections::BTreeSet, sync::Arc};
-
-use imbl::{OrdMap, OrdSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
     attributes::SERVICE_ATTRIBUTE,
     event::{Event, EventKind},
     member::Member,
-    name::{NodeName, TopologyName},
+    member_map::MemberMap,
+    name::TopologyName,
+    name_set::NameSet,
     reach::Reach,
     status::TopologyStatus,
 };
 
 /// Members and topologies at one revision.
 ///
-/// The maps are persistent data structures: a clone takes constant time, and later changes do not affect it.
+/// A clone takes constant time, and later changes do not affect it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Snapshot {
     /// Revision of the last event that the snapshot includes.
     pub revision: u64,
     /// Members by name.
-    pub members: OrdMap<NodeName, Arc<Member>>,
+    pub members: MemberMap,
     /// Topologies by name.
-    pub topologies: OrdMap<TopologyName, Arc<TopologyStatus>>,
+    pub topologies: Arc<BTreeMap<TopologyName, Arc<TopologyStatus>>>,
     /// Members that are `up` only because they were up before a restart or a reload of the daemon. Their first
     /// answer, heartbeat or connection confirms them. A change of this set causes no event.
-    pub unconfirmed: OrdSet<NodeName>,
+    pub unconfirmed: NameSet,
     /// Members that are `up` thanks to their heartbeats or connection, but don't answer the failure detector. Their
     /// death would be noticed late. A change to this set causes no event.
-    pub unwatched: OrdSet<NodeName>,
+    pub unwatched: NameSet,
     /// Whether other members used to answer, none does now, and the last one didn't leave on purpose. The daemon may be
     /// cut off, so the others may not really be `down`; a last survivor looks the same. Members on the daemon's own
     /// machine only count while none on another machine is lost.
@@ -47,7 +50,12 @@ impl Snapshot {
     /// Returns the local node, if the daemon has one.
     #[must_use]
     pub fn local(&self) -> Option<&Arc<Member>> {
-        self.members.values().find(|member| member.is_self)
+        self.members.local()
+    }
+
+    /// Returns the listed members that have never answered.
+    pub(crate) fn undescribed(&self) -> impl Iterator<Item = &Member> {
+        self.reach.undescribed.iter().filter_map(|name| self.members.get(name)).map(AsRef::as_ref)
     }
 
     /// Returns the members that are up and not [`unconfirmed`](Self::unconfirmed).
@@ -97,18 +105,10 @@ impl Snapshot {
         serving.filter(|member| is_peer(member)).collect()
     }
 
-    /// Returns the names of all services with members, in lower case. For a member without a `service` attribute, each
-    /// of its topologies counts as a service.
+    /// Returns the names of all [services](Member::services) with members, in lower case.
     #[must_use]
     pub fn services(&self) -> BTreeSet<String> {
-        let mut names = BTreeSet::new();
-        for member in self.members.values() {
-            match member.attributes.get(SERVICE_ATTRIBUTE) {
-                Some(name) => names.extend([name]),
-                None => names.extend(member.topologies.iter().map(|topology| topology.name.as_str())),
-            }
-        }
-        names.into_iter().map(str::to_ascii_lowercase).collect()
+        self.members.values().flat_map(|member| member.services()).map(str::to_ascii_lowercase).collect()
     }
 
     /// Returns whether the nodes of all topologies are known. After a start without saved state, members are
@@ -148,15 +148,15 @@ impl Snapshot {
         let can_remove = event.kind != EventKind::Other;
         if let Some(node) = &event.node {
             if let Some(member) = &event.member {
-                self.members.insert(node.clone(), Arc::clone(member));
+                self.members.insert(Arc::clone(member));
             } else if can_remove {
                 self.members.remove(node);
             }
         } else if let Some(topology) = &event.topology {
             if let Some(status) = &event.status {
-                self.topologies.insert(topology.clone(), Arc::clone(status));
+                Arc::make_mut(&mut self.topologies).insert(topology.clone(), Arc::clone(status));
             } else if can_remove {
-                self.topologies.remove(topology);
+                Arc::make_mut(&mut self.topologies).remove(topology);
             }
         }
 

@@ -6,7 +6,7 @@
 use std::time::Instant;
 
 use crate::{
-    member::{Member, MemberState},
+    member::Member,
     name::{NodeName, TopologyName},
     reach::{LOSS_SPREAD_MAX, OutageKind},
     snapshot::Snapshot,
@@ -40,8 +40,8 @@ pub struct Scope<'a> {
     pub has_answer: bool,
     /// Whether the list draws on a topology.
     pub is_source: &'a dyn Fn(&TopologyName) -> bool,
-    /// Members that could be selected because of attributes that they haven't sent yet.
-    pub may_match: &'a [&'a Member],
+    /// Whether a member could be selected because of attributes that it hasn't sent yet.
+    pub may_match: &'a dyn Fn(&Member) -> bool,
 }
 
 impl Scope<'_> {
@@ -63,11 +63,9 @@ impl Scope<'_> {
         }
 
         // A node that has never answered hasn't told us its attributes, so it could still turn out to match.
-        let undescribed = Vec::from_iter(self.may_match.iter().copied().filter(|member| {
-            member.state == MemberState::Discovered
-                && member.incarnation.is_none()
+        let undescribed = Vec::from_iter(snapshot.undescribed().filter(|member| {
+            (self.may_match)(member)
                 && member.topologies.iter().any(|topology| (self.is_source)(&topology.name))
-                && reach.outage(member).is_some()
         }));
         for outage in self.members.iter().chain(&undescribed).filter_map(|member| reach.outage(member)) {
             match outage.kind {

@@ -47,7 +47,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             println!("{} is {}: {} by {}", member.name, member.state, report.connection, report.name);
         }
     }
-    for (name, status) in &snapshot.topologies {
+    for (name, status) in snapshot.topologies.iter() {
         println!("{name} is {}", status.health);
     }
 

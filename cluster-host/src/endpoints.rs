@@ -1,26 +1,102 @@
 //! A running daemon's endpoints, as the API presents them.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
 use cluster_client::{Endpoint, Endpoints, ServiceQuery};
-use cluster_core::{EventLog, Instances, Selected, Start, Unknown};
+use cluster_core::{EventLog, Instances, Selected, Snapshot, Unknown};
 use futures_util::{Stream, stream};
-use tokio::time::timeout;
+use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::clock;
 
-/// How long it can take to notice a change that has no event, such as an expired timeout.
-const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+/// Wakes the streams of endpoints, each only when its own list may have changed.
+#[derive(Debug)]
+pub(crate) struct Followers {
+    log: EventLog,
+    /// `None` once the host has stopped.
+    waiting: Mutex<Option<Waiting>>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    /// The snapshot that the streams were last told about.
+    snapshot: Snapshot,
+    /// One channel for each service that has streams, by its name in lower case.
+    by_service: BTreeMap<String, watch::Sender<()>>,
+}
+
+impl Followers {
+    pub(crate) fn new(log: EventLog) -> Arc<Self> {
+        let waiting = Waiting { snapshot: log.snapshot().1, by_service: BTreeMap::new() };
+        Arc::new(Self { log, waiting: Mutex::new(Some(waiting)) })
+    }
+
+    /// Wakes the streams that are affected by the log's new snapshot. Call it after each change to the log.
+    pub(crate) fn notify(&self) {
+        let mut waiting = self.waiting.lock();
+        let Some(Waiting { snapshot, by_service }) = &mut *waiting else { return };
+        let old = std::mem::replace(snapshot, self.log.snapshot().1);
+        if by_service.is_empty() {
+            return;
+        }
+
+        let wake = |streams: &watch::Sender<()>| streams.send_replace(());
+        match Selected::changed_services(&old, snapshot) {
+            Some(services) => services.iter().filter_map(|name| by_service.get(name)).for_each(wake),
+            None => by_service.values().for_each(wake),
+        }
+    }
+
+    /// Ends all streams.
+    pub(crate) fn close(&self) {
+        self.waiting.lock().take();
+    }
+
+    /// Yields the current result and then every change, until the host stops. A slow reader skips results.
+    pub(crate) fn follow(
+        &self,
+        query: ServiceQuery,
+    ) -> impl Stream<Item = Result<Endpoints, Unknown>> + use<> {
+        let changes = self.subscribe(&query.service);
+        stream::unfold(
+            (self.log.clone(), query, changes, None),
+            |(log, query, mut changes, last)| async move {
+                loop {
+                    let (_, snapshot) = log.snapshot();
+                    let now = clock::now().instant;
+                    let result = select(&snapshot, &query, now);
+                    if last.as_ref() != Some(&result) {
+                        return Some((result.clone(), (log, query, changes, Some(result))));
+                    }
+
+                    let expiry = Selected::expiry(&snapshot, instances(&query), now);
+                    // Otherwise, each idle stream would keep an old version of the members in memory.
+                    drop((snapshot, result));
+                    tokio::select! {
+                        changed = changes.as_mut()?.changed() => changed.ok()?,
+                        () = clock::sleep_until(expiry) => {}
+                    }
+                }
+            },
+        )
+    }
+
+    fn subscribe(&self, service: &str) -> Option<watch::Receiver<()>> {
+        let mut waiting = self.waiting.lock();
+        let by_service = &mut waiting.as_mut()?.by_service;
+        by_service.retain(|_, streams| !streams.is_closed());
+        Some(by_service.entry(service.to_ascii_lowercase()).or_default().subscribe())
+    }
+}
 
 /// Returns the current endpoints.
 pub(crate) fn current(log: &EventLog, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
-    let (_, snapshot) = log.snapshot();
-    let instances = if query.peers {
-        Instances::Peers(&query.service)
-    } else {
-        Instances::Service { name: &query.service, tag: query.tag.as_deref() }
-    };
-    let selected = Selected::new(&snapshot, instances, clock::now().instant)?;
+    select(&log.snapshot().1, query, clock::now().instant)
+}
+
+fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<Endpoints, Unknown> {
+    let selected = Selected::new(snapshot, instances(query), now)?;
     let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
         let address = addresses.into_iter().next()?;
         Some(Endpoint {
@@ -37,18 +113,118 @@ pub(crate) fn current(log: &EventLog, query: &ServiceQuery) -> Result<Endpoints,
     })
 }
 
-/// Yields the current result and then every change, until the log closes. A slow reader skips results.
-pub(crate) fn follow(log: EventLog, query: ServiceQuery) -> impl Stream<Item = Result<Endpoints, Unknown>> {
-    stream::unfold((log, query, None), |(log, query, last)| async move {
-        loop {
-            let mut events = log.subscribe(Start::Now);
-            let result = current(&log, &query);
-            if last.as_ref() != Some(&result) {
-                return Some((result.clone(), (log, query, Some(result))));
-            }
-            if let Ok(None) = timeout(REFRESH_INTERVAL, events.next()).await {
-                return None;
-            }
+fn instances(query: &ServiceQuery) -> Instances<'_> {
+    if query.peers {
+        Instances::Peers(&query.service)
+    } else {
+        Instances::Service { name: &query.service, tag: query.tag.as_deref() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        pin::Pin,
+        sync::atomic::{AtomicBool, Ordering::Relaxed},
+        task::{Context, Wake, Waker},
+        time::Duration,
+    };
+
+    use cluster_core::{
+        Epoch, Liveness, LogOptions, Membership, Node, Now, Observation, Report, View,
+        membership::{MembershipOptions, TopologySpec},
+    };
+    use futures_util::StreamExt as _;
+    use test_support::DEADLINE;
+
+    use super::*;
+
+    /// A daemon with one instance each of `db`, `web` and `cache`, whose membership lives in the past.
+    struct Daemon {
+        membership: Membership,
+        followers: Arc<Followers>,
+    }
+
+    #[derive(Default)]
+    struct Woken(AtomicBool);
+
+    impl Wake for Woken {
+        fn wake(self: Arc<Self>) {
+            self.0.store(true, Relaxed);
         }
-    })
+    }
+
+    fn node(service: &str) -> Node {
+        Node::try_new(&format!("{service}@{service}.test"))
+            .unwrap()
+            .attribute("service", service)
+            .with_incarnation(1)
+    }
+
+    fn seconds_ago(seconds: u64) -> Now {
+        let now = clock::now();
+        Now { instant: now.instant.checked_sub(Duration::from_secs(seconds)).unwrap(), ..now }
+    }
+
+    impl Daemon {
+        fn start() -> Self {
+            let now = seconds_ago(40);
+            let nodes = ["db", "web", "cache"].map(node);
+            let mut spec = TopologySpec::new("list".parse().unwrap());
+            spec.uses_failure_detector = true;
+
+            let mut membership = Membership::new(MembershipOptions::default(), now);
+            membership.add_topology(spec.clone(), now);
+            membership.strategy_started(&spec.name, now);
+            membership.handle_report(&spec.name, Report::Reset(View::complete(nodes.clone())), now).unwrap();
+            for node in nodes {
+                membership.handle_observation(&node.name().clone(), Observation::Alive(node), now);
+            }
+
+            let options = LogOptions { epoch: Epoch(1), revision: 0, retention_events_max: 16 };
+            let followers = Followers::new(EventLog::new(options, membership.snapshot()));
+            Self { membership, followers }
+        }
+
+        fn lose(&mut self, service: &str, now: Now) {
+            let death = Observation::Dead { liveness: Liveness::Unreachable, incarnation: Some(1) };
+            self.membership.handle_observation(node(service).name(), death, now);
+            self.followers.log.publish([], self.membership.snapshot());
+            self.followers.notify();
+        }
+    }
+
+    /// Reads what a stream has, and returns the flag that its next wakeup sets.
+    fn sleep(mut stream: Pin<&mut impl Stream>) -> Arc<Woken> {
+        let woken = Arc::new(Woken::default());
+        let waker = Waker::from(Arc::clone(&woken));
+        while stream.as_mut().poll_next(&mut Context::from_waker(&waker)).is_ready() {}
+        woken
+    }
+
+    #[tokio::test]
+    async fn a_stream_sleeps_through_changes_to_other_services_but_not_through_an_isolation() {
+        let mut daemon = Daemon::start();
+        let [mut db, mut other] =
+            ["DB", "other"].map(|service| Box::pin(daemon.followers.follow(service.into())));
+        let [db_woken, other_woken] = [sleep(db.as_mut()), sleep(other.as_mut())];
+
+        daemon.lose("web", clock::now());
+        assert!(!db_woken.0.load(Relaxed));
+        daemon.lose("db", clock::now());
+        assert!(db_woken.0.load(Relaxed) && !other_woken.0.load(Relaxed));
+        daemon.lose("cache", clock::now());
+        assert!(other_woken.0.load(Relaxed));
+    }
+
+    /// The last lost instances stay for 30 s.
+    #[tokio::test]
+    async fn a_stream_wakes_up_when_its_stale_answer_expires() {
+        let mut daemon = Daemon::start();
+        daemon.lose("db", seconds_ago(28));
+
+        let lists = daemon.followers.follow("db".into()).map(|list| list.unwrap().endpoints);
+        let is_emptied = lists.any(async |endpoints| endpoints.is_empty());
+        assert!(tokio::time::timeout(DEADLINE, is_emptied).await.unwrap());
+    }
 }

@@ -40,6 +40,8 @@ mod host;
 mod io;
 mod net;
 mod platform;
+mod runtime_thread;
+mod shared_call;
 pub mod state;
 mod status;
 mod text;

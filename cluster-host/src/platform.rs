@@ -69,6 +69,15 @@ pub(crate) fn raise_files_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, Rlimit { current, ..files })?)
 }
 
+/// Returns `wanted`, but at most one in `share` of the files that this process may open.
+///
+/// The shares of all listeners add up to less than the whole, so that clients can't use up the descriptors that health
+/// checks and plugins need.
+pub(crate) fn connection_limit(wanted: usize, share: usize) -> usize {
+    let files_max = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
+    files_max.map_or(wanted, |max| wanted.min(max / share))
+}
+
 /// Returns an ID that changes each time the machine starts.
 ///
 /// That's a UUID that the kernel picks. A system container reboots without its kernel, so there the ID also has the time

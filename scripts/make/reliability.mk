@@ -19,7 +19,7 @@ fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each tar
 BUSY_FAULTS := reliability::restarts:: reliability::patroni::
 
 .PHONY: faults
-faults: debug setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
+faults: debug-shipped setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
 	scripts/setup/tests.sh faults
 	rm -rf "$(TARGET)/reliability/faults"
 	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: $(addprefix --skip ,$(BUSY_FAULTS))
@@ -29,6 +29,8 @@ faults: debug setup-tests ## Run daemons under faults, and write the effects to 
 busy-faults: RUST_TEST_THREADS = 2
 busy-faults:
 	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(BUSY_FAULTS)
+	$(WITH) namespaces ip python3 -- python3 -B benches/failure_detection/load.py --test \
+	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: reliability
 reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reference/reliability.md

@@ -10,7 +10,7 @@ use std::{
 };
 
 /// Modules of `cluster-host`, from the highest layer to the lowest.
-const LAYERS: [&str; 15] = [
+const LAYERS: [&str; 17] = [
     "cli",
     "host",
     "api",
@@ -23,6 +23,8 @@ const LAYERS: [&str; 15] = [
     "config",
     "net",
     "io",
+    "runtime_thread",
+    "shared_call",
     "text",
     "clock",
     "platform",

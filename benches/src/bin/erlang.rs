@@ -130,7 +130,7 @@ fn footprint(lab: &Lab, beam: &Process) -> Result<(), Box<dyn Error>> {
     for (case, ours, theirs) in [
         ("Resident memory next to an Erlang node", ours.rss, theirs.rss),
         ("The part that no other process shares", ours.private, theirs.private),
-        ("The part that is not program code", ours.anonymous, theirs.anonymous),
+        ("Unreclaimable memory", ours.unreclaimable, theirs.unreclaimable),
     ] {
         table::row(&[case, &table::size(ours), &format!("that node: {}", table::size(theirs)), "", ""]);
     }

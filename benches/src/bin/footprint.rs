@@ -42,9 +42,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (daemon, _) = setup.start()?;
     setup.send_heartbeats()?;
     pause(SETTLE);
-    let Memory { rss, anonymous, .. } = daemon.memory()?;
+    let Memory { rss, unreclaimable, .. } = daemon.memory()?;
     table::row(&[&format!("Resident memory with {MEMBERS} members, by gossip"), &table::size(rss)]);
-    table::row(&["The part that is not program code", &table::size(anonymous)]);
+    table::row(&["Unreclaimable memory", &table::size(unreclaimable)]);
     let before = daemon.cpu()?;
     pause(WATCH);
     let share = (daemon.cpu()?.saturating_sub(before)).as_secs_f64() / WATCH.as_secs_f64() * 100.0;

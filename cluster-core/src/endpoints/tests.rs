@@ -15,6 +15,8 @@ const ALL: &str = "d1 d2 w3 w4";
 struct Daemon {
     membership: Membership,
     now: Now,
+    /// The snapshot and the time of the last check.
+    checked: Option<(Snapshot, Instant)>,
 }
 
 fn name(text: &str) -> NodeName {
@@ -48,7 +50,7 @@ impl Daemon {
         membership.add_topology(spec, now);
         membership.restore([], false, now);
         membership.strategy_started(&topology(), now);
-        Self { membership, now }
+        Self { membership, now, checked: None }
     }
 
     fn formed(local: Option<&str>) -> Self {
@@ -104,16 +106,44 @@ impl Daemon {
             Some((tag, name)) => Instances::Service { name, tag: Some(tag) },
             None => Instances::Service { name: query, tag: None },
         };
-        let actual = Selected::new(&snapshot, instances, self.now.instant).map(|selected| {
+        let select = |snapshot, now| {
+            let Ok(selected) = Selected::new(snapshot, instances, now) else { return "unknown".to_owned() };
             let hosts =
                 selected.endpoints.iter().map(|(_, addresses)| addresses[0].trim_start_matches("10.0.0."));
             let marks =
                 [selected.is_stale.then_some("stale"), (!selected.is_complete).then_some("incomplete")];
             Vec::from_iter(hosts.chain(marks.into_iter().flatten())).join(" ")
-        });
-        assert_eq!(actual.as_deref().unwrap_or("unknown"), expected);
+        };
+        assert_eq!(select(&snapshot, self.now.instant), expected);
+
+        // A stream that has been asleep since the last check must have been woken if its list differs.
+        if let Some((old, then)) = &self.checked
+            && select(old, *then) != expected
+        {
+            let (Instances::Service { name, .. } | Instances::Peers(name) | Instances::Node(name)) =
+                instances;
+            let has_changed = Selected::changed_services(old, &snapshot).is_none_or(|it| it.contains(name));
+            let has_expired =
+                Selected::expiry(old, instances, *then).is_some_and(|at| at <= self.now.instant);
+            assert!(has_changed || has_expired, "a stream would have missed this change");
+        }
+        self.checked = Some((snapshot, self.now.instant));
         self
     }
+}
+
+#[test]
+fn a_change_concerns_only_its_own_service_until_the_daemon_is_isolated() {
+    let mut daemon = Daemon::formed(None);
+    let before = daemon.membership.snapshot();
+    let web = Instances::Service { name: "w", tag: None };
+
+    let after = daemon.lose("d1 d2", Unreachable).membership.snapshot();
+    assert_eq!(Selected::changed_services(&before, &after), Some(["d".to_owned()].into()));
+    assert_eq!(Selected::expiry(&after, web, daemon.now.instant), None);
+
+    let isolated = daemon.lose("w3 w4", Unreachable).membership.snapshot();
+    assert_eq!(Selected::changed_services(&after, &isolated), None);
 }
 
 #[test]
@@ -365,7 +395,7 @@ fn a_node_that_reaches_no_seed_marks_its_answer_as_incomplete() {
     spec.has_heartbeats = true;
     spec.uses_failure_detector = true;
     membership.add_topology(spec, now);
-    let mut daemon = Daemon { membership, now };
+    let mut daemon = Daemon { membership, now, checked: None };
     daemon.check("w", "unknown");
 
     let alone = SeedStatus { problem: Some("no seed answers".into()), has_joined: false, awaits_peer: true };

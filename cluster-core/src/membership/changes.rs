@@ -13,7 +13,7 @@ use super::{
     cause::Cause,
     decision::{Decision, decide},
     evidence::{Claim, Evidence, ProbeStatus},
-    overview::{Standing, set},
+    overview::Standing,
     record::Record,
 };
 use crate::{
@@ -68,14 +68,14 @@ impl Membership {
 
             // The answer carries the member's current roles, which settles any contest over them.
             if observation.liveness() == Liveness::Alive {
-                set(&mut this.overview.reach.contested, node, false);
+                this.overview.reach.contested.set(node, false);
             }
 
             let is_loss = observation.liveness() == Liveness::Unreachable;
             let cause = Cause { topology: topologies.first().cloned(), ..Cause::default() };
             this.update_with(node, &cause, Some(observation), now);
             if is_loss {
-                this.end_damping_of_common_loss(now);
+                this.end_damping_of_common_loss(node, now);
             }
         });
     }
@@ -93,24 +93,26 @@ impl Membership {
 
     /// Rule 9: ends flap damping if several machines are lost together, or the last members are. The fault probably
     /// isn't theirs, so they shouldn't be kept down once they answer again.
-    fn end_damping_of_common_loss(&mut self, now: Now) {
+    fn end_damping_of_common_loss(&mut self, node: &NodeName, now: Now) {
         let since = now.instant.checked_sub(SIMULTANEOUS_MAX).unwrap_or(now.instant);
-        let lost = Vec::from_iter(self.records.iter_mut().filter(|(_, record)| record.is_lost_since(since)));
-        let Some(((first, _), others)) = lost.split_first() else { return };
-        let is_isolated = self.overview.is_isolated;
-        // Several nodes on one host are a single loss, unless nobody else is left.
-        if !others.iter().any(|(name, _)| is_isolated || name.host() != first.host()) {
-            return;
-        }
+        self.recent_losses.retain(|name| name != node);
+        self.recent_losses.push(node.clone());
+        self.recent_losses.retain(|name| self.records.get(name).is_some_and(|it| it.is_lost_since(since)));
 
-        let mut released = Vec::new();
-        for (name, record) in lost {
-            if record.end_damping() {
-                released.push(name.clone());
+        // Several nodes on one host are a single loss, unless nobody else is left.
+        let Some((last, earlier)) = self.recent_losses.split_last() else { return };
+        let Some(other) =
+            earlier.iter().rfind(|name| self.overview.is_isolated || name.host() != last.host())
+        else {
+            return;
+        };
+
+        // These two are enough to judge the losses that follow, so the list stays short even in a mass failure.
+        let latest = vec![other.clone(), last.clone()];
+        for name in std::mem::replace(&mut self.recent_losses, latest) {
+            if self.records.get_mut(&name).is_some_and(Record::end_damping) {
+                self.update(&name, &Cause::default(), now);
             }
-        }
-        for name in released {
-            self.update(&name, &Cause::default(), now);
         }
     }
 
@@ -143,7 +145,7 @@ impl Membership {
 
         let is_watched = self.watches(name);
         if !is_watched {
-            set(&mut self.overview.reach.contested, name, false);
+            self.overview.reach.contested.set(name, false);
             self.hand_over_to_heartbeats(name, record.probe(), now);
         }
 
@@ -271,16 +273,12 @@ impl Membership {
         let is_unwatched =
             known.is_some_and(|(it, decision)| it.probe.is_unanswered() && decision.state == MemberState::Up);
 
-        set(&mut self.overview.needing_heartbeats, node, depends_on_heartbeats);
-        set(&mut self.overview.unconfirmed, node, is_unconfirmed);
-        set(&mut self.overview.unwatched, node, is_unwatched && !is_unconfirmed);
+        self.overview.needing_heartbeats.set(node, depends_on_heartbeats);
+        self.overview.unconfirmed.set(node, is_unconfirmed);
+        self.overview.unwatched.set(node, is_unwatched && !is_unconfirmed);
 
-        set(
-            &mut self.overview.reach.last_resort,
-            node,
-            decision.as_ref().is_some_and(|it| it.is_last_resort),
-        );
-        set(&mut self.overview.reach.idle, node, decision.as_ref().is_some_and(|it| it.is_idle));
+        self.overview.reach.last_resort.set(node, decision.as_ref().is_some_and(|it| it.is_last_resort));
+        self.overview.reach.idle.set(node, decision.as_ref().is_some_and(|it| it.is_idle));
 
         // The decision has one entry for each reporting topology, in the same order.
         let reporting = self.topologies.values_mut().filter(|topology| topology.get(node).is_some());
@@ -303,10 +301,13 @@ impl Membership {
         };
 
         self.overview.set(node, standing, now.instant);
+        let is_new =
+            member.as_ref().is_some_and(|it| it.state == MemberState::Discovered && it.incarnation.is_none());
+        self.overview.reach.undescribed.set(node, is_new && outage.is_some());
         match &member {
             Some(member) if member.is_up() => self.contest_roles(member),
             Some(_) => {}
-            None => set(&mut self.overview.reach.contested, node, false),
+            None => self.overview.reach.contested.set(node, false),
         }
 
         let old = self.members.get(node);
@@ -346,14 +347,15 @@ impl Membership {
             if old.is_some_and(|old| old.attributes.lists(ROLES_ATTRIBUTE, role)) {
                 continue;
             }
-            for (name, holder) in &self.members {
+            for holder in self.members.values() {
+                let name = &holder.name;
                 let is_rival = *name != claimant.name
                     && holder.attributes.lists(ROLES_ATTRIBUTE, role)
                     && holder.has_same_service(claimant)
                     && self.records.get(name).is_some_and(|record| record.probe().answers());
                 if is_rival && !self.overview.reach.contested.contains(name) {
                     debug!(node = %name, role, "role contested");
-                    self.overview.reach.contested.insert(name.clone());
+                    self.overview.reach.contested.set(name, true);
                     self.confirmations.push(name.clone());
                 }
             }
@@ -419,9 +421,9 @@ impl Membership {
 
         let member = member.map(Arc::new);
         match &member {
-            Some(member) => self.members.insert(node.clone(), Arc::clone(member)),
+            Some(member) => self.members.insert(Arc::clone(member)),
             None => self.members.remove(node),
-        };
+        }
         let own_reason = || member.as_ref().and_then(|member| member.reason.clone());
         self.events.push(Event {
             revision: self.revision,

@@ -112,7 +112,7 @@ impl Membership {
 
     /// Keeps the local member as it is while the sources can't report on it, after a restart or a reload.
     pub(super) fn save_listing(&mut self) {
-        self.saved_listing = self.members.values().find(|member| member.is_self).map(|member| {
+        self.saved_listing = self.members.local().map(|member| {
             let listed = origins::listed_local(member);
             if member.reason_code() == Some(ReasonCode::Terminating) {
                 listed.with_leaving()

@@ -44,7 +44,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use imbl::OrdMap;
 use tracing::debug;
 
 use self::{cause::Cause, overview::Overview, record::Record};
@@ -61,6 +60,7 @@ use crate::{
     event::{Event, EventKind},
     health::Health,
     member::{Member, SavedDrain},
+    member_map::MemberMap,
     name::{NodeName, TopologyName},
     node::Node,
     queue::Queue,
@@ -84,7 +84,7 @@ pub struct MembershipOptions {
     /// Revision of the last event before the first one of this membership.
     pub revision: u64,
     /// Members at that revision. See [`Membership::restore`].
-    pub members: OrdMap<NodeName, Arc<Member>>,
+    pub members: MemberMap,
     /// Whether the daemon was [isolated](Snapshot::is_isolated) at that revision.
     pub is_isolated: bool,
     /// Seed for the backoff's jitter. Give each process a different one.
@@ -146,14 +146,16 @@ pub struct Membership {
     local_hosts: BTreeSet<String>,
     revision: u64,
     random: fastrand::Rng,
-    members: OrdMap<NodeName, Arc<Member>>,
-    statuses: OrdMap<TopologyName, Arc<TopologyStatus>>,
+    members: MemberMap,
+    statuses: Arc<BTreeMap<TopologyName, Arc<TopologyStatus>>>,
     topologies: BTreeMap<TopologyName, Topology>,
     connectors: BTreeMap<ConnectorId, Connector>,
     /// A record for each member that sends heartbeats or is watched by the failure detector.
     records: BTreeMap<NodeName, Record>,
     /// When each record's flap damping ends, or its saved incarnation stops overriding heartbeats.
     releases: Queue,
+    /// Members that have just become unreachable, oldest first, to tell a common loss from a flap.
+    recent_losses: Vec<NodeName>,
     overview: Overview,
     /// Attempts made by connectors that have since been removed, so that the counters never go down.
     dials: Dials,
@@ -177,11 +179,12 @@ impl Membership {
             revision,
             random: fastrand::Rng::with_seed(seed),
             members,
-            statuses: OrdMap::new(),
+            statuses: Arc::default(),
             topologies: BTreeMap::new(),
             connectors: BTreeMap::new(),
             records: BTreeMap::new(),
             releases: Queue::default(),
+            recent_losses: Vec::new(),
             overview,
             dials: Dials::default(),
             effects: Vec::new(),
@@ -624,7 +627,7 @@ impl Membership {
         Snapshot {
             revision: self.revision,
             members: self.members.clone(),
-            topologies: self.statuses.clone(),
+            topologies: Arc::clone(&self.statuses),
             unconfirmed: self.overview.unconfirmed.clone(),
             unwatched: self.overview.unwatched.clone(),
             is_isolated: self.overview.is_isolated,

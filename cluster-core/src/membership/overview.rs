@@ -6,13 +6,13 @@
 
 use std::{sync::Arc, time::Instant};
 
-use imbl::OrdSet;
 use tracing::debug;
 
 use super::decision::Contact;
 use crate::{
     member::{Member, MemberState},
     name::NodeName,
+    name_set::NameSet,
     reach::{Outage, OutageKind, Reach},
     time::Now,
 };
@@ -20,11 +20,11 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Overview {
     /// See [`Snapshot::unconfirmed`](crate::Snapshot::unconfirmed).
-    pub(super) unconfirmed: OrdSet<NodeName>,
+    pub(super) unconfirmed: NameSet,
     /// See [`Snapshot::unwatched`](crate::Snapshot::unwatched).
-    pub(super) unwatched: OrdSet<NodeName>,
+    pub(super) unwatched: NameSet,
     /// Members whose death only missing heartbeats would reveal.
-    pub(super) needing_heartbeats: OrdSet<NodeName>,
+    pub(super) needing_heartbeats: NameSet,
     /// See [`Snapshot::is_isolated`](crate::Snapshot::is_isolated).
     pub(super) is_isolated: bool,
     pub(super) reach: Reach,
@@ -36,8 +36,8 @@ pub(super) struct Overview {
 
 #[derive(Debug, Default)]
 struct Contacts {
-    reached: OrdSet<NodeName>,
-    lost: OrdSet<NodeName>,
+    reached: NameSet,
+    lost: NameSet,
 }
 
 /// What the decision about one member means for the daemon's reach.
@@ -63,7 +63,7 @@ impl Overview {
         let mut overview = Self { is_isolated, ..Self::default() };
 
         for member in members {
-            overview.remote.lost.insert(member.name.clone());
+            overview.remote.lost.set(&member.name, true);
             if member.state == MemberState::Down {
                 // Only the time matters. The first decision about the member replaces the rest.
                 let since = now.instant_at(member.since);
@@ -129,16 +129,7 @@ impl Overview {
 
 impl Contacts {
     fn set(&mut self, name: &NodeName, contact: Option<Contact>) {
-        set(&mut self.reached, name, contact == Some(Contact::Reached));
-        set(&mut self.lost, name, contact == Some(Contact::Lost));
+        self.reached.set(name, contact == Some(Contact::Reached));
+        self.lost.set(name, contact == Some(Contact::Lost));
     }
-}
-
-/// Adds a name to a set, or removes it. It only writes on a change, because snapshots share the set until then.
-pub(super) fn set(names: &mut OrdSet<NodeName>, name: &NodeName, is_in: bool) {
-    match (names.contains(name), is_in) {
-        (true, false) => names.remove(name),
-        (false, true) => names.insert(name.clone()),
-        _ => None,
-    };
 }

@@ -19,7 +19,7 @@ impl Membership {
         let removed =
             Vec::from_iter(self.statuses.keys().filter(|name| !self.topologies.contains_key(*name)).cloned());
         for name in &removed {
-            self.statuses.remove(name);
+            Arc::make_mut(&mut self.statuses).remove(name);
             self.publish_topology(name, Some("the topology was removed".into()), now);
         }
 
@@ -41,7 +41,7 @@ impl Membership {
             let reason = new.reason.clone();
             let old = self.statuses.get(&name);
             let is_event = old.is_none_or(|old| (old.health, &old.reason) != (new.health, &new.reason));
-            self.statuses.insert(name.clone(), Arc::new(new));
+            Arc::make_mut(&mut self.statuses).insert(name.clone(), Arc::new(new));
             if is_event {
                 self.publish_topology(&name, reason, now);
             }

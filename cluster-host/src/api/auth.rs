@@ -8,6 +8,7 @@
 use std::net::{IpAddr, Ipv6Addr};
 
 use axum::{
+    Extension,
     extract::{Request, State},
     http::{
         HeaderMap, Method, Uri,
@@ -17,8 +18,11 @@ use axum::{
     response::Response,
 };
 
-use super::problem::{Problem, ProblemKind};
-use crate::net::Access;
+use super::{
+    connections::{Client, Standing},
+    problem::{Problem, ProblemKind},
+};
+use crate::{clock, net::Access};
 
 /// One listener's access rules.
 #[derive(Debug, Clone)]
@@ -41,10 +45,16 @@ pub(super) async fn check_host_and_origin(
 /// Rejects requests that lack a valid token, and writes if the port is read-only.
 pub(super) async fn authorize(
     State(guard): State<Guard>,
+    Extension(client): Extension<Client>,
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
     guard.check_permission(request.method(), request.headers())?;
+    *client.lock() = if guard.access.needs_credentials() {
+        Standing::Protected
+    } else {
+        Standing::Admitted(clock::now().instant)
+    };
     Ok(next.run(request).await)
 }
 

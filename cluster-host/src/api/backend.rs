@@ -2,10 +2,13 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
-use cluster_core::{EventLog, Explanation, NodeName};
+use cluster_client::{
+    Daemon, Endpoints, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
+};
+use cluster_core::{EventLog, Explanation, NodeName, Unknown};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::Check;
+use futures_util::stream::{self, BoxStream};
 
 use super::counters::ApiCounters;
 use crate::{
@@ -55,6 +58,11 @@ pub trait Backend: Send + Sync + 'static {
     /// [`Snapshot::is_complete`](cluster_core::Snapshot::is_complete).
     fn wait_complete(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
+    }
+
+    /// Yields a service's endpoints now and after each change.
+    fn follow(&self, _query: ServiceQuery) -> BoxStream<'static, Result<Endpoints, Unknown>> {
+        Box::pin(stream::pending())
     }
 
     /// Returns the API's counters.

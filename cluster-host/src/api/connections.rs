@@ -1,26 +1,49 @@
 //! Accepts and serves connections, within limits.
+//!
+//! Anyone who can reach a port can open connections. So that they can't crowd out the clients with credentials, each
+//! connection has a [`Standing`], which decides whether it may stay.
 
-use std::{collections::VecDeque, io, pin::pin, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use axum::{
     Router,
-    http::{HeaderValue, header::CONNECTION},
-    response::IntoResponse,
+    http::{
+        HeaderValue, Request,
+        header::{CONNECTION, CONTENT_TYPE},
+    },
+    response::{IntoResponse, Response},
 };
-use hyper::server::conn::http1;
+use hyper::{
+    body::Incoming,
+    server::conn::http1,
+    service::{Service as _, service_fn},
+};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use rustix::process::{Resource, getrlimit};
+use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, TcpStream, UnixListener},
     sync::watch,
     task::{AbortHandle, JoinSet, yield_now},
 };
 
-use super::problem::{Problem, ProblemKind};
-use crate::net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Socket, Tls};
+use super::{
+    problem::{Problem, ProblemKind},
+    response::EVENT_STREAM,
+};
+use crate::{
+    clock,
+    net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Socket, Tls},
+    platform,
+};
 
 /// How long to pause after `accept` fails, which usually means that file descriptors have run out.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -37,10 +60,11 @@ pub(super) type Shutdown = watch::Receiver<()>;
 /// The API's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum number of connections. Any more receive status 503.
+    /// The maximum number of connections. A further one replaces the longest idle connection without credentials, or
+    /// else receives status 503.
     ///
     /// Event streams may take up 15 of every 16 connections, which leaves room for other requests. Defaults to 4,096,
-    /// capped at half the process's open file limit.
+    /// capped at half the process's open file limit. A port gets at most a quarter.
     pub connections_max: usize,
     /// The timeout for reading request headers, and for idle connections.
     pub header_read_timeout: Duration,
@@ -54,9 +78,8 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        let files_max = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
         Self {
-            connections_max: files_max.map_or(CONNECTIONS_MAX, |max| CONNECTIONS_MAX.min(max / 2)),
+            connections_max: platform::connection_limit(CONNECTIONS_MAX, 2),
             header_read_timeout: Duration::from_secs(10),
             keep_alive_interval: Duration::from_secs(3),
             drain_max: Duration::from_secs(1),
@@ -71,13 +94,18 @@ impl Limits {
     }
 }
 
-/// What to do with connections beyond [`Limits::connections_max`].
-#[derive(Debug)]
-pub(super) enum Overload {
-    /// The new connection receives status 503.
-    RejectNew,
-    /// The oldest connection is closed, so clients can't lock others out by holding connections open.
-    CloseOldest(VecDeque<AbortHandle>),
+/// A connection's standing, which each of its requests has as an extension.
+pub(super) type Client = Arc<Mutex<Standing>>;
+
+/// What a connection's client has shown about itself.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Standing {
+    /// It connected at this time, and hasn't been authorized. It gets a single response, so that it can't queue up work.
+    Anonymous(Instant),
+    /// It last made a request at this time, on a port that needs no credentials.
+    Admitted(Instant),
+    /// It has credentials or an open stream, so it is never closed to make room. The Unix socket counts as credentials.
+    Protected,
 }
 
 /// Serves a router until `shutdown` completes, then closes the listener and the event streams. Other requests get
@@ -86,7 +114,6 @@ pub(super) async fn serve_router(
     listener: Listener,
     router: impl FnOnce(&Shutdown) -> Router,
     limits: Limits,
-    overload: Overload,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
     let Listener { socket, file, access } = listener;
@@ -97,10 +124,10 @@ pub(super) async fn serve_router(
         shutdown: stopped,
         address: file.address.clone(),
         limits,
-        overload,
         is_overload_logged: false,
         tls: access.tls,
         tasks: JoinSet::new(),
+        clients: Vec::new(),
     };
     connections.accept_until(&acceptor, shutdown).await;
     drop((acceptor, file, running));
@@ -118,16 +145,17 @@ struct Connections {
     shutdown: Shutdown,
     address: ListenAddress,
     limits: Limits,
-    overload: Overload,
     is_overload_logged: bool,
     tls: Option<Arc<Tls>>,
     /// One task per connection.
     tasks: JoinSet<()>,
+    clients: Vec<(AbortHandle, Client)>,
 }
 
 /// One connection.
 struct Connection {
     router: Router,
+    client: Client,
     limits: Limits,
     shutdown: Shutdown,
 }
@@ -190,28 +218,45 @@ impl Connections {
     }
 
     fn admit(&mut self, socket: Socket) {
-        let excess = (self.tasks.len() + 1).saturating_sub(self.limits.connections_max);
-        self.log_overload(excess > 0);
-        let router = match &mut self.overload {
-            Overload::RejectNew if excess > REJECTIONS_MAX => return,
-            Overload::RejectNew if excess > 0 => Router::new().fallback(too_many_connections),
-            Overload::RejectNew | Overload::CloseOldest(_) => self.router.clone(),
+        self.clients.retain(|(task, _)| !task.is_finished());
+        let is_full = self.clients.len() >= self.limits.connections_max;
+        self.log_overload(is_full);
+        if is_full {
+            self.close_longest_idle();
+        }
+
+        let router = match self.clients.len().checked_sub(self.limits.connections_max) {
+            None => self.router.clone(),
+            Some(..REJECTIONS_MAX) => Router::new().fallback(too_many_connections),
+            Some(_) => return,
         };
-        let connection = Connection { router, limits: self.limits, shutdown: self.shutdown.clone() };
+        let client = Arc::new(Mutex::new(match socket {
+            Socket::Unix(_) => Standing::Protected,
+            Socket::Tcp(_) => Standing::Anonymous(clock::now().instant),
+        }));
+        let connection = Connection {
+            router,
+            client: Arc::clone(&client),
+            limits: self.limits,
+            shutdown: self.shutdown.clone(),
+        };
         let task = match (&self.tls, socket) {
             (Some(tls), Socket::Tcp(socket)) => {
                 self.tasks.spawn(connection.serve_tls(Arc::clone(tls), socket))
             }
             (_, socket) => self.tasks.spawn(connection.serve(socket.into_stream())),
         };
-        if let Overload::CloseOldest(connections) = &mut self.overload {
-            connections.retain(|connection| !connection.is_finished());
-            connections.push_back(task);
-            if connections.len() > self.limits.connections_max
-                && let Some(oldest) = connections.pop_front()
-            {
-                oldest.abort();
-            }
+        self.clients.push((task, client));
+    }
+
+    fn close_longest_idle(&mut self) {
+        let standings = self.clients.iter().map(|(_, client)| *client.lock()).enumerate();
+        let idle = standings.filter_map(|(index, standing)| match standing {
+            Standing::Anonymous(since) | Standing::Admitted(since) => Some((since, index)),
+            Standing::Protected => None,
+        });
+        if let Some((_, index)) = idle.min() {
+            self.clients.swap_remove(index).0.abort();
         }
     }
 
@@ -237,11 +282,13 @@ impl Connections {
 
 impl Connection {
     async fn serve(mut self, socket: BoxedStream) {
+        let service =
+            service_fn(move |request| respond(self.router.clone(), Arc::clone(&self.client), request));
         let serving = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(self.limits.header_read_timeout)
             .max_buf_size(BUFFER_BYTES_MAX)
-            .serve_connection(TokioIo::new(socket), TowerToHyperService::new(self.router));
+            .serve_connection(TokioIo::new(socket), service);
         let mut serving = pin!(serving);
         let ended = tokio::select! {
             ended = &mut serving => ended,
@@ -263,6 +310,27 @@ impl Connection {
             Err(error) => tracing::debug!(err = %error, "TLS handshake with an API client failed"),
         }
     }
+}
+
+/// Answers a request, and decides whether its connection stays open for another.
+async fn respond(
+    router: Router,
+    client: Client,
+    mut request: Request<Incoming>,
+) -> Result<Response, Infallible> {
+    request.extensions_mut().insert(Arc::clone(&client));
+    let mut response = TowerToHyperService::new(router).call(request).await?;
+
+    let is_stream = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENT_STREAM);
+    let mut standing = client.lock();
+    match *standing {
+        Standing::Anonymous(_) => {}
+        // The connection ends with its stream, and so does its protection.
+        Standing::Admitted(_) if is_stream => *standing = Standing::Protected,
+        Standing::Admitted(_) | Standing::Protected => return Ok(response),
+    }
+    response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    Ok(response)
 }
 
 async fn too_many_connections() -> impl IntoResponse {

@@ -3,7 +3,6 @@
 use std::{
     convert::Infallible,
     io::{self, Write as _},
-    ops::Bound,
 };
 
 use axum::body::{Body, Bytes};
@@ -88,9 +87,7 @@ impl MemberList {
     pub(super) fn write_chunk(&mut self, chunk: &mut Vec<u8>) -> bool {
         chunk.append(&mut self.head);
         let mut last = self.last.take();
-        let start = last.clone();
-        let start = start.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-        for (name, member) in self.snapshot.members.range::<_, NodeName>((start, Bound::Unbounded)) {
+        for member in self.snapshot.members.after(last.as_ref()) {
             if chunk.len() >= CHUNK_BYTES {
                 self.last = last;
                 return false;
@@ -98,7 +95,7 @@ impl MemberList {
             if let Err(error) = self.format.write(chunk, member, last.is_none()) {
                 tracing::error!(err = %error, "bug: cannot write a member");
             }
-            last = Some(name.clone());
+            last = Some(member.name.clone());
         }
         chunk.append(&mut self.tail);
         true

@@ -8,22 +8,35 @@
 //! | `/ready` | 200, or 503 with the reason |
 //! | `/metrics` | [`metrics`] in the Prometheus text format |
 
-use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
+#[cfg(feature = "metrics")]
+use axum::body::Bytes;
 use axum::{Router, extract::State, http::Uri, response::Response, routing::get};
 
 use super::{
     backend::Backend,
-    connections::{Limits, Overload, serve_router},
+    connections::{Limits, serve_router},
     problem::{Problem, ProblemKind, method_not_allowed},
     response::{TEXT, respond},
 };
-use crate::net::Listener;
+use crate::{clock, net::Listener, platform, shared_call::SharedCall};
 
 /// How long a healthy controller may take to respond.
 const CONTROLLER_RESPONSE_MAX: Duration = Duration::from_secs(2);
+/// How long the controller's response stands, so that a flood of probes doesn't become a flood of commands.
+const CONTROLLER_RESPONSE_AGE_MAX: Duration = Duration::from_millis(50);
 /// Maximum number of connections.
 const CONNECTIONS_MAX: usize = 64;
+
+/// What the handlers share. Anyone can send these requests, so concurrent ones share their work.
+#[derive(Clone)]
+struct Probes {
+    backend: Arc<dyn Backend>,
+    controller: SharedCall<bool>,
+    #[cfg(feature = "metrics")]
+    scrape: SharedCall<Result<Bytes, Problem>>,
+}
 
 /// Serves only the probes and metrics until `shutdown` completes. At the connection limit, the oldest connection is
 /// closed.
@@ -64,10 +77,10 @@ pub async fn serve_probes(
     backend: Arc<dyn Backend>,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let limits = Limits { connections_max: CONNECTIONS_MAX, ..Limits::default() };
-    let overload = Overload::CloseOldest(VecDeque::new());
+    let limits =
+        Limits { connections_max: platform::connection_limit(CONNECTIONS_MAX, 16), ..Limits::default() };
     let router = router(backend).fallback(unknown_path).method_not_allowed_fallback(method_not_allowed);
-    serve_router(listener, |_shutdown| router, limits, overload, shutdown).await
+    serve_router(listener, |_shutdown| router, limits, shutdown).await
 }
 
 /// Returns the routes, which are also part of the API.
@@ -75,39 +88,62 @@ pub(super) fn router<S: Clone + Send + Sync + 'static>(backend: Arc<dyn Backend>
     let router = Router::new().route("/healthz", get(healthz)).route("/ready", get(ready));
     #[cfg(feature = "metrics")]
     let router = router.route("/metrics", get(exposition));
-    router.with_state(backend)
+    router.with_state(Probes::new(backend))
 }
 
-async fn healthz(State(backend): State<Arc<dyn Backend>>) -> Result<Response, Problem> {
-    check_controller(&*backend, CONTROLLER_RESPONSE_MAX).await?;
+async fn healthz(State(probes): State<Probes>) -> Result<Response, Problem> {
+    probes.check_controller(CONTROLLER_RESPONSE_MAX).await?;
     Ok(respond(TEXT, "ok\n"))
 }
 
-async fn ready(State(backend): State<Arc<dyn Backend>>) -> Result<Response, Problem> {
-    check_controller(&*backend, CONTROLLER_RESPONSE_MAX).await?;
-    let ready = backend.ready().map_err(|error| Problem::of(ProblemKind::NotReady, error))?;
+async fn ready(State(probes): State<Probes>) -> Result<Response, Problem> {
+    probes.check_controller(CONTROLLER_RESPONSE_MAX).await?;
+    let ready = probes.backend.ready().map_err(|error| Problem::of(ProblemKind::NotReady, error))?;
     Ok(respond(TEXT, format!("{ready}\n")))
 }
 
 #[cfg(feature = "metrics")]
-async fn exposition(State(backend): State<Arc<dyn Backend>>) -> Result<Response, Problem> {
+async fn exposition(State(Probes { backend, scrape, .. }): State<Probes>) -> Result<Response, Problem> {
     use super::metrics;
 
-    let text = metrics::exposition(&*backend);
-    let text = text.map_err(|error| Problem::of(ProblemKind::InternalError, error))?;
+    // In a large cluster this takes milliseconds, during which the server must keep accepting other clients.
+    let render = async {
+        let rendering = tokio::task::spawn_blocking(move || metrics::exposition(&*backend));
+        rendering.await.map_err(internal)?.map(Bytes::from).map_err(internal)
+    };
+    let text = scrape.get(clock::now().instant, render).await.map_err(internal)??;
     Ok(respond(metrics::CONTENT_TYPE, text))
 }
 
-async fn check_controller(backend: &dyn Backend, limit: Duration) -> Result<(), Problem> {
-    let unavailable =
-        |detail: &str| Problem::of(ProblemKind::Unavailable, detail).with_help("see the log of cluster-host");
-    match tokio::time::timeout(limit, backend.alive()).await {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(unavailable("cluster-host is stopping, or its controller has failed")),
-        Err(_elapsed) => {
-            let seconds = limit.as_secs();
-            Err(unavailable(&format!("the controller of cluster-host does not respond within {seconds} s")))
+#[cfg(feature = "metrics")]
+fn internal(error: impl std::fmt::Display) -> Problem {
+    Problem::of(ProblemKind::InternalError, error)
+}
+
+impl Probes {
+    fn new(backend: Arc<dyn Backend>) -> Self {
+        Self {
+            backend,
+            controller: SharedCall::default(),
+            #[cfg(feature = "metrics")]
+            scrape: SharedCall::default(),
         }
+    }
+
+    async fn check_controller(&self, limit: Duration) -> Result<(), Problem> {
+        let now = clock::now().instant;
+        let not_before = now.checked_sub(CONTROLLER_RESPONSE_AGE_MAX).unwrap_or(now);
+        let backend = Arc::clone(&self.backend);
+        let alive = self.controller.get(not_before, async move { backend.alive().await });
+
+        let detail = match tokio::time::timeout(limit, alive).await {
+            Ok(Ok(true)) => return Ok(()),
+            Ok(_) => "cluster-host is stopping, or its controller has failed".to_owned(),
+            Err(_elapsed) => {
+                format!("the controller of cluster-host does not respond within {} s", limit.as_secs())
+            }
+        };
+        Err(Problem::of(ProblemKind::Unavailable, detail).with_help("see the log of cluster-host"))
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use cluster_client::{MemberFilter, Target};
 use cluster_core::{Member, Snapshot, TopologyName};
 
+use super::selection::matching;
 use crate::{net::host_and_port, text::prefixed};
 
 /// The label prefix. Prometheus drops `__meta_` labels after relabelling.
@@ -39,7 +40,7 @@ impl TargetsQuery {
         // A topology of databases, say, must not add the local node to their scrape job.
         let includes_self = |name| snapshot.topologies.get(name).is_some_and(|status| status.includes_self);
         let has_self = self.filter.topologies.iter().all(includes_self);
-        let members = snapshot.members.values().filter(|member| self.filter.matches(member));
+        let members = matching(snapshot, &self.filter).into_iter();
         members.filter(|member| has_self || !member.is_self).map(|member| self.target(member)).collect()
     }
 

@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::problem::{Problem, ProblemKind};
 
 pub(super) const JSON: &str = "application/json";
+pub(super) const EVENT_STREAM: &str = "text/event-stream";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 
 /// The size at which a chunk of a long response is sent. Its last event or member may take it over this size.

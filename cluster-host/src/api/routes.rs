@@ -28,8 +28,8 @@ use super::{
     problem::{Problem, ProblemKind, bad_request, method_not_allowed},
     prometheus_sd::TargetsQuery,
     reload::reload_result,
-    response::{JSON, TEXT, respond, respond_json},
-    selection::Selection,
+    response::{EVENT_STREAM, JSON, TEXT, respond, respond_json},
+    selection::{Selection, matching},
     sse::{End, EventEncoder, EventStream},
 };
 use crate::{
@@ -147,12 +147,11 @@ async fn members(
     let (cursor, mut snapshot) = state.backend.log().latest();
     require_topologies(&snapshot, &filter)?;
     // Unlike JSON, plain text cannot show that the list is incomplete.
-    if format == MembersFormat::Text && !snapshot.members.values().any(|member| filter.matches(member)) {
+    if format == MembersFormat::Text && matching(&snapshot, &filter).is_empty() {
         require_known(&snapshot, &filter)?;
     }
     if filter != MemberFilter::default() {
-        snapshot.members =
-            snapshot.members.into_iter().filter(|(_, member)| filter.matches(member)).collect();
+        snapshot.members = matching(&snapshot, &filter).into_iter().cloned().collect();
     }
     match format {
         MembersFormat::Json => {
@@ -181,15 +180,12 @@ fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), 
 fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
     let mut in_any_state = filter.clone();
     in_any_state.states.clear();
-    let all = || snapshot.members.values().map(AsRef::as_ref);
-    let members = &Vec::from_iter(all().filter(|member| in_any_state.matches(member)));
-    let may_match =
-        all().filter(|member| filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none()));
+    let members = &Vec::from_iter(matching(snapshot, &in_any_state).into_iter().map(AsRef::as_ref));
     let scope = Scope {
         members,
         has_answer: members.iter().any(|member| !member.is_self && filter.matches(member)),
         is_source: &|name| filter.topologies.is_empty() || filter.topologies.contains(name),
-        may_match: &Vec::from_iter(may_match),
+        may_match: &|member| filter.attributes.iter().any(|(key, _)| member.attributes.get(key).is_none()),
     };
     scope.unknown(snapshot, clock::now().instant).map_or(Ok(()), |unknown| Err(unknown.into()))
 }
@@ -219,10 +215,7 @@ async fn explain(
 }
 
 async fn status(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
-    match super::status::status(&state.backend).await {
-        Ok(status) => respond_json(&status),
-        Err(error) => Err(Problem::of(ProblemKind::InternalError, error)),
-    }
+    respond_json(&super::status::status(&state.backend).await)
 }
 
 async fn daemon(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
@@ -369,7 +362,7 @@ async fn events(
     let stream = stream.with_selection(Selection::new(filter, log, since));
     let continues = since.is_some_and(|since| since.epoch == log.epoch());
     let stream = if continues { stream } else { stream.after(complete_list(&state)) };
-    Ok(respond("text/event-stream", stream.into_body()))
+    Ok(respond(EVENT_STREAM, stream.into_body()))
 }
 
 #[derive(Debug, Deserialize)]
@@ -401,10 +394,9 @@ async fn service_endpoints(
     if !follow {
         return respond_json(&endpoints::current(state.backend.log(), &query)?);
     }
-    let (results, permit) =
-        (endpoints::follow(state.backend.log().clone(), query), subscriber_permit(&state)?);
+    let (results, permit) = (state.backend.follow(query), subscriber_permit(&state)?);
     let body = endpoint_stream::body(results, state.shutdown.clone(), state.keep_alive_interval, permit);
-    Ok(respond("text/event-stream", body))
+    Ok(respond(EVENT_STREAM, body))
 }
 
 fn subscriber_permit(state: &AppState) -> Result<OwnedSemaphorePermit, Problem> {

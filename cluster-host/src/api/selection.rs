@@ -1,10 +1,21 @@
-//! Filters an event stream. The client also receives the event that makes a member stop matching, so that it can keep
-//! its own copy of the matching members.
+//! Filters member lists and event streams. A stream's client also receives the event that makes a member stop matching,
+//! so that it can keep its own copy of the matching members.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use cluster_client::MemberFilter;
-use cluster_core::{Cursor, Delivery, Event, EventKind, EventLog, NodeName, Snapshot, Start};
+use cluster_core::{
+    Cursor, Delivery, Event, EventKind, EventLog, Member, NodeName, SERVICE_ATTRIBUTE, Snapshot, Start,
+};
+
+/// Returns the members that match a filter. If it names a service, only that service's instances are looked at.
+pub(super) fn matching<'a>(snapshot: &'a Snapshot, filter: &MemberFilter) -> Vec<&'a Arc<Member>> {
+    let matches = |member: &&Arc<Member>| filter.matches(member);
+    match filter.attributes.iter().find(|(key, _)| key == SERVICE_ATTRIBUTE) {
+        Some((_, service)) => snapshot.members.instances(service).filter(matches).collect(),
+        None => snapshot.members.values().filter(matches).collect(),
+    }
+}
 
 pub(super) struct Selection {
     filter: MemberFilter,
@@ -36,9 +47,7 @@ impl Selection {
     pub(super) fn restrict(&mut self, snapshot: &mut Snapshot) {
         let others = snapshot.members.values().filter(|member| !self.filter.matches(member));
         self.excluded = others.map(|member| member.name.clone()).collect();
-        for name in &self.excluded {
-            snapshot.members.remove(name);
-        }
+        snapshot.members = matching(snapshot, &self.filter).into_iter().cloned().collect();
     }
 
     /// Returns whether to send `event` to the client.

@@ -8,13 +8,16 @@ use tokio::sync::Semaphore;
 use super::{
     auth::{self, Guard},
     backend::Backend,
-    connections::{Limits, Overload, Shutdown, serve_router},
+    connections::{Limits, Shutdown, serve_router},
     page, probes,
     problem::method_not_allowed,
     routes::{self, AppState},
     sse::EventEncoder,
 };
-use crate::net::{Listener, ListeningSocket};
+use crate::{
+    net::{Listener, ListeningSocket},
+    platform,
+};
 
 /// Serves the API until `shutdown` completes, then closes the listener and the event streams. Other requests get
 /// [`Limits::drain_max`] to finish.
@@ -57,11 +60,12 @@ use crate::net::{Listener, ListeningSocket};
 pub async fn serve(
     listener: Listener,
     backend: Arc<dyn Backend>,
-    limits: Limits,
+    mut limits: Limits,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
     let guard = match listener.socket {
         ListeningSocket::Tcp(_) => {
+            limits.connections_max = platform::connection_limit(limits.connections_max, 4);
             let is_loopback = !listener.address().is_open();
             Some(Guard { access: listener.access.clone(), is_loopback })
         }
@@ -89,5 +93,5 @@ pub async fn serve(
         };
         routes::with_counters(router, &counters)
     };
-    serve_router(listener, router, limits, Overload::RejectNew, shutdown).await
+    serve_router(listener, router, limits, shutdown).await
 }

@@ -6,17 +6,16 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
-    Health, Instances, MAINTENANCE_ATTRIBUTE, Member, MemberState, Obstacle, Reason, ReasonCode,
-    SERVICE_ATTRIBUTE, Selected, Snapshot, TopologyName,
+    Health, Instances, MAINTENANCE_ATTRIBUTE, Member, MemberState, Obstacle, Reason, ReasonCode, Selected,
+    Snapshot, TopologyName,
 };
 use cluster_sdk::{Check, CheckResult};
-use tokio::task::{JoinError, spawn_blocking};
 
 use super::backend::Backend;
 use crate::{
     clock,
     controller::{NAME_CONFLICT_HELP, UNWATCHED_HELP},
-    status::{by_service, plugin_list},
+    status::{by_service, counters::INCOMPLETE_ANSWER_HELP, plugin_list},
     text::{count, few, prefixed},
 };
 
@@ -24,7 +23,7 @@ use crate::{
 #[derive(Default)]
 struct Checks(Vec<StatusCheck>);
 
-pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinError> {
+pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     // This can take a second, so it comes before the snapshot, which would otherwise be out of date.
     let file_checks = backend.check_files().await;
     let (_, snapshot) = backend.log().snapshot();
@@ -46,8 +45,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinErr
     }
     checks.add_members(&snapshot);
 
-    // In a large cluster this takes a moment, which must not hold up the controller.
-    let services = spawn_blocking(move || services(&snapshot)).await?;
+    let services = services(&snapshot);
     let has_proxies = backend.counters().serves_endpoints.load(Relaxed);
     for service in &services {
         checks.add_service(service, has_proxies);
@@ -60,20 +58,15 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Result<Status, JoinErr
             "that is normal just after a start; otherwise, see the conditions in [ready]",
         ));
     }
-    Ok(Status { services, checks: checks.0 })
+    Status { services, checks: checks.0 }
 }
 
 fn services(snapshot: &Snapshot) -> Vec<Service> {
     let now = clock::now().instant;
-    let all = snapshot.members.values().map(AsRef::as_ref);
-    let without_service =
-        Vec::from_iter(all.filter(|member: &&Member| member.attributes.get(SERVICE_ATTRIBUTE).is_none()));
     let mut services = Vec::new();
 
     for (name, instances) in by_service(snapshot.members.values()) {
-        let candidates = instances.iter().chain(&without_service).copied();
-        let selected =
-            Selected::among(snapshot, candidates, Instances::Service { name: &name, tag: None }, now).ok();
+        let selected = Selected::new(snapshot, Instances::Service { name: &name, tag: None }, now).ok();
         let not_up = Vec::from_iter(instances.iter().filter(|it| !it.is_up()).map(|it| it.name.clone()));
         services.push(Service {
             up: instances.len() - not_up.len(),
@@ -143,6 +136,9 @@ impl Checks {
                 "the daemon's log has the names; fix them, or use IP addresses",
             ));
         }
+        if let Some(details) = backend.counters().incomplete_answer() {
+            self.add(Check::warn("dns", details, INCOMPLETE_ANSWER_HELP));
+        }
     }
 
     fn add_topology(&mut self, topology: &Topology) {
@@ -178,7 +174,7 @@ impl Checks {
             ));
         }
         if !snapshot.unwatched.is_empty() {
-            let details = format!("not watched by the failure detector: {}", few(&snapshot.unwatched));
+            let details = format!("not watched by the failure detector: {}", few(snapshot.unwatched.iter()));
             self.add(Check::warn("members", details, UNWATCHED_HELP));
         }
     }

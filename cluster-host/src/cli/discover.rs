@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 
 use super::{
     Exit,
-    logging::{self, LogFormat, LogLevel},
+    logging::{self, LogLevel},
     plugins::DaemonArgs,
     print_error,
 };
@@ -64,7 +64,7 @@ pub(super) struct DiscoverArgs {
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
     args.daemon
         .drop_root(args.config.as_deref().and_then(|config| config.strip_prefix('@')).map(Path::new))?;
-    logging::init(LogFormat::default(), args.log_level.clone())?;
+    logging::init(args.log_level.clone())?;
     let config = match &args.config {
         Some(text) => config::inline(text, &platform::variable).map_err(|reason| anyhow!(reason))?,
         None => Value::Object(Map::new()),

@@ -4,10 +4,10 @@
 use std::{
     fmt,
     io::{self, IsTerminal as _},
+    panic,
     str::FromStr,
 };
 
-use cluster_plugin::connectors::stdio::send;
 use serde_json::json;
 use tracing::{
     Event, Level,
@@ -20,10 +20,13 @@ use tracing_subscriber::{
         FmtContext, FormatEvent, FormatFields,
         format::{DefaultFields, Writer},
         layer,
+        writer::BoxMakeWriter,
     },
     layer::{Context, Layer, SubscriberExt as _},
     util::{SubscriberInitExt as _, TryInitError},
 };
+
+use crate::io::log_queue::LOG_QUEUE;
 
 /// Format of the log lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -69,14 +72,32 @@ impl fmt::Display for LogLevel {
     }
 }
 
-/// Starts logging.
-///
-/// # Errors
-/// Fails if the process already has a logger.
-pub(crate) fn init(format: LogFormat, level: LogLevel) -> Result<(), TryInitError> {
+/// Starts logging for a command other than `run`. Fails if the process already has a logger.
+pub(crate) fn init(level: LogLevel) -> Result<(), TryInitError> {
+    install(LogFormat::Text, level, BoxMakeWriter::new(io::stderr))
+}
+
+/// Starts logging for the daemon, through [`LOG_QUEUE`]. Flush it before exiting.
+pub(crate) fn init_daemon(format: LogFormat, level: LogLevel) -> anyhow::Result<()> {
+    match format {
+        LogFormat::Stdio => LOG_QUEUE.start(io::stdout())?,
+        LogFormat::Text | LogFormat::Json => LOG_QUEUE.start(io::stderr())?,
+    }
+
+    let print_panic = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        // If the log is stalled, printing would block this thread for good.
+        if LOG_QUEUE.flush() {
+            print_panic(info);
+        }
+    }));
+    Ok(install(format, level, BoxMakeWriter::new(|| &LOG_QUEUE))?)
+}
+
+fn install(format: LogFormat, level: LogLevel, writer: BoxMakeWriter) -> Result<(), TryInitError> {
     let colour =
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let lines = layer().with_writer(io::stderr);
+    let lines = layer().with_writer(writer);
     let lines = match format {
         // The journal has its own time and priority.
         LogFormat::Text if is_journal() => {
@@ -89,7 +110,9 @@ pub(crate) fn init(format: LogFormat, level: LogLevel) -> Result<(), TryInitErro
         }
         LogFormat::Stdio => ParentLog.boxed(),
     };
-    Registry::default().with(lines.with_filter(level.0)).try_init()
+    // The DNS decoder warns about odd queries, which anyone can send.
+    let filter = level.0.with_target("hickory_proto", LevelFilter::OFF);
+    Registry::default().with(lines.with_filter(filter)).try_init()
 }
 
 /// Whether standard error is connected to systemd's journal. See `$JOURNAL_STREAM` in `systemd.exec(5)`.
@@ -124,8 +147,8 @@ impl<N: for<'a> FormatFields<'a> + 'static, F: FormatEvent<Registry, N>> FormatE
 /// Sends a log line to the parent process, along with the node it is about.
 pub(super) fn send_log(level: Level, text: &str, node: Option<&str>) {
     let level = level.as_str().to_ascii_lowercase();
-    // If the parent process has exited, nobody needs the line.
-    drop(send(&json!({ "type": "log", "level": level, "text": text.trim_end(), "node": node })));
+    let message = json!({ "type": "log", "level": level, "text": text.trim_end(), "node": node });
+    LOG_QUEUE.push(format!("{message}\n").as_bytes());
 }
 
 /// Forwards the log to the parent process.

@@ -34,6 +34,7 @@ use crate::{
         state_home,
     },
     host::{Host, HostBuilder, HostHandle, systemd::SystemdNotifier},
+    io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener},
     platform,
 };
@@ -54,7 +55,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
     let service = select_service(&mut args);
     let args = &args;
     let format = if args.stdio { LogFormat::Stdio } else { args.log_format };
-    if let Err(error) = logging::init(format, args.log_level.clone()) {
+    if let Err(error) = logging::init_daemon(format, args.log_level.clone()) {
         print_error(&error);
         return Exit::Usage.into();
     }
@@ -79,19 +80,19 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         let runtime = clock::runtime()?;
         runtime.block_on(serve(args, prepared))
     });
-    match ended {
-        Ok(exit) => exit.into(),
-        Err(error) => {
-            if args.stdio {
-                logging::send_log(Level::ERROR, &format!("{error:#}"), None);
-            } else if logging::is_journal() {
-                format!("{error:#}").lines().for_each(|line| tracing::error!("{line}"));
-            } else {
-                print_error(&format!("{error:#}"));
-            }
-            Exit::Usage.into()
+    let exit = ended.unwrap_or_else(|error| {
+        let text = format!("{error:#}");
+        if args.stdio {
+            logging::send_log(Level::ERROR, &text, None);
+        } else if logging::is_journal() {
+            text.lines().for_each(|line| tracing::error!("{line}"));
+        } else {
+            LOG_QUEUE.push(format!("cluster-host: {text}\n").as_bytes());
         }
-    }
+        Exit::Usage
+    });
+    LOG_QUEUE.flush();
+    exit.into()
 }
 
 /// Fills in an instance's default file, and returns the table in `[services]` that the daemon runs.

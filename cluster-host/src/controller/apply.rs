@@ -83,7 +83,8 @@ impl Controller {
     fn watch_members(&mut self) {
         let Some(detector) = &mut self.detector else { return };
         let snapshot = self.membership.snapshot();
-        for (name, member) in &snapshot.members {
+        for member in snapshot.members.values() {
+            let name = &member.name;
             detector.set_member(name, Some(member), &self.membership);
             // A restarted strategy never reports the members that were learned from seeds, so ping them and
             // let their answers bring them back.
@@ -101,6 +102,7 @@ impl Controller {
         // An empty check always passes. It still notices when a draining application restarts.
         let config = node.check.clone().unwrap_or_default();
         let port = node.application_port();
+        *self.ctx.status.application_port.lock() = port;
         match &self.checker {
             // An unchanged check keeps running, along with its count of failures.
             Some(checker) if checker.config == config && checker.port == port => {}

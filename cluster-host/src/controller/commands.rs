@@ -17,7 +17,7 @@ use super::{
     failure_detector::FailureDetector,
     local_node::UpdateError,
 };
-use crate::{clock, platform};
+use crate::clock;
 
 /// A request to the controller. Those that need an answer carry a channel for it.
 #[derive(Debug)]
@@ -35,7 +35,12 @@ pub(crate) enum Command {
         answer: oneshot::Sender<(Vec<SecretHolder>, bool)>,
     },
     Forget(NodeName, oneshot::Sender<Option<Forgotten>>),
-    UpdateNode(NodeUpdate, oneshot::Sender<Result<UpdatedNode, UpdateError>>),
+    UpdateNode {
+        update: NodeUpdate,
+        /// For a drain, the sockets that the application is listening on.
+        sockets: Option<BTreeSet<u64>>,
+        answer: oneshot::Sender<Result<UpdatedNode, UpdateError>>,
+    },
     /// Reports whether the parent process has stopped sending keep-alives.
     SetFrozen(bool),
     /// Reports the visible Erlang connections of the parent process.
@@ -70,8 +75,8 @@ impl Controller {
             Command::Forget(name, answer) => {
                 let _gone = answer.send(self.forget(&name));
             }
-            Command::UpdateNode(update, answer) => {
-                let _gone = answer.send(self.update_node(update));
+            Command::UpdateNode { update, sockets, answer } => {
+                let _gone = answer.send(self.update_node(update, sockets));
             }
             Command::SetFrozen(is_frozen) => {
                 self.ctx.local_node.set_parent_frozen(is_frozen);
@@ -100,13 +105,14 @@ impl Controller {
         }
     }
 
-    fn update_node(&mut self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-        let is_drain = update.draining == Some(true);
+    fn update_node(
+        &mut self,
+        update: NodeUpdate,
+        sockets: Option<BTreeSet<u64>>,
+    ) -> Result<UpdatedNode, UpdateError> {
         self.ctx.local_node.update(update)?;
-
-        // The application may restart as soon as we answer, so its sockets have to be on record by then.
-        if is_drain && let Some(port) = self.checker.as_ref().and_then(|checker| checker.port) {
-            self.ctx.local_node.handle_check(CheckEvent::Sockets(platform::listening_sockets(port)), false);
+        if let Some(sockets) = sockets {
+            self.ctx.local_node.handle_check(CheckEvent::Sockets(sockets), false);
         }
         self.publish_local_node(clock::now());
 

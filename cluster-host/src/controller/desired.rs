@@ -78,6 +78,9 @@ pub enum StartError {
     /// The state directory cannot be used. (operator)
     #[error(transparent)]
     State(#[from] StateError),
+    /// The system has run out of threads or open files.
+    #[error("cannot start a thread: {0}; raise the limits on tasks and open files")]
+    Thread(#[source] std::io::Error),
 }
 
 /// A configuration with the plugins that it needs.

@@ -57,8 +57,8 @@ pub(crate) async fn dry_run(
 /// Returns the members that a topology's strategy currently reports.
 fn members_of(snapshot: &Snapshot, topology: &TopologyName) -> BTreeSet<NodeName> {
     let is_reported = |member: &Member| member.topologies.iter().any(|reported| reported.name == *topology);
-    let members = snapshot.members.iter().filter(|(_, member)| is_reported(member));
-    members.map(|(name, _)| name.clone()).collect()
+    let members = snapshot.members.values().filter(|member| is_reported(member));
+    members.map(|member| member.name.clone()).collect()
 }
 
 fn compare(before: &BTreeSet<NodeName>, discovered: Discovered, local: Option<&NodeName>) -> Preview {

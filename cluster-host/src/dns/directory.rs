@@ -1,6 +1,6 @@
 //! Finds the endpoints for a service or node name, and resolves their addresses.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{hash::Hash as _, net::SocketAddr, time::Duration};
 
 use cluster_core::{Instances, Member, NodeName, Now, Selected, Snapshot};
 
@@ -36,22 +36,11 @@ impl<'a> Directory<'a> {
     /// Finds the endpoints of `SERVICE` or `TAG.SERVICE`. A service whose own name has a dot takes precedence.
     pub(super) fn service(self, name: &str) -> Found<'a> {
         self.find(match name.rsplit_once('.') {
-            Some((tag, service)) if !self.snapshot.services().contains(name) => {
+            Some((tag, service)) if self.snapshot.members.instances(name).next().is_none() => {
                 Instances::Service { name: service, tag: Some(tag) }
             }
             _ => Instances::Service { name, tag: None },
         })
-    }
-
-    /// Finds the members whose name, or the part of it before the `@`, matches this label. In a label, a hyphen stands
-    /// for any character other than a letter or digit.
-    pub(super) fn node(self, label: &str) -> Found<'a> {
-        let fold = |c: char| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' };
-        let is_label = |name: &str| name.chars().map(fold).eq(label.chars().map(fold));
-        self.find(Instances::Nodes(&|member: &Member| {
-            let name = member.name.as_str();
-            is_label(name) || name.split_once('@').is_some_and(|(first, _)| is_label(first))
-        }))
     }
 
     /// Returns a hash that changes whenever any service's endpoints or their attributes do.
@@ -62,8 +51,7 @@ impl<'a> Directory<'a> {
             let Selected { endpoints, is_stale, .. } =
                 Selected::new(self.snapshot, instances, self.now.instant).unwrap_or_default();
             for (member, addresses) in endpoints {
-                let addresses = self.hosts.resolve(&addresses);
-                hash.update(format!("{service} {is_stale} {addresses:?} {:?}", member.attributes).as_bytes());
+                (&service, is_stale, self.hosts.resolve(&addresses), &member.attributes).hash(&mut hash);
             }
         }
         hash.finalize()

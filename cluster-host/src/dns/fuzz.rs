@@ -23,7 +23,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
         });
         serde_json::from_str::<Member>(&member.to_string()).unwrap()
     };
-    let members = (1..=32).map(member).map(|member| (member.name.clone(), Arc::new(member)));
+    let members = (1..=32).map(member).map(Arc::new);
     Snapshot { members: members.collect(), ..Snapshot::default() }
 });
 
@@ -31,8 +31,12 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
 pub fn query(input: &[u8]) {
     let query = &input[..input.len().min(QUERY_BYTES_MAX)];
     let directory = Directory { snapshot: &SNAPSHOT, hosts: &Hosts::default(), now: crate::clock::now() };
-    let (_, response) =
-        Responder::new("consul", 1_232).unwrap().respond(query, Transport::LocalUdp, directory);
+    let (_, response) = Responder::new("consul", 1_232).unwrap().respond(
+        query,
+        Transport::LocalUdp,
+        directory,
+        &crate::status::Counters::new(directory.now.wall, ""),
+    );
     if let Some(response) = response {
         assert!(response.len() <= Message::from_vec(query).map_or(512, |query| query.max_payload()).into());
         Message::from_vec(&response).unwrap();

@@ -9,6 +9,7 @@
 //! snapshots.
 
 mod directory;
+mod encoding;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
 mod hosts;

@@ -10,25 +10,23 @@ use cluster_core::Instances;
 use hickory_proto::{
     ProtoError,
     op::{Edns, Header, Message, MessageType, Metadata, OpCode, Query, ResponseCode},
-    rr::{
-        DNSClass, Name, RData, Record, RecordType,
-        rdata::{SOA, SRV},
-    },
-    serialize::binary::{BinDecodable as _, BinEncodable as _, BinEncoder},
+    rr::{DNSClass, Name, RData, Record, RecordType, rdata::SOA},
+    serialize::binary::BinDecodable as _,
 };
 use parking_lot::Mutex;
 use tracing::warn;
 
 use super::{
     directory::{Directory, Found, Instance},
+    encoding::Answers,
     serial::Serial,
-    subject::{QuerySubject, address_label},
+    subject::QuerySubject,
 };
-use crate::{config::DnsConfig, status::counters::QueryResult, text::joined};
-
-/// The size of an OPT record without options, and of the smallest other record.
-const OPT_BYTES: u16 = 11;
-const RECORD_BYTES_MIN: u16 = 16;
+use crate::{
+    config::DnsConfig,
+    status::{Counters, counters::QueryResult},
+    text::joined,
+};
 
 /// How the query arrived, which limits the size of the response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +66,7 @@ impl Responder {
         bytes: &[u8],
         transport: Transport,
         directory: Directory<'_>,
+        counters: &Counters,
     ) -> (QueryResult, Option<Vec<u8>>) {
         let header =
             Header::from_bytes(bytes).ok().filter(|it| it.metadata.message_type == MessageType::Query);
@@ -85,19 +84,15 @@ impl Responder {
             response.queries.clone_from(&request.queries);
             response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(own_max).clone());
         }
-        response.metadata.response_code = match request
-            .as_ref()
-            .and_then(|it| Some((it.queries.first()?, it.version())))
-        {
-            _ if metadata.op_code != OpCode::Query => ResponseCode::NotImp,
-            None => ResponseCode::FormErr,
-            // RFC 6891, section 6.1.3.
-            Some((_, 1..)) => ResponseCode::BADVERS,
-            // Ask for one more record than can fit, so that truncation is detected.
-            Some((query, _)) => {
-                self.answer(query, directory, usize::from(bytes_max / RECORD_BYTES_MIN) + 1, &mut response)
-            }
-        };
+        let mut addresses = Vec::new();
+        response.metadata.response_code =
+            match request.as_ref().and_then(|it| Some((it.queries.first()?, it.version()))) {
+                _ if metadata.op_code != OpCode::Query => ResponseCode::NotImp,
+                None => ResponseCode::FormErr,
+                // RFC 6891, section 6.1.3.
+                Some((_, 1..)) => ResponseCode::BADVERS,
+                Some((query, _)) => self.answer(query, directory, &mut response, &mut addresses),
+            };
         let result = match response.metadata.response_code {
             ResponseCode::NoError => QueryResult::NoError,
             ResponseCode::NXDomain => QueryResult::NxDomain,
@@ -105,10 +100,21 @@ impl Responder {
             ResponseCode::FormErr => QueryResult::Malformed,
             _ => QueryResult::Refused,
         };
-        let Ok(bytes) = encode(&mut response, bytes_max, transport) else {
+
+        let query = response.queries.first();
+        let srv_domain = query.is_some_and(|it| it.query_type == RecordType::SRV).then_some(&self.domain);
+        let answers = Answers { addresses: &addresses, srv_domain };
+        let Ok((bytes, sent)) = answers.encode(&response, bytes_max, transport != Transport::Tcp) else {
             return (QueryResult::Dropped, None);
         };
-        if response.truncation {
+        if let (Some(Query { name, query_type, .. }), Transport::Tcp, true) =
+            (query, transport, sent < addresses.len())
+        {
+            let all = addresses.len();
+            counters.set_incomplete_answer(format!(
+                "only {sent} of the {all} {query_type} records of {name} fit into a DNS answer"
+            ));
+        } else if sent < addresses.len() {
             self.truncation_warning.call_once(|| {
                 let help = "HAProxy does not repeat a query by TCP; raise its accepted_payload_size, and for other \
                             machines `udp_bytes_max` in [dns]";
@@ -118,12 +124,13 @@ impl Responder {
         (result, Some(bytes))
     }
 
+    /// Adds any SOA record to the response, and sets the `addresses` that get a record each.
     fn answer(
         &self,
         query: &Query,
         directory: Directory<'_>,
-        records_max: usize,
         response: &mut Message,
+        addresses: &mut Vec<SocketAddr>,
     ) -> ResponseCode {
         let is_transfer = matches!(query.query_type, RecordType::AXFR | RecordType::IXFR);
         if is_transfer || query.query_class != DNSClass::IN || !self.domain.zone_of(&query.name) {
@@ -138,17 +145,15 @@ impl Responder {
             Some(QuerySubject::Apex | QuerySubject::Parent | QuerySubject::Service(_))
                 if query.query_type == RecordType::SOA =>
             {
-                let serial = self.serial.lock().update(directory.fingerprint(), directory.now.wall);
+                let serial = self.serial.lock().update(|| directory.fingerprint(), directory.now);
                 response.answers.push(self.soa(&query.name, serial));
                 None
             }
             Some(QuerySubject::Service(service)) => Some(directory.service(&service)),
             Some(QuerySubject::Peers(service)) => Some(directory.find(Instances::Peers(&service))),
-            Some(QuerySubject::Node(label)) => Some(directory.node(&label)),
+            Some(QuerySubject::Node(label)) => Some(directory.find(Instances::Node(&label))),
             Some(QuerySubject::Address(ip)) => {
-                response
-                    .answers
-                    .extend(is_of_type(ip, query.query_type).then(|| address_record(&query.name, ip)));
+                addresses.extend(is_of_type(ip, query.query_type).then_some(SocketAddr::new(ip, 0)));
                 None
             }
             Some(QuerySubject::Apex | QuerySubject::Parent) => None,
@@ -157,7 +162,7 @@ impl Responder {
             Some(Found::Unknown) => return ResponseCode::ServFail,
             Some(Found::Nothing) => ResponseCode::NXDomain,
             Some(Found::Endpoints(instances)) => {
-                self.add_instances(query, &instances, records_max, response);
+                *addresses = self.addresses(query.query_type, &instances);
                 ResponseCode::NoError
             }
             None => ResponseCode::NoError,
@@ -165,45 +170,25 @@ impl Responder {
         response.metadata.authoritative = true;
         // Without this record, resolvers decide for themselves how long to cache a negative answer (RFC 2308, section
         // 5).
-        response.authorities.extend(response.answers.is_empty().then(|| self.soa(&self.domain, 1)));
+        if response.answers.is_empty() && addresses.is_empty() {
+            response.authorities.push(self.soa(&self.domain, 1));
+        }
         code
     }
 
-    /// Adds one record per instance, in random order.
-    fn add_instances(
-        &self,
-        query: &Query,
-        instances: &[Instance<'_>],
-        records_max: usize,
-        response: &mut Message,
-    ) {
-        let is_srv = query.query_type == RecordType::SRV;
+    /// Returns one address per instance, in random order.
+    fn addresses(&self, kind: RecordType, instances: &[Instance<'_>]) -> Vec<SocketAddr> {
         let address = |instance: &Instance<'_>| {
-            if is_srv {
+            if kind == RecordType::SRV {
                 return self.srv_address(instance);
             }
-            let ip =
-                instance.addresses.iter().map(SocketAddr::ip).find(|ip| is_of_type(*ip, query.query_type));
+            let ip = instance.addresses.iter().map(SocketAddr::ip).find(|ip| is_of_type(*ip, kind));
             Some(SocketAddr::new(ip?, 0))
         };
         // A record set must not contain duplicates (RFC 2181, section 5).
         let mut addresses = Vec::from_iter(BTreeSet::from_iter(instances.iter().filter_map(address)));
         fastrand::shuffle(&mut addresses);
-        for address in addresses.into_iter().take(records_max) {
-            if !is_srv {
-                response.answers.push(address_record(&query.name, address.ip()));
-            } else if let Ok(target) = self
-                .domain
-                .prepend_label("addr")
-                .and_then(|it| it.prepend_label(address_label(address.ip()).as_bytes()))
-            {
-                // `HAProxy` 2.6 uses an additional record for one server only, so instances on one machine repeat it.
-                response.additionals.push(address_record(&target, address.ip()));
-                // `HAProxy` sends nothing to a server with weight 0.
-                let srv = SRV::new(1, 1, address.port(), target);
-                response.answers.push(Record::from_rdata(query.name.clone(), 0, RData::SRV(srv)));
-            }
-        }
+        addresses
     }
 
     /// Returns the first address with a port. Without one, the port is 0, as in Consul.
@@ -230,32 +215,4 @@ fn is_of_type(ip: IpAddr, kind: RecordType) -> bool {
         (ip, kind),
         (IpAddr::V4(_), RecordType::A) | (IpAddr::V6(_), RecordType::AAAA) | (_, RecordType::ANY)
     )
-}
-
-fn address_record(name: &Name, ip: IpAddr) -> Record {
-    Record::from_rdata(name.clone(), 0, ip.into())
-}
-
-/// Encodes a response with as many answers as fit.
-///
-/// Additional records are dropped first, which doesn't count as truncation (RFC 2181, section 9). Over TCP, the
-/// truncation flag is never set, because the client has no way to get more.
-fn encode(response: &mut Message, bytes_max: u16, transport: Transport) -> Result<Vec<u8>, ProtoError> {
-    let edns = response.edns.take();
-    let mut trial = Vec::new();
-    let mut encoder = BinEncoder::new(&mut trial);
-    encoder.set_max_size(bytes_max - if edns.is_some() { OPT_BYTES } else { 0 });
-    // `hickory-proto`'s encoder logs a warning for this code without EDNS.
-    let code = std::mem::replace(&mut response.metadata.response_code, ResponseCode::NoError);
-    response.emit(&mut encoder)?;
-    let Header { metadata, counts } = Header::from_bytes(&trial)?;
-    if metadata.truncation {
-        response.metadata.truncation =
-            transport != Transport::Tcp && usize::from(counts.answers) < response.answers.len();
-        response.answers.truncate(counts.answers.into());
-        response.authorities.truncate(counts.authorities.into());
-        response.additionals.clear();
-    }
-    (response.edns, response.metadata.response_code) = (edns, code);
-    response.to_vec()
 }

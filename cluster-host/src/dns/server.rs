@@ -4,7 +4,6 @@ use std::{
     collections::VecDeque,
     io, net,
     sync::{Arc, atomic::Ordering::Relaxed},
-    thread,
     time::Duration,
 };
 
@@ -12,11 +11,10 @@ use cluster_core::EventLog;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
-    sync::oneshot,
-    task::{JoinHandle, yield_now},
+    task::{JoinHandle, JoinSet, yield_now},
     time::{sleep, timeout},
 };
-use tracing::{error, info};
+use tracing::info;
 
 use super::{
     directory::Directory,
@@ -27,6 +25,7 @@ use crate::{
     clock,
     config::DnsConfig,
     net::bind_udp_and_tcp,
+    platform,
     status::{Counters, counters::QueryResult},
 };
 
@@ -63,43 +62,26 @@ impl DnsServer {
         Ok(Self { udp, tcp, responder })
     }
 
-    /// Answers queries on a new thread until `stopped` completes.
+    /// Answers queries until `stopped` completes.
     pub(crate) async fn serve(
         self,
         log: EventLog,
         counters: Arc<Counters>,
-        stopped: impl Future<Output = ()> + Send + 'static,
+        stopped: impl Future<Output = ()>,
     ) -> io::Result<()> {
-        let (sender, ended) = oneshot::channel();
         let Self { udp, tcp, responder } = self;
         let shared = Arc::new(ServerState { responder, log, hosts: Hosts::default(), counters });
-        let run = move || {
-            let runtime = clock::runtime()?;
-            let result = runtime.block_on(async {
-                let (udp, tcp) = (UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?);
-                // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.
-                let (for_udp, for_tcp) = (Arc::clone(&shared), Arc::clone(&shared));
-                let tasks = [tokio::spawn(serve_udp(udp, for_udp)), tokio::spawn(serve_tcp(tcp, for_tcp))];
-                tokio::select! {
-                    () = stopped => {}
-                    () = shared.hosts.follow(&shared.log, &shared.counters) => {}
-                }
-                for task in tasks {
-                    task.abort();
-                    drop(task.await);
-                }
-                Ok(())
-            });
-            // Don't wait for host name lookups, which may be hanging.
-            runtime.shutdown_background();
-            result
-        };
-        let started = thread::Builder::new().name("dns".to_owned()).spawn(move || drop(sender.send(run())));
-        let result = match started {
-            Ok(_thread) => ended.await.unwrap_or_else(|ended| Err(io::Error::other(ended))),
-            Err(error) => Err(error),
-        };
-        result.inspect_err(|error| error!(err = %error, help = "restart the daemon", "DNS interface failed"))
+
+        // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.
+        let mut tasks = JoinSet::new();
+        tasks.spawn(serve_udp(UdpSocket::from_std(udp)?, Arc::clone(&shared)));
+        tasks.spawn(serve_tcp(TcpListener::from_std(tcp)?, Arc::clone(&shared)));
+        tokio::select! {
+            () = stopped => {}
+            () = shared.hosts.follow(&shared.log, &shared.counters) => {}
+        }
+        tasks.shutdown().await;
+        Ok(())
     }
 }
 
@@ -108,7 +90,7 @@ impl ServerState {
         self.counters.serves_endpoints.store(true, Relaxed);
         let (_, snapshot) = self.log.snapshot();
         let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now() };
-        let (result, response) = self.responder.respond(query, transport, directory);
+        let (result, response) = self.responder.respond(query, transport, directory, &self.counters);
         self.counters.query(result);
         response
     }
@@ -140,7 +122,7 @@ async fn serve_tcp(listener: TcpListener, shared: Arc<ServerState>) {
             continue;
         };
         connections.retain(|task| !task.is_finished());
-        if connections.len() >= CONNECTIONS_MAX
+        if connections.len() >= platform::connection_limit(CONNECTIONS_MAX, 16)
             && let Some(oldest) = connections.pop_front()
         {
             oldest.abort();

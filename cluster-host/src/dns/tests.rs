@@ -1,6 +1,11 @@
 //! Queries and responses as bytes. The expected values are those of the RFCs and of `docs/guides/proxies.md`.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    cell::Cell,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use cluster_core::{Health, Member, MemberState, ReasonCode, Rfc3339, Snapshot, TopologyStatus};
 use hickory_proto::{
@@ -15,16 +20,33 @@ use super::{
     hosts::Hosts,
     responder::{Responder, Transport},
 };
-use crate::status::counters::QueryResult;
+use crate::status::{Counters, counters::QueryResult};
 
 /// Time since the last change of each member.
 const AGE: Duration = Duration::from_secs(60);
 
-#[derive(Default)]
 struct Zone {
+    /// The snapshot has no members yet, so that a test can still change them.
     snapshot: Snapshot,
+    members: BTreeMap<String, Member>,
     hosts: Hosts,
-    responder: std::cell::OnceCell<Responder>,
+    responder: Responder,
+    counters: Counters,
+    /// The time of the last query. Queries are a second apart.
+    asked_at: Cell<Instant>,
+}
+
+impl Default for Zone {
+    fn default() -> Self {
+        Self {
+            snapshot: Snapshot::default(),
+            members: BTreeMap::new(),
+            hosts: Hosts::default(),
+            responder: Responder::new("Consul.", 1_232).unwrap(),
+            counters: Counters::new(std::time::UNIX_EPOCH, ""),
+            asked_at: Cell::new(crate::clock::now().instant),
+        }
+    }
 }
 
 impl Zone {
@@ -38,7 +60,7 @@ impl Zone {
         });
         let member: Member = serde_json::from_str(&member.to_string()).unwrap();
         self.topology(topology);
-        Arc::make_mut(self.snapshot.members.entry(member.name.clone()).or_insert(Arc::new(member)))
+        self.members.entry(name.to_owned()).or_insert(member)
     }
 
     fn add_down(&mut self, topology: &str, name: &str, code: ReasonCode) {
@@ -58,15 +80,20 @@ impl Zone {
             missing: Vec::new(),
             unmanaged: Vec::new(),
         };
-        Arc::make_mut(self.snapshot.topologies.entry(name.parse().unwrap()).or_insert(Arc::new(status)))
+        Arc::make_mut(
+            Arc::make_mut(&mut self.snapshot.topologies)
+                .entry(name.parse().unwrap())
+                .or_insert_with(|| Arc::new(status)),
+        )
     }
 
     fn respond(&self, query: &[u8], transport: Transport) -> (QueryResult, Option<Vec<u8>>) {
-        let now = cluster_core::Now { wall: std::time::UNIX_EPOCH + AGE, ..crate::clock::now() };
-        let directory = Directory { snapshot: &self.snapshot, hosts: &self.hosts, now };
-        self.responder
-            .get_or_init(|| Responder::new("Consul.", 1_232).unwrap())
-            .respond(query, transport, directory)
+        self.asked_at.set(self.asked_at.get() + Duration::from_secs(1));
+        let now = cluster_core::Now { wall: std::time::UNIX_EPOCH + AGE, instant: self.asked_at.get() };
+        let mut snapshot = self.snapshot.clone();
+        snapshot.members = self.members.values().cloned().map(Arc::new).collect();
+        let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now };
+        self.responder.respond(query, transport, directory, &self.counters)
     }
 
     fn send(&self, query: &Message, transport: Transport) -> Message {
@@ -222,15 +249,42 @@ fn large_responses_lose_additional_records_first_and_then_are_truncated() {
         assert!(matches!(shape(&zone, query, Transport::LocalUdp), (28..=29, 0, true)));
     }
     assert_eq!(shape(&zone, with_edns(a.clone(), 1_232, 0), Transport::LocalUdp), (60, 0, false));
-    assert_eq!(shape(&zone, a.clone(), Transport::Tcp), (60, 0, false));
+    assert_eq!(shape(&zone, a, Transport::Tcp), (60, 0, false));
     assert_eq!(shape(&zone, with_edns(srv.clone(), 2_500, 0), Transport::LocalUdp), (60, 0, false));
     assert_eq!(shape(&zone, with_edns(srv.clone(), 8_192, 0), Transport::LocalUdp), (60, 60, false));
     assert_eq!(shape(&zone, srv.clone(), Transport::Tcp), (60, 60, false));
-    let remote = zone.send(&with_edns(srv.clone(), 8_192, 0), Transport::RemoteUdp);
+    let remote = zone.send(&with_edns(srv, 8_192, 0), Transport::RemoteUdp);
     assert!(remote.truncation && (1_100..=1_232).contains(&remote.to_vec().unwrap().len()));
-    let large = with_members(5_000);
-    for query in [a, srv] {
-        assert!(matches!(shape(&large, query, Transport::Tcp), (1_000..5_000, 0, false)));
+    assert_eq!(zone.counters.incomplete_answer(), None, "over UDP, the flag says that records are missing");
+}
+
+/// A message has at most 65,535 bytes, of which the header and the question take 36. An A record has 16 bytes. An SRV
+/// record has 18, plus 22 for its target.
+#[test]
+fn an_answer_over_tcp_has_as_many_records_as_fit_and_warns_about_the_rest() {
+    let [a, srv] = [RecordType::A, RecordType::SRV].map(|kind| query("web.service.consul", kind));
+    let zone = with_members(700);
+    assert_eq!(zone.respond(&a.to_vec().unwrap(), Transport::Tcp).1.unwrap().len(), 36 + 700 * 16);
+
+    // A pointer only reaches the first 16 KiB, so this has additional records with and without one.
+    let response = zone.send(&srv, Transport::Tcp);
+    assert_eq!((response.answers.len(), response.additionals.len()), (700, 700));
+    for (answer, additional) in response.answers.iter().zip(&response.additionals) {
+        let (RData::SRV(srv), RData::A(address)) = (&answer.data, &additional.data) else {
+            panic!("{answer}")
+        };
+        assert_eq!(srv.target, additional.name);
+        assert_eq!(srv.target.to_ascii(), format!("{:08x}.addr.consul.", u32::from(address.0)));
+    }
+    assert_eq!(zone.counters.incomplete_answer(), None);
+
+    let zone = with_members(5_000);
+    for (query, fitting) in [(a, (65_535 - 36) / 16), (srv, (65_535 - 36) / 40)] {
+        let response = zone.send(&query, Transport::Tcp);
+        assert_eq!((response.answers.len(), response.truncation), (fitting, false));
+        assert!(
+            zone.counters.incomplete_answer().unwrap().starts_with(&format!("only {fitting} of the 5000 "))
+        );
     }
 }
 

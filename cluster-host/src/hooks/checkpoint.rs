@@ -63,7 +63,7 @@ impl Checkpoint {
         }
     }
 
-    /// Creates a new hook's file, before the next event is published.
+    /// Creates a new hook's file.
     pub(super) fn create(&mut self, cursor: Cursor) -> Result<(), String> {
         let Some(file) = &self.file else { return Ok(()) };
         let directory = file.parent().unwrap_or(file);

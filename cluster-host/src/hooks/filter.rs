@@ -45,7 +45,7 @@ impl Filter {
             snapshot.topologies.iter().all(|(name, it)| it.answered || !is_named(name) || has_member(name));
         let has_answer = members().any(Member::is_up) && (is_complete || !is_starting);
         let members = &Vec::from_iter(members());
-        Scope { members, has_answer, is_source: &is_named, may_match: &[] }.unknown(snapshot, now)
+        Scope { members, has_answer, is_source: &is_named, may_match: &|_| false }.unknown(snapshot, now)
     }
 
     pub(super) fn matches(&self, event: &Event) -> bool {

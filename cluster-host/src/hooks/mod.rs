@@ -31,7 +31,10 @@ use std::{
 
 use cluster_client::Address;
 use cluster_core::EventLog;
-use tokio::{sync::watch, task::JoinHandle};
+use tokio::{
+    sync::watch,
+    task::{JoinHandle, spawn_blocking},
+};
 use tracing::warn;
 
 use self::worker::{HookContext, HookControl, HookSpec, StopRequest, Worker};
@@ -79,6 +82,8 @@ pub(crate) struct Hooks {
     running: BTreeMap<String, RunningHook>,
     /// Removed hooks that may still be delivering an event.
     stopping: BTreeMap<String, JoinHandle<()>>,
+    /// Whether the first configuration has been applied, after which the caller must not wait for the disk.
+    has_started: bool,
 }
 
 #[derive(Debug)]
@@ -118,22 +123,30 @@ impl Hooks {
             let running = self.start(hook, ctx);
             self.running.insert(hook.name.clone(), running);
         }
+        self.has_started = true;
     }
 
     fn start(&mut self, hook: &HookConfig, ctx: HookContext) -> RunningHook {
         let spec = Arc::new(HookSpec::new(hook));
+        let start = ctx.log.cursor();
+        ctx.status.hooks.add(&hook.name, spec.action.to_string(), start);
+
         let (control, controlled) = watch::channel(HookControl { spec, stop: None });
-        let previous = self.stopping.remove(&hook.name).filter(|previous| !previous.is_finished());
-        let task = match previous {
-            // The previous task may still be saving its position, so wait for it.
-            Some(previous) => {
-                let (name, state) = (hook.name.clone(), self.state.clone());
-                tokio::spawn(async move {
+        let (name, state) = (hook.name.clone(), self.state.clone());
+        let open = move || Worker::new(&name, state.as_deref(), start, ctx, controlled);
+        let previous = self.stopping.remove(&hook.name);
+        let task = if self.has_started {
+            tokio::spawn(async move {
+                // The previous task may still be saving its position, so wait for it.
+                if let Some(previous) = previous {
                     let _ended = previous.await;
-                    Worker::new(&name, state.as_deref(), ctx, controlled).run().await;
-                })
-            }
-            None => tokio::spawn(Worker::new(&hook.name, self.state.as_deref(), ctx, controlled).run()),
+                }
+                if let Ok(worker) = spawn_blocking(open).await {
+                    worker.run().await;
+                }
+            })
+        } else {
+            tokio::spawn(open().run())
         };
         RunningHook { config: hook.clone(), control, task }
     }

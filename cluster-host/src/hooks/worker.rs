@@ -70,7 +70,7 @@ pub(super) enum StopRequest {
 #[derive(Debug)]
 pub(super) struct HookSpec {
     filter: Filter,
-    action: Action,
+    pub(super) action: Action,
     debounce: Option<Duration>,
     backoff: Backoff,
     give_up_after: Option<Duration>,
@@ -94,10 +94,13 @@ enum DeliveryOutcome {
 }
 
 impl Worker {
-    /// Creates a hook's task, which resumes at the saved position. A new hook starts with the next event.
+    /// Creates a hook's task, which resumes at the saved position. A new hook starts after `start`.
+    ///
+    /// This waits for the disk.
     pub(super) fn new(
         name: &str,
         state: Option<&Path>,
+        start: Cursor,
         ctx: HookContext,
         control: watch::Receiver<HookControl>,
     ) -> Self {
@@ -108,9 +111,8 @@ impl Worker {
         let subscription = match checkpoint.load() {
             ResumeFrom::Cursor(cursor) => ctx.log.subscribe(Start::After(cursor)),
             ResumeFrom::Now => {
-                let subscription = ctx.log.subscribe(Start::Now);
-                saved = checkpoint.create(subscription.cursor());
-                subscription
+                saved = checkpoint.create(start);
+                ctx.log.subscribe(Start::After(start))
             }
             ResumeFrom::Unknown(reason) => {
                 warn!(
@@ -124,7 +126,6 @@ impl Worker {
             }
         };
         let position = subscription.cursor();
-        ctx.status.hooks.add(name, spec.action.to_string(), position);
         let name = name.to_owned();
         let worker = Self {
             name,
@@ -137,6 +138,7 @@ impl Worker {
             resync_reason,
             started: Some(clock::now().instant),
         };
+        worker.update_info(|info| info.cursor = position);
         worker.note_saved(saved);
         worker
     }

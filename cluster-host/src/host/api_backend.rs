@@ -2,10 +2,13 @@
 
 use std::{path::Path, sync::Arc};
 
-use cluster_client::{Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
-use cluster_core::{EventLog, Explanation, NodeName};
+use cluster_client::{
+    Daemon, Endpoints, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
+};
+use cluster_core::{EventLog, Explanation, NodeName, Unknown};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
+use futures_util::stream::BoxStream;
 
 use super::HostHandle;
 use crate::{
@@ -23,6 +26,10 @@ impl Backend for HostHandle {
 
     fn wait_complete(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.wait_complete())
+    }
+
+    fn follow(&self, query: ServiceQuery) -> BoxStream<'static, Result<Endpoints, Unknown>> {
+        self.follow(query)
     }
 
     fn api_counters(&self) -> &Arc<ApiCounters> {

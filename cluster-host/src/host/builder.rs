@@ -16,7 +16,7 @@ use tokio::{
     sync::{mpsc, watch},
     task::JoinHandle,
 };
-use tracing::warn;
+use tracing::{error, warn};
 
 use super::{Host, HostHandle, RETENTION_EVENTS_MAX};
 use crate::{
@@ -29,6 +29,8 @@ use crate::{
     },
     net::{ListenAddress, Listener},
     platform,
+    runtime_thread::RuntimeThread,
+    shared_call::SharedCall,
     state::{EventWriter, RestoredState, StateLimits, StoreKey},
     status::{Counters, HostStatus, ReadinessCheck},
 };
@@ -130,7 +132,7 @@ impl HostBuilder {
         self
     }
 
-    /// Starts the host on the current tokio runtime.
+    /// Starts the host. It runs on threads of its own, so your tasks can't delay its failure detector.
     ///
     /// # Errors
     /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if
@@ -149,7 +151,7 @@ impl HostBuilder {
         counters.plugins(&registry);
         let new_epoch = Epoch(random.u64(..));
         let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
-        let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member))).collect();
+        let members = members.into_iter().map(Arc::new).collect();
         let saved = SavedState { state, snapshot: Snapshot { members, ..Snapshot::default() }, new_epoch };
         let local_node = saved.local_node(&desired, self.incarnation, self.is_sidecar, self.update);
         let ctx = Context {
@@ -160,6 +162,8 @@ impl HostBuilder {
             meters: Arc::clone(&counters),
             api: servers.api.first().map(Listener::client_address),
         };
+        let thread = RuntimeThread::start("controller").map_err(StartError::Thread)?;
+        let on_thread = thread.enter();
         let start_detector =
             |config| FailureDetector::start(config, &desired.config.cluster, Arc::clone(&counters));
         let detector = desired
@@ -188,6 +192,7 @@ impl HostBuilder {
         });
         let handle = HostHandle {
             log: events.log().clone(),
+            followers: Arc::clone(&events.followers),
             status: Arc::clone(&ctx.status),
             commands,
             reloader,
@@ -199,7 +204,7 @@ impl HostBuilder {
             registry,
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
-            last_survey: Arc::default(),
+            survey: SharedCall::default(),
         };
 
         let mut controller = Controller::new(membership, events, ctx, detector, random);
@@ -208,9 +213,11 @@ impl HostBuilder {
             controller.restore(&desired, &sources);
         }
         controller.flush_outputs();
+        drop(on_thread);
+
         let (stop, stopping) = watch::channel(None);
-        let servers = servers.start(&handle, &stopping);
-        let controller = tokio::spawn(controller.run(requests, stop_reason(stopping)));
+        let controller = thread.run(controller.run(requests, stop_reason(stopping.clone())));
+        let servers = servers.start(&handle, &stopping).map_err(StartError::Thread)?;
         Ok(Host { handle, stop, controller, servers })
     }
 }
@@ -241,27 +248,40 @@ impl Servers {
         })
     }
 
+    /// Starts a thread for each socket, so that a flood on one can't starve the clients of another.
     fn start(
         self,
         handle: &HostHandle,
         stopping: &watch::Receiver<Option<Stop>>,
-    ) -> Vec<JoinHandle<io::Result<()>>> {
+    ) -> io::Result<Vec<JoinHandle<()>>> {
         let (backend, stopped) = (|| Arc::new(handle.clone()), || stopped(stopping.clone()));
         let mut servers = Vec::new();
-        servers.extend(
-            self.api
-                .into_iter()
-                .map(|it| tokio::spawn(api::serve(it, backend(), Limits::default(), stopped()))),
-        );
-        servers.extend(self.probes.map(|it| tokio::spawn(api::serve_probes(it, backend(), stopped()))));
+        for listener in self.api {
+            servers.push(start_server("api", api::serve(listener, backend(), Limits::default(), stopped()))?);
+        }
+        if let Some(listener) = self.probes {
+            servers.push(start_server("probes", api::serve_probes(listener, backend(), stopped()))?);
+        }
         #[cfg(feature = "dns")]
-        servers.extend(
-            self.dns.map(|it| {
-                tokio::spawn(it.serve(handle.log.clone(), Arc::clone(&handle.counters), stopped()))
-            }),
-        );
-        servers
+        if let Some(dns) = self.dns {
+            servers.push(start_server(
+                "dns",
+                dns.serve(handle.log.clone(), Arc::clone(&handle.counters), stopped()),
+            )?);
+        }
+        Ok(servers)
     }
+}
+
+fn start_server(
+    name: &'static str,
+    server: impl Future<Output = io::Result<()>> + Send + 'static,
+) -> io::Result<JoinHandle<()>> {
+    Ok(RuntimeThread::start(name)?.run(async move {
+        if let Err(error) = server.await {
+            error!(server = name, err = %error, help = "restart the daemon", "server failed");
+        }
+    }))
 }
 
 /// Members and events from before the restart.

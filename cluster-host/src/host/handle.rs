@@ -30,7 +30,9 @@ use crate::{
     controller::{
         Command, ConfigDiff, ConfigReloader, DesiredState, ReloadError, Reloaded, UpdateError, send_command,
     },
-    endpoints,
+    endpoints::{self, Followers},
+    platform,
+    shared_call::SharedCall,
     state::StateHealthHandle,
     status::{Counters, HostStatus, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
@@ -78,6 +80,7 @@ const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct HostHandle {
     pub(super) log: EventLog,
+    pub(super) followers: Arc<Followers>,
     pub(super) status: Arc<HostStatus>,
     pub(super) commands: mpsc::Sender<Command>,
     pub(super) reloader: Option<Arc<ConfigReloader>>,
@@ -92,15 +95,8 @@ pub struct HostHandle {
     pub(super) api_counters: Arc<ApiCounters>,
     /// The restart risks that the last inspection found.
     pub(super) restart_risks: Arc<Mutex<Vec<Check>>>,
-    /// The last survey of secrets. It stays locked during the next one.
-    pub(super) last_survey: Arc<Mutex<Option<FinishedSurvey>>>,
-}
-
-/// Which secrets each daemon held at one moment.
-#[derive(Debug)]
-pub(super) struct FinishedSurvey {
-    began: Instant,
-    holders: Vec<SecretHolder>,
+    /// Surveys of the secrets take turns, because a second one would discard the answers to the first.
+    pub(super) survey: SharedCall<Vec<SecretHolder>>,
 }
 
 impl HostHandle {
@@ -123,7 +119,7 @@ impl HostHandle {
     #[must_use]
     pub fn follow(&self, service: impl Into<ServiceQuery>) -> BoxStream<'static, Result<Endpoints, Unknown>> {
         self.counters.serves_endpoints.store(true, Relaxed);
-        endpoints::follow(self.log.clone(), service.into()).fuse().boxed()
+        self.followers.follow(service.into()).fuse().boxed()
     }
 
     /// Subscribes to events. The first delivery contains all members.
@@ -293,7 +289,11 @@ impl HostHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-        let updated = self.request(|reply| Command::UpdateNode(update, reply)).await;
+        // The application may restart as soon as we answer, so its sockets have to be on record by then.
+        let port = *self.status.application_port.lock();
+        let sockets =
+            if update.draining == Some(true) { port.map(platform::listening_sockets) } else { None };
+        let updated = self.request(|answer| Command::UpdateNode { update, sockets, answer }).await;
         self.wait_published().await;
         updated.unwrap_or(Err(UpdateError::Stopping))
     }
@@ -356,22 +356,15 @@ impl HostHandle {
     /// Asks all members and watchers which secrets they hold, and waits up to a second for their answers. The answers
     /// are never older than `asked`.
     pub(super) async fn secrets(&self, asked: Instant) -> Vec<SecretHolder> {
-        // Surveys take turns, because a second one would discard the answers to the first. Callers that have been
-        // waiting share the next survey, so that nobody waits for more than two.
-        let mut last = self.last_survey.lock().await;
-        if let Some(survey) = last.as_ref()
-            && survey.began >= asked
-        {
-            return survey.holders.clone();
-        }
+        self.survey.get(asked, self.clone().survey_secrets()).await.unwrap_or_default()
+    }
 
-        let began = clock::now().instant;
+    async fn survey_secrets(self) -> Vec<SecretHolder> {
         let mut round = 0;
         loop {
             let survey = self.request(|answer| Command::Secrets { is_new: round == 0, answer }).await;
             let (holders, is_waiting) = survey.unwrap_or_default();
             if !is_waiting || round == SURVEY_ROUNDS {
-                *last = Some(FinishedSurvey { began, holders: holders.clone() });
                 return holders;
             }
             tokio::time::sleep(SURVEY_INTERVAL).await;
@@ -442,6 +435,7 @@ impl HostHandle {
         Self {
             state: StateHealthHandle::default(),
             state_directory: None,
+            followers: Followers::new(log.clone()),
             log,
             status: Arc::default(),
             commands,
@@ -452,7 +446,7 @@ impl HostHandle {
             registry: Arc::new(PluginRegistry::new()),
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
-            last_survey: Arc::default(),
+            survey: SharedCall::default(),
         }
     }
 }

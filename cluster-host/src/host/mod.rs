@@ -6,8 +6,6 @@ mod handle;
 mod restart_risks;
 pub(crate) mod systemd;
 
-use std::io;
-
 use cluster_core::{Event, Snapshot, Subscription};
 use cluster_plugin::PluginRegistry;
 use tokio::{sync::watch, task::JoinHandle};
@@ -40,7 +38,7 @@ pub struct Host {
     handle: HostHandle,
     stop: watch::Sender<Option<Stop>>,
     controller: JoinHandle<()>,
-    servers: Vec<JoinHandle<io::Result<()>>>,
+    servers: Vec<JoinHandle<()>>,
 }
 
 impl Host {

@@ -237,7 +237,7 @@ impl StateReader<'_> {
         for line in lines.by_ref() {
             let member: Member = serde_json::from_slice(line).map_err(damaged)?;
             let member = self.interner.member(member);
-            snapshot.members.insert(member.name.clone(), member);
+            snapshot.members.insert(member);
         }
         let members = snapshot.members.len();
         if lines.end != ReadEnd::Complete || members as u64 != header.members {

@@ -16,7 +16,7 @@ use super::{
     queue::{Job, JobResult, LogUpdate, Next, Start, WriteQueue},
     store::{RestoredState, Store},
 };
-use crate::clock;
+use crate::{clock, endpoints::Followers};
 
 const STACK_BYTES: usize = 256 << 10;
 
@@ -24,6 +24,7 @@ const STACK_BYTES: usize = 256 << 10;
 #[derive(Debug)]
 pub(crate) struct EventWriter {
     log: EventLog,
+    pub(crate) followers: Arc<Followers>,
     /// The last snapshot that was published or queued.
     latest: Snapshot,
     disk: Option<Disk>,
@@ -46,6 +47,7 @@ struct Disk {
 #[derive(Debug)]
 struct Shared {
     log: EventLog,
+    followers: Arc<Followers>,
     queue: Mutex<WriteQueue>,
     changed: Condvar,
 }
@@ -54,7 +56,7 @@ impl EventWriter {
     /// Creates a writer that publishes immediately.
     pub(crate) fn without_disk(log: EventLog) -> Self {
         let (_, latest) = log.snapshot();
-        Self { log, latest, disk: None }
+        Self { followers: Followers::new(log.clone()), log, latest, disk: None }
     }
 
     /// Creates a writer that writes to disk first. Its log starts with the restored events.
@@ -66,7 +68,13 @@ impl EventWriter {
         log.publish(events, snapshot.clone());
         let start = Start { epoch, snapshot: snapshot.clone(), sources };
         let queue = Mutex::new(WriteQueue::new(start, store.limits(), random));
-        let shared = Arc::new(Shared { log: log.clone(), queue, changed: Condvar::new() });
+        let followers = Followers::new(log.clone());
+        let shared = Arc::new(Shared {
+            log: log.clone(),
+            followers: Arc::clone(&followers),
+            queue,
+            changed: Condvar::new(),
+        });
         if let Some(reason) = failure {
             shared.update(|queue, now| Some(queue.fail(&reason, now)));
         }
@@ -81,7 +89,12 @@ impl EventWriter {
             }
         };
         thread.spawn(write).map_err(StateError::Thread)?;
-        Ok(Self { log, latest: snapshot, disk: Some(Disk { directory, shared, close_max, ended }) })
+        Ok(Self {
+            log,
+            followers,
+            latest: snapshot,
+            disk: Some(Disk { directory, shared, close_max, ended }),
+        })
     }
 
     pub(crate) fn log(&self) -> &EventLog {
@@ -109,7 +122,10 @@ impl EventWriter {
         }
         self.latest = snapshot.clone();
         match &self.disk {
-            None => self.log.publish(events, snapshot),
+            None => {
+                self.log.publish(events, snapshot);
+                self.followers.notify();
+            }
             Some(disk) => disk.shared.update(|queue, now| queue.push(events, snapshot, now)),
         }
     }
@@ -152,6 +168,7 @@ impl EventWriter {
             }
         }
         self.log.close();
+        self.followers.close();
     }
 }
 
@@ -183,6 +200,7 @@ impl Shared {
             }
             None => {}
         }
+        self.followers.notify();
         self.changed.notify_one();
     }
 

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    time::SystemTime,
+    time::{Duration, Instant, SystemTime},
 };
 
 use cluster_core::{Event, EventKind, membership::Dials};
@@ -11,8 +11,15 @@ use cluster_detector::SuspicionEvent;
 use cluster_plugin::PluginRegistry;
 use parking_lot::Mutex;
 
+use crate::clock;
+
 /// How many connectors get their own counter, since reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
+
+/// How long `status` shows an incomplete DNS answer.
+const INCOMPLETE_ANSWER_TIME: Duration = Duration::from_mins(5);
+/// Advice for a service that is too large for a DNS message.
+pub(crate) const INCOMPLETE_ANSWER_HELP: &str = "each answer has a random part of the instances; to get all of them, split the service by tags, or use /v1/endpoints";
 
 /// All event kinds, in counter order.
 pub(crate) const EVENT_KINDS: [EventKind; 7] = [
@@ -101,6 +108,8 @@ struct Lists {
     plugins: Plugins,
     /// A description of each node name that two running daemons use.
     name_conflicts: Vec<String>,
+    /// The last DNS answer that left out instances even over TCP: its description, and when it was sent.
+    incomplete_answer: Option<(String, Instant)>,
 }
 
 /// Plugin file counts from the last scan.
@@ -205,6 +214,20 @@ impl Counters {
 
     pub(crate) fn name_conflicts(&self) -> Vec<String> {
         self.lists.lock().name_conflicts.clone()
+    }
+
+    /// Describes a recent DNS answer that left out instances even over TCP, if there was one.
+    pub(crate) fn incomplete_answer(&self) -> Option<String> {
+        let (details, at) = self.lists.lock().incomplete_answer.clone()?;
+        (clock::now().instant < at + INCOMPLETE_ANSWER_TIME).then_some(details)
+    }
+
+    /// Records such an answer, and logs it unless there was another recent one.
+    pub(crate) fn set_incomplete_answer(&self, details: String) {
+        if self.incomplete_answer().is_none() {
+            tracing::warn!(details, help = INCOMPLETE_ANSWER_HELP, "DNS answer truncated");
+        }
+        self.lists.lock().incomplete_answer = Some((details, clock::now().instant));
     }
 
     /// Sets the name conflicts, and returns the previous ones.

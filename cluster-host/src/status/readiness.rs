@@ -96,7 +96,13 @@ impl ReadinessCheck {
 
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
+        // The controller takes the lock too, so it is never held while we wait for the disk.
+        let marker = inputs.state_directory.map(|directory| directory.join(WAS_READY_FILE));
+        let was_ready = self.0.lock().was_ready;
+        let was_ready = was_ready || marker.as_ref().is_some_and(|marker| marker.exists());
+
         let mut state = self.0.lock();
+        state.was_ready |= was_ready;
         // After the host or a connector restarts, a member's state can be unconfirmed. Such a member doesn't help the
         // host become ready, but a host that was already ready stays ready.
         let snapshot = inputs.snapshot;
@@ -116,8 +122,6 @@ impl ReadinessCheck {
             _ => {}
         }
 
-        let marker = inputs.state_directory.map(|directory| directory.join(WAS_READY_FILE));
-        state.was_ready = state.was_ready || marker.as_ref().is_some_and(|marker| marker.exists());
         if !(state.reached && state.config.once) {
             reasons.extend(state.missing(members_up, inputs));
         }
@@ -125,14 +129,16 @@ impl ReadinessCheck {
             return Err(NotReady { reasons });
         }
 
-        if !state.was_ready
+        state.reached = true;
+        state.was_ready = true;
+        drop(state);
+
+        if !was_ready
             && let Some(marker) = marker
             && let Err(err) = fs::write(&marker, "")
         {
             warn!(file = %marker.display(), %err, "cannot save that the daemon has been ready");
         }
-        state.reached = true;
-        state.was_ready = true;
         Ok(Ready { members_up, is_complete: snapshot.is_complete() })
     }
 }

@@ -18,6 +18,8 @@ pub(crate) struct HostStatus {
     topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
+    /// The port that the local application listens on, if known.
+    pub(crate) application_port: Mutex<Option<u16>>,
     /// The hooks' status.
     pub(crate) hooks: HookStatuses,
 }

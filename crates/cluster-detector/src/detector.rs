@@ -256,17 +256,24 @@ impl Detector {
 
     /// Probes a node at an address that may be wrong or out of date. If there is a topology to `join`, the pings
     /// introduce the local node.
+    ///
+    /// With multicast, the news `is_mutual`: the node hears of us at about the same time. If both sides pinged at once,
+    /// their handshakes would cross, so the one with the higher id skips its first ping. Nobody ever pings a watcher.
     pub(crate) fn probe_candidate(
         &mut self,
         name: &NodeName,
         address: SocketAddr,
         join: Option<&str>,
+        is_mutual: bool,
         now: Instant,
     ) {
         let id = NodeId::of(name);
         if self.peers.get(id).is_none() {
             self.peers.locate(id, name, Location::at(address.ip()), now);
-            self.peers.update(id, |peer| peer.is_expected = true);
+            self.peers.update(id, |peer| {
+                peer.is_expected = true;
+                peer.pings_first = is_mutual && !self.is_watcher && id < self.id;
+            });
         }
 
         let Some(peer) = self.peers.get_mut(id) else { return };

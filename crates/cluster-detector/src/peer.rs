@@ -54,6 +54,8 @@ pub(crate) struct Peer {
     pub(crate) is_expected: bool,
     /// Whether the membership or the guard needs the peer. Otherwise, it is only a candidate.
     pub(crate) is_listed: bool,
+    /// Whether the peer has heard of us too, and it's up to the peer to send the first ping.
+    pub(crate) pings_first: bool,
     /// The peer's topologies that our pings ask to join, while it is a candidate.
     pub(crate) joins: Vec<String>,
     /// Until when the peer is forgotten as soon as it is found dead, because an operator has removed it elsewhere.
@@ -115,6 +117,7 @@ impl Peer {
             is_reconnected: false,
             is_expected: false,
             is_listed: false,
+            pings_first: false,
             joins: Vec::new(),
             forget_until: None,
             topologies: None,

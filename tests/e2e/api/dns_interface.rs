@@ -64,6 +64,33 @@ fn unknown_members_are_never_an_empty_list() {
 }
 
 #[test]
+fn datagrams_without_the_secret_do_not_get_a_log_line_each() {
+    let (plugins, dns_port, detector_port) = (Plugins::with(&[]), free_port(), free_port());
+    let config = format!(
+        "node.name = 'me@127.0.0.1'\ndns.listen = '127.0.0.1:{dns_port}'\n\
+         failure_detector = {{ secret = 'the secret of the tests', bind = '127.0.0.1', port = {detector_port} }}"
+    );
+    let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
+    host.wait_up(&["me@127.0.0.1"]);
+
+    // A question for the root, and an OPT record whose only option ends early.
+    let odd_query = [
+        &[0, 1, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1][..],
+        &[0, 0, 1, 0, 1],
+        &[0, 0, 41, 2, 0, 0, 0, 0, 0, 0, 2, 0, 10],
+    ];
+    let sockets = Vec::from_iter((0..50).map(|_| UdpSocket::bind("127.0.0.1:0").unwrap()));
+    for socket in &sockets {
+        socket.send_to(b"CHFD\x09\x01", ("127.0.0.1", detector_port)).unwrap();
+        socket.send_to(&odd_query.concat(), ("127.0.0.1", dns_port)).unwrap();
+    }
+
+    host.wait_for("the warning", || host.log().find("unsupported version"));
+    assert!(host.terminate().success());
+    assert!(host.log().matches("WARN").count() < 25, "{}", host.log());
+}
+
+#[test]
 fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
     let (plugins, port) = (Plugins::with(&[]), free_port());
     let node = "name = \"me@h\", addresses = [\"127.0.0.1:1\"], attributes.service = \"web\"";

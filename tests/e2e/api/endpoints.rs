@@ -70,6 +70,20 @@ async fn an_embedded_host_has_the_same_endpoints() {
     assert_eq!(follower.next().await, None);
 }
 
+/// The test's runtime has one thread, which blocks until the response has arrived.
+#[tokio::test]
+async fn an_embedded_host_answers_while_its_application_blocks() {
+    let port = test_support::free_port();
+    let listener = cluster_host::Listener::bind(&format!("127.0.0.1:{port}").parse().unwrap()).unwrap();
+    let host = cluster_host::Host::builder(Config::default(), PluginRegistry::new())
+        .listen(listener)
+        .start()
+        .unwrap();
+    let probe = std::thread::spawn(move || test_support::http::Client::port(port).get("/healthz"));
+    assert_eq!(probe.join().unwrap().unwrap().status(), 200);
+    host.stop().await;
+}
+
 /// Starts a watcher on the machine 1, and two instances with two addresses each. The port shows the address.
 fn start_cluster(lab: &Lab, plugins: &Plugins) -> [Host; 3] {
     let hosts = [1, 2, 3].map(|machine| {

@@ -411,7 +411,8 @@ pub(crate) fn outcome(output: &Output) -> (Option<i32>, String, String) {
 
 /// Returns the child processes of a daemon.
 pub(crate) fn children(host: &Host) -> Vec<u32> {
-    let pid = host.pid();
-    let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+    let threads = fs::read_dir(format!("/proc/{}/task", host.pid())).into_iter().flatten().flatten();
+    let lists = threads.map(|thread| fs::read_to_string(thread.path().join("children")).unwrap_or_default());
+    let children = String::from_iter(lists);
     children.split_whitespace().map(|pid| pid.parse().unwrap()).collect()
 }

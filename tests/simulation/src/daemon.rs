@@ -134,8 +134,8 @@ impl Daemon {
         }
         daemon.membership.set_missing_is_leaving(&topology(LIST), options.missing_is_leaving, now);
         daemon.membership.restore([], false, now);
-        for (name, member) in &daemon.membership.snapshot().members {
-            daemon.discovery.set_member(name, Some(member));
+        for member in daemon.membership.snapshot().members.values() {
+            daemon.discovery.set_member(&member.name, Some(member));
         }
         daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
         for name in [LIST, REGISTRY] {
@@ -381,7 +381,8 @@ fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Ses
         if is_watcher(&node) { Description::of_watcher() } else { Description::new(node, true) },
         now.instant,
     );
-    for (name, member) in &saved.members {
+    for member in saved.members.values() {
+        let name = &member.name;
         detector.set_member(name, location(member), member.is_up(), now.instant);
         if member.is_up() && member.evidence.answered {
             detector.restore_member(name, member.incarnation);

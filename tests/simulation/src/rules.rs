@@ -76,7 +76,8 @@ impl Rules {
     pub(crate) fn handle_answer(&mut self, nodes: &[Node], now: Instant) {
         let listed: BTreeSet<_> = nodes.iter().map(Node::name).collect();
         self.missing.retain(|name, _| !listed.contains(name));
-        for (name, member) in &self.snapshot.members {
+        for member in self.snapshot.members.values() {
+            let name = &member.name;
             if is_in(LIST, Some(member)) && !listed.contains(name) {
                 let missing =
                     self.missing.entry(name.clone()).or_insert(Missing { since: now, others_since: None });

@@ -9,7 +9,7 @@ use std::{
     thread,
 };
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use tempfile::TempDir;
 
 use crate::wait::wait_for;
@@ -141,6 +141,12 @@ impl Process {
     #[track_caller]
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child()), signal).expect("the program runs");
+
+        // The other threads keep running until one of them has handled the signal.
+        if signal == Signal::STOP {
+            let child = WaitId::Pid(Pid::from_child(&self.child()));
+            waitid(child, WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).unwrap();
+        }
     }
 
     /// Kills the program, if it is still running, and waits for its end.

@@ -39,6 +39,10 @@ const DIALS_MAX: usize = 2;
 
 pub(super) type Members = OrdMap<NodeName, Arc<Member>>;
 
+fn by_name(snapshot: &Snapshot) -> Members {
+    snapshot.members.values().map(|member| (member.name.clone(), Arc::clone(member))).collect()
+}
+
 /// A simulated connector.
 #[derive(Debug, Default)]
 pub(super) struct FakeConnector {
@@ -437,7 +441,7 @@ impl World {
         }
         rules::check_members(&self.membership);
         let snapshot = self.membership.snapshot();
-        assert_eq!(self.replayed, snapshot.members, "the events must lead to the members of the snapshot");
+        assert_eq!(self.replayed, by_name(&snapshot), "the events must lead to the members of the snapshot");
         self.check_statuses(&snapshot);
         assert_eq!(self.revision, snapshot.revision, "the snapshot must include all events");
         self.snapshots.push(snapshot);
@@ -584,7 +588,7 @@ impl World {
         };
         let last = self.snapshots.last().unwrap();
         let picked = pick.get(&self.snapshots);
-        assert_eq!(replay(picked.members.clone(), picked.revision), last.members);
+        assert_eq!(replay(by_name(picked), picked.revision), by_name(last));
     }
 }
 

@@ -21,7 +21,9 @@ use self::{
     topology_view::{StateCounts, TopologyGauges},
 };
 use super::Backend;
-use crate::{clock, platform::resident_bytes, state::StateHealth, status::by_service};
+use crate::{
+    clock, io::log_queue::LOG_QUEUE, platform::resident_bytes, state::StateHealth, status::by_service,
+};
 
 /// The content type of [`exposition`]'s output.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -119,6 +121,11 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         "cluster_dns_unresolved_hosts",
         "Host names of members that the DNS interface cannot resolve.",
         float(counters.unresolved_hosts.load(Relaxed)),
+    );
+    metrics.counter(
+        "cluster_log_lines_dropped_total",
+        "Log lines that were dropped because the log was not being read.",
+        [([], LOG_QUEUE.dropped())],
     );
     let refused = counters.is_refused.load(Relaxed);
     metrics.single_gauge(

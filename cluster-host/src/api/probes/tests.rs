@@ -113,7 +113,8 @@ async fn healthz_and_ready_return_503_if_the_controller_does_not_respond() {
     .await;
     let mut hanging = fake();
     hanging.alive = None;
-    let problem = check_controller(&hanging, Duration::from_millis(20)).await.unwrap_err();
+    let problem =
+        Probes::new(Arc::new(hanging)).check_controller(Duration::from_millis(20)).await.unwrap_err();
     assert_eq!(problem.kind, ProblemKind::Unavailable);
     assert!(problem.detail.contains("does not respond"), "{}", problem.detail);
 }

@@ -78,6 +78,61 @@ fn tls_client(server: &Server, files: &CredentialFiles) -> Client {
     files.client(Some(address), None).unwrap()
 }
 
+/// The timeout is longer than the test, so only the limit can close a connection.
+#[tokio::test]
+async fn idle_connections_without_credentials_make_room_and_streams_stay() {
+    let files = Files::new();
+    let limits = Limits { connections_max: 8, header_read_timeout: DEADLINE * 2, ..Limits::default() };
+    let token = format!("authorization: Bearer {TOKEN}");
+
+    for token_file in [Some(files.token(TOKEN)), None] {
+        let access = AccessConfig { token_file, ..AccessConfig::default() };
+        let server = Server::start_with_access_and_limits(fake(), &access, limits);
+        let head = format!("GET /v1/events HTTP/1.1\r\nhost: localhost\r\n{token}\r\n\r\n");
+        let stream = connected(&server, &head).await;
+        wait_until(|| server.api_counters.subscribers() == 1).await;
+
+        // Without a token file, some of these have made a request.
+        let mut idle = Vec::new();
+        for head in ["", "GET /v1/topologies HTTP/1.1\r\nhost: localhost\r\n\r\n"].repeat(20) {
+            idle.push(connected(&server, head).await);
+        }
+        assert_eq!(status_of(&server, "GET /v1/members", &[&token]).await, 200);
+        assert_eq!(status_of(&server, "GET /healthz", &[]).await, 200);
+        assert_eq!(read_all(idle.remove(0)).await, "");
+
+        publish_up(&server);
+        server.log.close();
+        assert!(read_until(stream, "event: node_up").await);
+    }
+}
+
+/// Returns whether a text arrives before the connection ends.
+async fn read_until(mut socket: BoxedStream, text: &str) -> bool {
+    let mut received = Vec::new();
+    while !String::from_utf8_lossy(&received).contains(text) {
+        if !matches!(socket.read_buf(&mut received).await, Ok(1..)) {
+            return false;
+        }
+    }
+    true
+}
+
+#[tokio::test]
+async fn only_clients_with_credentials_can_send_several_requests_on_a_connection() {
+    let files = Files::new();
+    let access = AccessConfig { token_file: Some(files.token(TOKEN)), ..AccessConfig::default() };
+    let server = Server::start_with_access(fake(), &access);
+
+    let token = format!("authorization: Bearer {TOKEN}\r\n");
+    for (path, header, responses) in [("/healthz", "", 1), ("/v1/daemon", "", 1), ("/v1/daemon", &token, 2)] {
+        let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n{header}");
+        let answer =
+            read_all(connected(&server, &format!("{head}\r\n{head}connection: close\r\n\r\n")).await).await;
+        assert_eq!(answer.matches("HTTP/1.1 ").count(), responses, "{answer}");
+    }
+}
+
 /// A new content of the file takes effect immediately. If the file is missing, or other users can read it,
 /// every request is rejected.
 #[tokio::test]

@@ -82,7 +82,7 @@ pub(crate) fn bare_member(name: &str, state: MemberState) -> Member {
 }
 
 pub(crate) fn snapshot(revision: u64, members: impl IntoIterator<Item = Member>) -> Snapshot {
-    let members = members.into_iter().map(|member| (member.name.clone(), Arc::new(member)));
+    let members = members.into_iter().map(Arc::new);
     Snapshot { revision, members: members.collect(), ..Snapshot::default() }
 }
 
@@ -371,9 +371,17 @@ impl Server {
 
     /// Starts a server on a free port of loopback with access rules.
     pub(crate) fn start_with_access(fake: FakeHost, access: &AccessConfig) -> Self {
+        Self::start_with_access_and_limits(fake, access, Limits::default())
+    }
+
+    pub(crate) fn start_with_access_and_limits(
+        fake: FakeHost,
+        access: &AccessConfig,
+        limits: Limits,
+    ) -> Self {
         let address = ListenAddress::parse("127.0.0.1:0").unwrap();
         let listener = Listener::bind_with_access(&address, access).unwrap();
-        Self::listening(tempfile::tempdir().unwrap(), listener, fake, Limits::default())
+        Self::listening(tempfile::tempdir().unwrap(), listener, fake, limits)
     }
 
     fn on(scratch: TempDir, address: &ListenAddress, fake: FakeHost, limits: Limits) -> Self {

@@ -28,7 +28,7 @@ use self::report::{Entry, Report};
 use super::{
     ApiArgs, Exit,
     daemon_files::Files,
-    logging::{self, LogFormat, LogLevel},
+    logging::{self, LogLevel},
     output::{Cell, Colour, Table, plain, print_json},
     plugins::{self, DaemonArgs, DirectoryArgs},
     user,
@@ -112,7 +112,7 @@ impl<'a> From<&'a Entry> for CheckJson<'a> {
 }
 
 pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    logging::init(LogFormat::default(), args.log_level.clone())?;
+    logging::init(args.log_level.clone())?;
     let runtime = clock::runtime()?;
     let instance = &runtime.block_on(super::machine::resolve(args.api.instance.as_ref()));
     let files = if args.config.is_some() {

@@ -282,7 +282,7 @@ impl FailureDetector {
                 }
             }
 
-            for node in &snapshot.unwatched {
+            for node in snapshot.unwatched.iter() {
                 if !self.unwatched.contains_key(node) {
                     self.unwatched.insert(node.clone(), Some(clock::now().instant + UNWATCHED_TIME_MIN));
                     // After a daemon restart, the first heartbeat brings an address without causing an event.
@@ -554,14 +554,16 @@ impl FailureDetector {
         }
         self.network.retain(self.detector.iter().flat_map(Detector::addresses), now);
 
-        let logged = std::mem::take(&mut self.unsupported);
-        for (address, version) in self.network.sessions.unsupported() {
-            self.unsupported.insert(address);
-            if !logged.contains(&address) {
-                let version = version.to_string();
-                let own_version = Version::current().to_string();
-                warn!(%address, version, own_version, help = UNSUPPORTED_HELP, "daemon has an unsupported version");
-            }
+        // Anyone can send such datagrams, from any number of addresses, so each refresh logs only one.
+        let unsupported = BTreeMap::from_iter(self.network.sessions.unsupported());
+        self.unsupported.retain(|address| unsupported.contains_key(address));
+        if let Some((address, version)) =
+            unsupported.iter().find(|(address, _)| !self.unsupported.contains(address))
+        {
+            self.unsupported.insert(*address);
+            let version = version.to_string();
+            let own_version = Version::current().to_string();
+            warn!(%address, version, own_version, help = UNSUPPORTED_HELP, "daemon has an unsupported version");
         }
 
         for (node, warn_at) in &mut self.unwatched {

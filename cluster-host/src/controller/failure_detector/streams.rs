@@ -49,7 +49,7 @@ impl Streams {
             queues: BTreeMap::new(),
             received: mpsc::channel(QUEUED_MAX),
             tasks: JoinSet::new(),
-            accepted: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+            accepted: Arc::new(Semaphore::new(platform::connection_limit(CONNECTIONS_MAX, 16))),
             dialled: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
         }
     }

@@ -50,6 +50,10 @@ fn a_new_hook_starts_with_the_next_event() {
         rig.apply("");
         rig.publish(5);
         rig.apply(LINES);
+        // After a reload, the file is written in the background.
+        while rig.info("lines").saved_cursor.is_none() {
+            tokio::task::yield_now().await;
+        }
         assert_eq!(rig.lines("state/hooks/lines.cursor"), ["0000000000000007:5"]);
         assert_eq!((rig.info("lines").lag, rig.info("lines").saved_cursor), (Some(0), Some(cursor(5))));
     });

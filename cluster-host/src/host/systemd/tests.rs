@@ -73,7 +73,7 @@ fn the_status_counts_members_and_names_unhealthy_topologies() {
             missing: Vec::new(),
             unmanaged: Vec::new(),
         };
-        shown.topologies.insert(name, Arc::new(status));
+        Arc::make_mut(&mut shown.topologies).insert(name, Arc::new(status));
     }
     assert_eq!(
         status_line(&shown),

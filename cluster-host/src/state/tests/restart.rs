@@ -86,7 +86,7 @@ fn writes_nothing_when_only_topologies_change() {
     };
     let (before, mut writer) = (size(), writer(open(directory.path())));
     let mut shown = snapshot(5);
-    shown.topologies.insert("t".parse().unwrap(), Arc::new(status()));
+    Arc::make_mut(&mut shown.topologies).insert("t".parse().unwrap(), Arc::new(status()));
     writer.publish(Vec::new(), shown.clone());
     assert_eq!(writer.log().latest(), (Cursor { epoch, revision: 5 }, shown));
     close(writer);

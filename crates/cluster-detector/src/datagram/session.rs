@@ -33,7 +33,10 @@ use std::{
 
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
-use snow::{Builder, HandshakeState, StatelessTransportState};
+use snow::{
+    Builder, HandshakeState, StatelessTransportState,
+    resolvers::{DefaultResolver, FallbackResolver, RingResolver},
+};
 use tracing::debug;
 
 use super::{
@@ -302,8 +305,10 @@ impl Sessions {
             RESPONSE => self.handle_response(from.endpoint.address.ip(), id, body, now)?,
             MESSAGE => return self.handle_message(from, id, body, now).map(Some),
             RESET => {
-                debug!(from = %from.endpoint.address, "session reset");
-                self.established.get_mut(&id).ok_or(Rejection::Duplicate)?.is_reset = true;
+                let session = self.established.get_mut(&id).ok_or(Rejection::Duplicate)?;
+                if !std::mem::replace(&mut session.is_reset, true) {
+                    debug!(from = %from.endpoint.address, "session reset");
+                }
             }
             _ => return Err(Rejection::Unreadable),
         }
@@ -543,7 +548,13 @@ impl Sessions {
     /// Sets up a handshake. The prologue makes it fail if the two sides differ in their cluster name or id.
     fn handshake(&self, id: u64, key: &Key, is_initiator: bool) -> Option<HandshakeState> {
         let prologue = [&header(INITIATION, id), self.cluster.as_bytes()].concat();
-        let builder = Builder::new(PROTOCOL.parse().ok()?).psk(0, key).ok()?.prologue(&prologue).ok()?;
+        // `ring` is several times faster, but snow can't use it for the key exchange.
+        let resolver = FallbackResolver::new(Box::new(RingResolver), Box::new(DefaultResolver));
+        let builder = Builder::with_resolver(PROTOCOL.parse().ok()?, Box::new(resolver))
+            .psk(0, key)
+            .ok()?
+            .prologue(&prologue)
+            .ok()?;
         #[cfg(test)]
         let builder = match &self.ephemeral_key {
             Some(key) => builder.fixed_ephemeral_key_for_testing_only(key),

@@ -172,6 +172,10 @@ impl Detector {
     fn begin_round(&mut self, id: NodeId, round: u32, now: Instant) {
         let shares_machine = round > 0 && self.peers.shares_machine(id, self.name());
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
+        if round == 0 && peer.pings_first && peer.liveness().is_none() {
+            // If its ping doesn't come, ours goes out with the usual retry.
+            return;
+        }
         let plan = probe.plan(round, peer, shares_machine);
 
         // While other new peers' first acks keep arriving, this peer's is probably queued behind them, and another ping

@@ -147,7 +147,7 @@ impl Detector {
             _ if is_current => is_candidate == Some(true),
             Some(probe) => {
                 // The peer is evidently running, so it's worth one ping ahead of the next round.
-                let is_extra = probe.round > 0 && !probe.has_extra_ping;
+                let is_extra = (probe.round > 0 || probe.suspicion.pings == 0) && !probe.has_extra_ping;
                 probe.has_extra_ping |= is_extra;
                 is_extra || is_elsewhere
             }

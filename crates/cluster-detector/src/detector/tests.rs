@@ -47,6 +47,40 @@ fn cluster(size: u32) -> (Detector, Instant) {
     (detector, now)
 }
 
+/// Returns how many messages are waiting to be sent, and removes them.
+fn take_sent(detector: &mut Detector) -> usize {
+    detector.outputs.drain(..).filter(|output| matches!(output, Output::Send(..))).count()
+}
+
+#[test]
+fn of_two_daemons_that_hear_each_other_only_one_pings_at_once_and_the_other_follows_if_nothing_comes() {
+    let (first, mut now) = cluster(1);
+    let hear = |local: Description, other: u32| {
+        let mut detector = Detector::new(first.options, local, now);
+        detector.probe_candidate(describe(other).node.name(), address(other), Some("lan"), true, now);
+        detector
+    };
+    let (lower, higher) = if id(0) < id(1) { (0, 1) } else { (1, 0) };
+    assert_eq!(take_sent(&mut hear(describe(lower), higher)), 1);
+    for other in 0..20 {
+        assert_eq!(take_sent(&mut hear(Description::of_watcher(), other)), 1, "nobody pings a watcher");
+    }
+
+    let mut pinged = hear(describe(higher), lower);
+    assert_eq!(take_sent(&mut pinged), 0);
+    let ping = Ping { number: first.clock.number(now), relay_to: None };
+    receive(&mut pinged, lower, Body::Ping(ping), now);
+    assert_eq!(take_sent(&mut pinged), 2, "an ack and its own ping");
+
+    let mut unheard = hear(describe(higher), lower);
+    let deadline = now + PROBE_INTERVAL;
+    while take_sent(&mut unheard) == 0 {
+        now = unheard.poll_timeout();
+        assert!(now < deadline);
+        unheard.handle_timeout(now);
+    }
+}
+
 /// By default, macOS allows a process 256 descriptors.
 #[test]
 fn alerts_about_hundreds_of_machines_occupy_few_sockets() {

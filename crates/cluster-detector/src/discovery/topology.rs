@@ -335,7 +335,7 @@ impl Topology {
             Origin::Join => None,
             Origin::Hearsay(topology) => Some(topology),
         };
-        detector.probe_candidate(name, address, join, now);
+        detector.probe_candidate(name, address, join, join.is_some() && !self.options.has_seeds, now);
     }
 
     fn allows(&self, name: &NodeName, address: SocketAddr) -> bool {

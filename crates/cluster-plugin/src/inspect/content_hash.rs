@@ -1,4 +1,5 @@
-//! The SHA-256 hash of a file's content.
+//! The SHA-256 hash of a file's content. On processors without SHA instructions, `ring` computes it about twice as fast
+//! as `sha2`.
 
 use std::{
     fmt,
@@ -8,8 +9,8 @@ use std::{
 };
 
 use data_encoding::HEXLOWER_PERMISSIVE;
+use ring::digest::{Context, Digest, SHA256, digest};
 use serde::{Deserialize, Deserializer, de::Error as _};
-use sha2::{Digest as _, Sha256};
 
 /// How much is read at a time.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -39,19 +40,25 @@ impl ContentHash {
     /// Computes the hash of some bytes.
     #[must_use]
     pub fn of_bytes(bytes: &[u8]) -> Self {
-        Self(Sha256::digest(bytes).into())
+        Self::from_digest(digest(&SHA256, bytes))
     }
 
     /// Hashes a file, and rewinds it afterwards.
     pub(super) fn of(mut file: &File) -> io::Result<Self> {
-        let mut hasher = Sha256::new();
+        let mut hasher = Context::new(&SHA256);
         let mut buffer = vec![0; CHUNK_BYTES];
         file.rewind()?;
         while let read @ 1.. = file.read(&mut buffer)? {
             hasher.update(buffer.get(..read).unwrap_or_default());
         }
         file.rewind()?;
-        Ok(Self(hasher.finalize().into()))
+        Ok(Self::from_digest(hasher.finish()))
+    }
+
+    fn from_digest(digest: Digest) -> Self {
+        let mut bytes = [0; 32];
+        bytes.copy_from_slice(digest.as_ref());
+        Self(bytes)
     }
 }
 

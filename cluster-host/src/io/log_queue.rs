@@ -1,0 +1,133 @@
+//! A bounded queue between the code that logs and the thread that writes the log.
+//!
+//! Writing blocks while the log's reader is stalled. If that held up the controller, the other daemons would report a
+//! healthy node as down, so we drop lines instead, and count them.
+
+use std::{
+    collections::VecDeque,
+    io::{self, Write},
+    thread,
+    time::Duration,
+};
+
+use parking_lot::{Condvar, Mutex};
+
+/// Room for about 30,000 lines, so that a reader that is merely slow misses nothing when a large cluster forms.
+const QUEUE_BYTES_MAX: usize = 4 << 20;
+const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The daemon's queue.
+pub(crate) static LOG_QUEUE: LogQueue = LogQueue::new();
+
+#[derive(Debug)]
+pub(crate) struct LogQueue {
+    state: Mutex<State>,
+    changed: Condvar,
+}
+
+#[derive(Debug)]
+struct State {
+    lines: VecDeque<Vec<u8>>,
+    /// The size of these lines, and of the one that is being written.
+    bytes: usize,
+    dropped: u64,
+}
+
+impl LogQueue {
+    const fn new() -> Self {
+        Self {
+            state: Mutex::new(State { lines: VecDeque::new(), bytes: 0, dropped: 0 }),
+            changed: Condvar::new(),
+        }
+    }
+
+    /// Starts the thread that writes the lines to `output`.
+    pub(crate) fn start(&'static self, output: impl Write + Send + 'static) -> io::Result<()> {
+        thread::Builder::new().name("log".to_owned()).spawn(|| self.write_lines(output)).map(drop)
+    }
+
+    fn write_lines(&self, mut output: impl Write) {
+        let mut reported = 0;
+        loop {
+            let mut state = self.state.lock();
+            self.changed.wait_while(&mut state, |state| state.lines.is_empty());
+            let line = state.lines.pop_front().unwrap_or_default();
+            let (has_caught_up, dropped) = (state.lines.is_empty(), state.dropped);
+            drop(state);
+
+            // If the reader is gone or the disk is full, there is nowhere to report that.
+            drop(output.write_all(&line));
+            if has_caught_up && dropped > reported {
+                let help = "check the program that reads the daemon's log";
+                tracing::warn!(lines = dropped - reported, help, "log lines dropped");
+                reported = dropped;
+            }
+
+            self.state.lock().bytes -= line.len();
+            self.changed.notify_all();
+        }
+    }
+
+    /// Adds a line, or drops it if the queue is full. Never blocks.
+    pub(crate) fn push(&self, line: &[u8]) {
+        let mut state = self.state.lock();
+        if state.bytes >= QUEUE_BYTES_MAX {
+            state.dropped += 1;
+            return;
+        }
+        state.bytes += line.len();
+        state.lines.push_back(line.to_vec());
+        self.changed.notify_all();
+    }
+
+    /// Waits up to a second for all lines to be written, and returns whether they were.
+    pub(crate) fn flush(&self) -> bool {
+        let wait =
+            self.changed.wait_while_for(&mut self.state.lock(), |state| state.bytes > 0, FLUSH_TIME_MAX);
+        !wait.timed_out()
+    }
+
+    /// Returns how many lines have been dropped.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.state.lock().dropped
+    }
+}
+
+/// Each write must be one whole line, as those of `tracing-subscriber` are.
+impl Write for &LogQueue {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        self.push(line);
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+
+    use super::*;
+
+    #[test]
+    fn a_stalled_reader_blocks_nobody_and_then_gets_every_line_that_was_not_counted_as_dropped() {
+        static QUEUE: LogQueue = LogQueue::new();
+        const LINES: u64 = 10_000;
+        let (reader, writer) = io::pipe().unwrap();
+        QUEUE.start(writer).unwrap();
+
+        for number in 0..LINES {
+            QUEUE.push(format!("{number:0999}\n").as_bytes());
+        }
+        assert!(!QUEUE.flush(), "nobody reads yet");
+        let kept = usize::try_from(LINES - QUEUE.dropped()).unwrap();
+        assert!((4_000..5_000).contains(&kept), "{kept} lines of 1 kB fit into 4 MiB and a pipe");
+
+        let lines = BufReader::new(reader).lines().take(kept);
+        let numbers = Vec::from_iter(lines.map(|line| line.unwrap().parse::<u64>().unwrap()));
+        assert!(numbers[0] == 0 && numbers.is_sorted());
+        while !QUEUE.flush() {}
+    }
+}
