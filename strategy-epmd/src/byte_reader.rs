@@ -27,6 +27,12 @@ impl<'a> ByteReader<'a> {
         self.0.split_off(..length).ok_or(Truncated)
     }
 
+    /// Reads a two-byte length, and that many bytes.
+    pub(crate) fn prefixed(&mut self) -> Result<&'a [u8], Truncated> {
+        let length = self.u16()?;
+        self.take(length.into())
+    }
+
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Truncated> {
         let (array, rest) = self.0.split_first_chunk::<N>().ok_or(Truncated)?;
         self.0 = rest;
@@ -34,7 +40,7 @@ impl<'a> ByteReader<'a> {
     }
 
     pub(crate) fn u8(&mut self) -> Result<u8, Truncated> {
-        self.array::<1>().map(|[byte]| byte)
+        self.array().map(u8::from_be_bytes)
     }
 
     pub(crate) fn u16(&mut self) -> Result<u16, Truncated> {

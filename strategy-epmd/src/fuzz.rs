@@ -9,7 +9,7 @@ use std::{
 use tokio::io::{join, sink};
 
 use crate::{
-    dist::{
+    distribution::{
         frame::{Frame, Frames},
         handshake::{self, Hello, Length},
         responder, term,
@@ -29,7 +29,7 @@ pub fn erlang_term(input: &[u8]) {
     frames.buffer().extend_from_slice(input);
     while let Ok(Some(frame)) = frames.next() {
         if let Frame::Message { control, payload } = frame {
-            black_box(responder::respond(control, payload.as_ref()));
+            black_box(responder::respond(&control, payload.as_ref()));
         }
     }
 }

@@ -3,7 +3,7 @@
 
 mod byte_reader;
 mod connector;
-mod dist;
+mod distribution;
 mod epmd;
 #[cfg(fuzzing)]
 pub mod fuzz;

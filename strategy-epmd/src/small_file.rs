@@ -1,8 +1,9 @@
-//! Reads the small files that the options name: certificates, keys and `.hosts.erlang`.
+//! Reads the small files that the options name: cookies, certificates, keys and `.hosts.erlang`.
 
 use std::{
     fs::{self, File},
     io::{self, Read as _},
+    os::unix::fs::PermissionsExt as _,
     path::Path,
 };
 
@@ -21,4 +22,9 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
         return Err(io::Error::other(format!("the file has more than {FILE_BYTES_MAX} bytes")));
     }
     Ok(bytes)
+}
+
+/// Returns the permissions of a file. Follows symbolic links.
+pub(crate) fn mode(path: &Path) -> Option<u32> {
+    Some(fs::metadata(path).ok()?.permissions().mode())
 }

@@ -181,7 +181,6 @@ impl KubernetesConfig {
     pub(crate) fn errors(&self) -> Vec<ConfigError> {
         let mut errors = self.name_errors();
         let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
-        let empty = |text: &Option<String>| text.as_ref().is_some_and(|text| text.trim().is_empty());
 
         match (&self.kubernetes_selector, &self.kubernetes_service_name) {
             (None, None) => error(
@@ -191,11 +190,11 @@ impl KubernetesConfig {
             (None, Some(_)) if self.kubernetes_ip_lookup_mode == LookupMode::Pods => {
                 error("kubernetes_selector", "is required, for example \"app=myapp\"");
             }
-            (Some(_), _) if empty(&self.kubernetes_selector) => error(
+            (Some(selector), _) if selector.trim().is_empty() => error(
                 "kubernetes_selector",
                 "is empty, which would select all objects of the namespace; write a label, for example \"app=myapp\"",
             ),
-            (None | Some(_), None | Some(_)) => {}
+            _ => {}
         }
 
         if self.polling_interval < POLLING_INTERVAL_MIN {
@@ -284,10 +283,10 @@ impl KubernetesConfig {
 
     /// Returns the cluster domain without a trailing dot.
     pub(crate) fn domain(&self, environment: Option<&str>) -> String {
-        let domain =
-            self.cluster_domain.as_deref().or_else(|| environment.filter(|domain| !domain.is_empty()));
-        let name = || self.kubernetes_cluster_name.as_deref().unwrap_or("cluster");
-        domain.map_or_else(|| format!("{}.local", name()), |domain| domain.trim_matches('.').to_owned())
+        match self.cluster_domain.as_deref().or(environment) {
+            Some(domain) => domain.trim_matches('.').to_owned(),
+            None => format!("{}.local", self.kubernetes_cluster_name.as_deref().unwrap_or("cluster")),
+        }
     }
 
     /// Returns the path of a file of the service account.

@@ -19,14 +19,13 @@ const DIFFERENCE_MAX: Duration = Duration::from_secs(10);
 const MINUTES_FROM_SECS: u64 = 120;
 
 /// Compares the clocks. If the API server cannot be reached, the strategy itself reports why.
-pub(crate) async fn diagnose(config: &KubernetesConfig) -> Vec<Check> {
-    let environment = PodEnvironment::read();
-    let Ok(access) = ClientConfig::resolve(config, &environment).await else { return Vec::new() };
+pub(crate) async fn compare_clocks(config: &KubernetesConfig) -> Option<Check> {
+    let access = ClientConfig::resolve(config, &PodEnvironment::read()).await.ok()?;
     let (sender, _outcomes) = mpsc::unbounded_channel();
-    let Ok(client) = access.build(sender) else { return Vec::new() };
-    let Ok(request) = Request::get(VERSION_PATH).body(Body::empty()) else { return Vec::new() };
-    let Ok(response) = client.send(request).await else { return Vec::new() };
-    of_clock(&access.server(), response.headers(), wall()).into_iter().collect()
+    let client = access.build(sender).ok()?;
+    let request = Request::get(VERSION_PATH).body(Body::empty()).ok()?;
+    let response = client.send(request).await.ok()?;
+    of_clock(&access.server(), response.headers(), wall())
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is where a diagnosis reads the clock")]

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use cluster_sdk::Node;
+
 use crate::config::Include;
 
 /// A pod's address as one object lists it, or an address that was added to a Service by hand.
@@ -10,6 +12,7 @@ pub(crate) struct Endpoint {
     pub(crate) address: String,
     /// The pod's condition, or `None` once it has ended and its address may belong to another pod.
     pub(crate) condition: Option<Condition>,
+    /// The pod's host name. An empty one counts as none.
     pub(crate) hostname: Option<String>,
     pub(crate) namespace: Arc<str>,
     pub(crate) pod: Option<PodRef>,
@@ -28,7 +31,7 @@ pub(crate) struct PodRef {
 }
 
 /// Condition of a pod according to one object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
     /// Whether the Service publishes the pod as ready. A Service can publish all pods as ready.
     pub(crate) ready: bool,
@@ -38,18 +41,6 @@ pub(crate) struct Condition {
     pub(crate) terminating: bool,
 }
 
-/// What a pod's condition means for its node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum PodStatus {
-    /// The pod counts as ready under the `include` option, so its node is connected.
-    Member,
-    /// The pod doesn't count as ready. Existing connections stay, and no new ones are made. Without a
-    /// connector, the member is down.
-    NotReady,
-    /// The pod is terminating. Existing connections stay, and no new ones are made.
-    Leaving,
-}
-
 impl Condition {
     /// Applies the API's defaults: a pod is ready unless stated otherwise, and serving if it's ready.
     pub(crate) fn new(ready: Option<bool>, serving: Option<bool>, terminating: Option<bool>) -> Self {
@@ -57,25 +48,45 @@ impl Condition {
         Self { ready, serving: serving.unwrap_or(ready), terminating: terminating.unwrap_or(false) }
     }
 
-    /// Returns the pod's status in the topology.
-    pub(crate) fn status(self, include: Include) -> PodStatus {
-        // This comes first because a Service with `publishNotReadyAddresses` calls a pod ready until it is gone.
-        if self.terminating {
-            return PodStatus::Leaving;
-        }
-
+    /// Marks the pod's node as not ready or as leaving. Either way, existing connections stay and no new ones
+    /// are made. Without a connector, a member that isn't ready is down.
+    pub(crate) fn mark(self, mut node: Node, include: Include) -> Node {
         let is_ready = match include {
             Include::Ready => self.ready,
             Include::Serving => self.serving,
             Include::All => true,
         };
-        if is_ready { PodStatus::Member } else { PodStatus::NotReady }
+        if !is_ready && !self.terminating {
+            return node.with_not_ready();
+        }
+
+        if !self.serving {
+            node = node.with_not_serving();
+        }
+        // A Service with `publishNotReadyAddresses` calls a terminating pod ready until it is gone.
+        if self.terminating { node.with_leaving() } else { node }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    enum PodStatus {
+        Member,
+        NotReady,
+        Leaving,
+    }
+
+    fn status(condition: Condition, include: Include) -> PodStatus {
+        let node = condition.mark(Node::try_new("app@host").unwrap(), include);
+        match (node.is_ready(), node.is_leaving()) {
+            (true, false) => PodStatus::Member,
+            (true, true) => PodStatus::Leaving,
+            (false, _) => PodStatus::NotReady,
+        }
+    }
 
     /// These are the rows of the table in `docs/strategies/kubernetes.md`.
     #[test]
@@ -96,7 +107,7 @@ mod tests {
         for (what, (ready, serving, terminating), expected) in rows {
             let condition = Condition::new(ready, serving, terminating);
             let found =
-                [Include::Ready, Include::Serving, Include::All].map(|include| condition.status(include));
+                [Include::Ready, Include::Serving, Include::All].map(|include| status(condition, include));
             assert_eq!(found, expected, "{what}");
         }
     }

@@ -1,6 +1,6 @@
 //! Classifies Kubernetes API errors by what we, or the operator, should do about them.
 
-use std::error::Error;
+use std::{error::Error, iter::successors};
 
 use hyper_util::client::legacy::Error as HttpError;
 use kube::{core::Status, runtime::watcher};
@@ -53,14 +53,13 @@ impl ApiError {
     pub(crate) fn of_watcher(err: &watcher::Error) -> Self {
         match err {
             watcher::Error::InitialListFailed(err) => Self::of_client(Verb::List, err),
-            watcher::Error::WatchStartFailed(err) => Self::of_client(Verb::Watch, err),
-            watcher::Error::WatchFailed(err) => match Self::of_client(Verb::Watch, err) {
-                // Continuing would silently skip the event that we couldn't parse.
-                error if matches!(err, kube::Error::SerdeError(_)) => {
-                    Self { kind: ErrorKind::InvalidEvent, ..error }
-                }
-                error => error,
-            },
+            // Continuing would silently skip the event that we couldn't parse.
+            watcher::Error::WatchFailed(err @ kube::Error::SerdeError(_)) => {
+                Self { kind: ErrorKind::InvalidEvent, ..Self::of_client(Verb::Watch, err) }
+            }
+            watcher::Error::WatchStartFailed(err) | watcher::Error::WatchFailed(err) => {
+                Self::of_client(Verb::Watch, err)
+            }
             watcher::Error::WatchError(status) => match Self::of_status(Verb::Watch, status) {
                 // Resuming from the same version could run into the same error forever.
                 error if error.kind == ErrorKind::Failed => Self { kind: ErrorKind::InvalidEvent, ..error },
@@ -101,21 +100,19 @@ impl ApiError {
 
 /// Whether the connection could not be established.
 fn is_connect(err: &(dyn Error + 'static)) -> bool {
-    let mut causes = std::iter::successors(Some(err), |&err| err.source());
+    let mut causes = successors(Some(err), |&err| err.source());
     causes.any(|err| err.downcast_ref::<HttpError>().is_some_and(HttpError::is_connect))
 }
 
 /// Joins an error and its causes in one line, because the outermost error often contains no details.
-pub(crate) fn chain(err: &dyn Error) -> String {
-    let mut texts = vec![err.to_string()];
-    let mut cause = err.source();
-    while let Some(err) = cause {
-        let text = err.to_string();
+pub(crate) fn chain(err: &(dyn Error + 'static)) -> String {
+    let mut texts: Vec<String> = Vec::new();
+    for cause in successors(Some(err), |&err| err.source()) {
+        let text = cause.to_string();
         // Some errors repeat their cause.
         if !texts.iter().any(|known| known.contains(&text)) {
             texts.push(text);
         }
-        cause = err.source();
     }
     one_line(&texts.join(": "))
 }

@@ -8,7 +8,7 @@ use kube::core::{ObjectList, WatchEvent};
 use crate::{
     environment::PodEnvironment,
     object::{EndpointSlice, Endpoints, Object, Pod},
-    pod_table::{PodTable, Scope},
+    pod_table::PodTable,
     policy::{OwnPod, Policy},
 };
 
@@ -25,16 +25,15 @@ fn receive<O: Object>(input: &[u8], mode: &str) {
     #[expect(clippy::expect_used, reason = "the options do not depend on the input")]
     let config = serde_json::from_value(options).expect("valid options");
     let mut table = PodTable::new(Policy::new(&config, &PodEnvironment::default(), OwnPod::default()));
-    let scope = Scope::of(None);
     for line in input.split(|byte| *byte == b'\n') {
         black_box(match serde_json::from_slice::<WatchEvent<O>>(line) {
             Ok(WatchEvent::Added(object) | WatchEvent::Modified(object)) => table.handle_object(object),
             Ok(WatchEvent::Deleted(object)) => table.handle_deletion(&object.key()),
             _ => {
                 let Ok(list) = serde_json::from_slice::<ObjectList<O>>(line) else { continue };
-                table.handle_list(&scope, list.items)
+                table.handle_list(None, list.items)
             }
         });
     }
-    black_box((table.view(&scope), table.note()));
+    black_box((table.view(None), table.note()));
 }

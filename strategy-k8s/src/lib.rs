@@ -35,17 +35,17 @@ mod testing;
 mod url;
 mod watcher;
 
-use std::rc::Rc;
+use std::{cell::RefCell, rc::Rc};
 
-use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy, StrategyProperties};
+use cluster_sdk::{Check, ConfigError, Context, LocalNode, Reason, Result, Strategy, StrategyProperties};
 use futures_util::future::{join, join_all};
 use tokio::{sync::mpsc, time::sleep};
 
 pub use self::config::{Include, IpFamily, KubernetesConfig, LookupMode, Mode, NAMESPACES_MAX, Namespaces};
 use self::{
-    client::{ClientConfig, ClientConfigError},
+    client::ClientConfig,
     environment::PodEnvironment,
-    pod_table::{PodTable, Scope},
+    pod_table::PodTable,
     policy::{OwnPod, Policy},
     query::ObjectQuery,
     reporter::Reporter,
@@ -84,8 +84,8 @@ impl Strategy for Kubernetes {
         properties
     }
 
-    async fn diagnose(config: &KubernetesConfig, local: &LocalNode) -> Vec<Check> {
-        diagnosis::diagnose(&config.for_node(local)).await
+    async fn diagnose(config: &KubernetesConfig, _local: &LocalNode) -> Vec<Check> {
+        Vec::from_iter(diagnosis::compare_clocks(config).await)
     }
 
     async fn run(config: KubernetesConfig, ctx: Context) -> Result<()> {
@@ -99,10 +99,10 @@ impl Strategy for Kubernetes {
             address: config.pod_ip.or(environment.pod_ip),
         };
         let table = PodTable::new(Policy::new(&config, &environment, own));
-        let scopes = clients.iter().map(|client| Scope::of(client.namespace.as_deref()));
-        let reporter = Rc::new(Reporter::new(ctx.clone(), table, scopes));
+        let namespaces = clients.iter().map(|client| client.namespace.clone());
+        let reporter = Rc::new(RefCell::new(Reporter::new(ctx.clone(), table, namespaces)));
 
-        let query = Rc::new(ObjectQuery::new(&config, client_config.server()));
+        let query = Rc::new(ObjectQuery { config, server: client_config.server() });
         let watchers = clients.into_iter().enumerate().map(|(id, client)| {
             NamespaceWatcher::new(id, client, Rc::clone(&reporter), Rc::clone(&query)).run()
         });
@@ -111,7 +111,7 @@ impl Strategy for Kubernetes {
         let own_name = async {
             loop {
                 ctx.local_changed().await;
-                reporter.handle_own_name(ctx.local().name);
+                reporter.borrow_mut().handle_own_name(ctx.local().name);
             }
         };
         // Both run until the topology stops.
@@ -131,9 +131,9 @@ async fn create_clients_with_retry(
     loop {
         match create_clients(config, environment).await {
             Ok(clients) => return clients,
-            Err(err) => {
+            Err(reason) => {
                 failures = failures.saturating_add(1);
-                ctx.degraded(err.reason());
+                ctx.degraded(reason);
                 sleep(BACKOFF.wait(failures, fastrand::f64())).await;
             }
         }
@@ -143,7 +143,7 @@ async fn create_clients_with_retry(
 async fn create_clients(
     config: &KubernetesConfig,
     environment: &PodEnvironment,
-) -> Result<(ClientConfig, Vec<NamespaceClient>), ClientConfigError> {
+) -> Result<(ClientConfig, Vec<NamespaceClient>), Reason> {
     let client_config = ClientConfig::resolve(config, environment).await?;
     let mut clients = Vec::new();
     for namespace in client_config.namespaces(config)? {

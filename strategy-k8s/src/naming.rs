@@ -1,7 +1,5 @@
 //! Builds node names the same way as libcluster, so that both can share a cluster.
 
-use std::sync::Arc;
-
 use cluster_sdk::{NameError, NodeName};
 
 use crate::{config::Mode, endpoint::Endpoint};
@@ -9,12 +7,12 @@ use crate::{config::Mode, endpoint::Endpoint};
 /// Rules for the names of nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Naming {
-    pub(crate) basename: Arc<str>,
+    pub(crate) basename: String,
     pub(crate) mode: Mode,
     /// Headless Service, for host names.
-    pub(crate) service: Arc<str>,
+    pub(crate) service: String,
     /// Cluster domain.
-    pub(crate) domain: Arc<str>,
+    pub(crate) domain: String,
 }
 
 /// Why a pod has no valid node name.
@@ -30,17 +28,16 @@ pub(crate) enum NamingError {
 
 impl Naming {
     pub(crate) fn name(&self, endpoint: &Endpoint) -> Result<NodeName, NamingError> {
-        let Self { basename, service, domain, .. } = self;
-        let address = endpoint.address.as_str();
-        let namespace = &endpoint.namespace;
-        let name = match (self.mode, &endpoint.hostname) {
-            (Mode::Ip, _) => [basename, "@", address].concat(),
+        let Self { basename, mode, service, domain } = self;
+        let Endpoint { address, hostname, namespace, .. } = endpoint;
+        let name = match (mode, hostname.as_deref()) {
+            (Mode::Ip, _) => format!("{basename}@{address}"),
             (Mode::Dns, _) => {
                 let dashed = address.replace(['.', ':'], "-");
                 format!("{basename}@{dashed}.{namespace}.pod.{domain}")
             }
+            (Mode::Hostname, None | Some("")) => return Err(NamingError::NoHostname),
             (Mode::Hostname, Some(host)) => format!("{basename}@{host}.{service}.{namespace}.svc.{domain}"),
-            (Mode::Hostname, None) => return Err(NamingError::NoHostname),
         };
         Ok(NodeName::try_new(&name)?)
     }

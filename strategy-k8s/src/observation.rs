@@ -38,9 +38,9 @@ impl ObservedPod {
 
 /// Adds the pod's address and attributes to its node.
 fn describe(node: Node, endpoint: &Endpoint) -> Node {
-    let labels: Vec<_> = endpoint.labels.iter().take(LABELS_MAX).collect();
-    let keys: Vec<_> = labels.iter().map(|(key, _)| format!("label/{key}")).collect();
-    let labels = keys.iter().zip(&labels).map(|(key, (_, value))| (key.as_str(), value.as_str()));
+    let used_labels = endpoint.labels.iter().take(LABELS_MAX);
+    let prefixed: Vec<_> = used_labels.map(|(key, value)| (format!("label/{key}"), value)).collect();
+    let labels = prefixed.iter().map(|(key, value)| (key.as_str(), value.as_str()));
     let attributes = [
         ("namespace", Some(&*endpoint.namespace)),
         ("pod", endpoint.pod.as_ref().map(|pod| pod.name.as_str())),

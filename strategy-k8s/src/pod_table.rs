@@ -23,21 +23,16 @@ use cluster_sdk::{Node, NodeName, Reason, View};
 use self::entry::{PodEntry, PodKey, PodState};
 use crate::{
     config::{IpFamily, Mode},
-    endpoint::{Condition, PodStatus},
+    endpoint::Condition,
     naming::NamingError,
     object::{Object, ObjectKey},
     observation::ObservedPod,
     policy::Policy,
 };
 
-/// The objects that one list request covers: those in all namespaces, or in one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Scope {
-    All,
-    Namespace(Arc<str>),
-}
-
 /// The known pods, and the objects that list them.
+///
+/// A `namespace` argument selects the objects that one list request covers. `None` stands for all namespaces.
 #[derive(Debug)]
 pub(crate) struct PodTable {
     policy: Policy,
@@ -76,20 +71,6 @@ pub(crate) struct NodeChanges {
     pub(crate) has_conflict: bool,
 }
 
-impl Scope {
-    /// Returns the scope of a namespace, or of all.
-    pub(crate) fn of(namespace: Option<&str>) -> Self {
-        namespace.map_or(Self::All, |namespace| Self::Namespace(namespace.into()))
-    }
-
-    fn has(&self, key: &ObjectKey) -> bool {
-        match self {
-            Self::All => true,
-            Self::Namespace(namespace) => *namespace == key.namespace,
-        }
-    }
-}
-
 impl PodTable {
     pub(crate) fn new(policy: Policy) -> Self {
         Self {
@@ -117,17 +98,21 @@ impl PodTable {
         self.names.is_empty()
     }
 
-    /// Whether objects of a scope are known.
-    pub(crate) fn has_objects_in(&self, scope: &Scope) -> bool {
-        self.objects.keys().any(|key| scope.has(key))
+    /// Whether objects in a namespace are known.
+    pub(crate) fn has_objects_in(&self, namespace: Option<&str>) -> bool {
+        self.objects.keys().any(|key| key.is_in(namespace))
     }
 
     /// Checks whether accepting these objects would rename every node, because they only have addresses of
     /// the wrong IP family. If so, returns the family that they lack.
     ///
     /// That's only a risk if node names contain addresses, and if the preferred family is either configured
-    /// or in use by the scope's known pods.
-    pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
+    /// or in use by the namespace's known pods.
+    pub(crate) fn missing_family<O: Object>(
+        &self,
+        namespace: Option<&str>,
+        objects: &[O],
+    ) -> Option<IpFamily> {
         let wanted = Some(self.policy.prefer);
         let mut endpoints = objects.iter().flat_map(|object| object.clone().into_endpoints(None)).peekable();
         let is_missing =
@@ -135,16 +120,16 @@ impl PodTable {
 
         let is_in_use = || {
             let mut observations = self.pods.values().flat_map(|entry| &entry.observations);
-            observations.any(|(key, observation)| scope.has(key) && observation.family == wanted)
+            observations.any(|(key, observation)| key.is_in(namespace) && observation.family == wanted)
         };
         let is_in_names = self.policy.naming.mode != Mode::Hostname;
         let is_required = is_in_names && (self.policy.configured_family.is_some() || is_in_use());
         (is_missing && is_required).then_some(self.policy.prefer)
     }
 
-    /// Replaces all objects of a scope.
-    pub(crate) fn handle_list<O: Object>(&mut self, scope: &Scope, objects: Vec<O>) -> NodeChanges {
-        let old: Vec<_> = self.objects.keys().filter(|key| scope.has(key)).cloned().collect();
+    /// Replaces all objects in a namespace.
+    pub(crate) fn handle_list<O: Object>(&mut self, namespace: Option<&str>, objects: Vec<O>) -> NodeChanges {
+        let old: Vec<_> = self.objects.keys().filter(|key| key.is_in(namespace)).cloned().collect();
         let mut affected = Vec::new();
         for key in &old {
             self.remove_object(key, &mut affected);
@@ -184,37 +169,38 @@ impl PodTable {
         names.iter().filter_map(|name| self.node(name)).cloned().collect()
     }
 
-    /// Returns all nodes of a scope. The view is partial if an object is truncated.
-    pub(crate) fn view(&self, scope: &Scope) -> View {
-        let is_in_scope = |pod: &PodKey| match scope {
-            Scope::All => true,
-            Scope::Namespace(_) => {
-                let entry = self.pods.get(pod);
-                entry.is_some_and(|entry| entry.observations.iter().any(|(key, _)| scope.has(key)))
-            }
+    /// Returns all nodes in a namespace. The view is partial if an object is truncated.
+    pub(crate) fn view(&self, namespace: Option<&str>) -> View {
+        let is_in_namespace = |pod: &PodKey| {
+            let entry = self.pods.get(pod);
+            entry.is_some_and(|entry| entry.observations.iter().any(|(key, _)| key.is_in(namespace)))
         };
-        let names = self.names.values().filter(|pods| pods.iter().any(is_in_scope));
+        let names = self.names.values().filter(|pods| pods.iter().any(is_in_namespace));
         // The daemon shows the conflict if a name is repeated, and uses the last node.
         let nodes = names.flat_map(|pods| self.rivals(pods).chain(self.node_of(pods))).cloned();
-        let is_truncated = self.objects.iter().any(|(key, entry)| entry.is_truncated && scope.has(key));
+        let is_truncated = self.objects.iter().any(|(key, entry)| entry.is_truncated && key.is_in(namespace));
         if is_truncated { View::partial(nodes) } else { View::complete(nodes) }
     }
 
     /// Returns a note for the operator if some pods are misnamed, or if there is no ready node.
     pub(crate) fn note(&self) -> Option<Reason> {
-        let states = || self.misnamed.iter().filter_map(|pod| Some(&self.pods.get(pod)?.state));
         // Only one note is shown, so check the most serious cause first.
-        if let Some(PodState::OwnPod(name)) = states().find(|state| matches!(state, PodState::OwnPod(_))) {
-            let own = self.policy.own.node.as_ref().map_or("", NodeName::as_str);
-            let message = format!("the local node is named {own}, but other nodes connect to {name}");
-            return Some(Reason::new(message).with_help(format!("set [node].name = \"{name}\"")));
+        let mut errors = Vec::new();
+        for entry in self.misnamed.iter().filter_map(|pod| self.pods.get(pod)) {
+            match &entry.state {
+                PodState::OwnPod(name) => {
+                    let own = self.policy.own.node.as_ref().map_or("", NodeName::as_str);
+                    let message = format!("the local node is named {own}, but other nodes connect to {name}");
+                    return Some(Reason::new(message).with_help(format!("set [node].name = \"{name}\"")));
+                }
+                PodState::NamingError(error) => errors.push(error),
+                _ => {}
+            }
         }
 
-        let unnamed = states().filter(|state| matches!(state, PodState::NamingError(_))).count();
-        if let Some(PodState::NamingError(error)) =
-            states().find(|state| matches!(state, PodState::NamingError(_)))
-        {
-            let reason = Reason::from(format!("some pods ({unnamed}) have no valid node name: {error}"));
+        if let Some(error) = errors.first() {
+            let reason =
+                Reason::new(format!("some pods ({}) have no valid node name: {error}", errors.len()));
             return Some(match error {
                 NamingError::NoHostname => reason.with_help(
                     "set subdomain in the pods, use a StatefulSet with serviceName, or set another mode",
@@ -400,10 +386,7 @@ impl PodTable {
     }
 
     fn nodes_of<'a>(&'a self, pods: &[PodKey]) -> impl Iterator<Item = &'a Node> {
-        pods.iter().filter_map(|pod| match &self.pods.get(pod)?.state {
-            PodState::Node(node) => Some(node),
-            PodState::Excluded | PodState::Unlisted | PodState::NamingError(_) | PodState::OwnPod(_) => None,
-        })
+        pods.iter().filter_map(|pod| self.pods.get(pod)?.state.node())
     }
 
     /// Picks the node for a name. When an address moves to a new pod, that one wins over the old, leaving
@@ -425,40 +408,27 @@ impl PodTable {
             is_preferred(observation) || !(any_preferred || self.is_of_ignored_family(key))
         };
         let relevant = || entry.observations.iter().filter(is_relevant).map(|(_, observation)| observation);
-        if relevant().next().is_none() {
-            return PodState::Unlisted;
-        }
 
-        if relevant().any(|observation| observation.condition.is_none()) {
-            return PodState::Excluded;
-        }
-
-        let any = |is_so: fn(Condition) -> bool| {
-            relevant().filter_map(|observation| observation.condition).any(is_so)
-        };
-        let condition = Condition {
-            ready: any(|condition| condition.ready),
-            serving: any(|condition| condition.serving),
-            terminating: any(|condition| condition.terminating),
-        };
-        let status = condition.status(self.policy.include);
-
-        let marked =
-            |node: &Node| if condition.serving { node.clone() } else { node.clone().with_not_serving() };
-        let mut invalid = PodState::Unlisted;
+        let mut condition = Condition::default();
         for observation in relevant() {
-            match (&observation.node, status) {
+            let Some(observed) = observation.condition else { return PodState::Excluded };
+            condition.ready |= observed.ready;
+            condition.serving |= observed.serving;
+            condition.terminating |= observed.terminating;
+        }
+
+        let mut unnamed = PodState::Unlisted;
+        for observation in relevant() {
+            match &observation.node {
                 // Reporting our own pod under a different name would make the local node connect to itself.
-                (Ok(node), _) if observation.is_own && self.policy.own.has_other_name(node.name()) => {
+                Ok(node) if observation.is_own && self.policy.own.has_other_name(node.name()) => {
                     return PodState::OwnPod(node.name().clone());
                 }
-                (Ok(node), PodStatus::Member) => return PodState::Node(marked(node)),
-                (Ok(node), PodStatus::NotReady) => return PodState::Node(node.clone().with_not_ready()),
-                (Ok(node), PodStatus::Leaving) => return PodState::Node(marked(node).with_leaving()),
-                (Err(err), _) => invalid = PodState::NamingError(err.clone()),
+                Ok(node) => return PodState::Node(condition.mark(node.clone(), self.policy.include)),
+                Err(err) => unnamed = PodState::NamingError(err.clone()),
             }
         }
-        invalid
+        unnamed
     }
 
     /// Whether an object is ignored because its Service also has slices of the preferred IP family.

@@ -35,12 +35,11 @@ pub(crate) struct OwnPod {
 
 impl Policy {
     pub(crate) fn new(config: &KubernetesConfig, environment: &PodEnvironment, own: OwnPod) -> Self {
-        let domain = config.domain(environment.cluster_domain.as_deref());
         let naming = Naming {
-            basename: config.basename().into(),
+            basename: config.basename().to_owned(),
             mode: config.mode,
-            service: config.kubernetes_service_name.as_deref().unwrap_or_default().into(),
-            domain: domain.into(),
+            service: config.kubernetes_service_name.clone().unwrap_or_default(),
+            domain: config.domain(environment.cluster_domain.as_deref()),
         };
         Self {
             naming,
@@ -64,8 +63,7 @@ impl OwnPod {
         let is_here = self.namespace.as_deref().is_none_or(|namespace| *namespace == *endpoint.namespace);
         let by_name =
             is_here && endpoint.pod.as_ref().is_some_and(|pod| self.pod.as_ref() == Some(&pod.name));
-        let by_address = || self.address.is_some_and(|own| endpoint.address.parse() == Ok(own));
-        by_name || by_address()
+        by_name || self.address.is_some_and(|own| endpoint.address.parse() == Ok(own))
     }
 
     /// Whether the local node has a different name.

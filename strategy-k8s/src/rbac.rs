@@ -1,26 +1,8 @@
 //! Writes the Role that grants a missing permission, ready for `kubectl apply`.
 
-use std::fmt::{self, Display};
-
 use cluster_sdk::serde_json::Value;
 
-/// Kind of API object in an RBAC rule.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RbacResource {
-    /// API group. It is empty for the core group.
-    pub(crate) group: &'static str,
-    pub(crate) plural: &'static str,
-}
-
-/// Role with its binding. `Display` formats it as YAML.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RoleManifest<'a> {
-    pub(crate) resource: RbacResource,
-    /// Namespace of the Role. `None` for a ClusterRole.
-    pub(crate) namespace: Option<&'a str>,
-    /// User name from the error message of the API server.
-    pub(crate) user: &'a str,
-}
+use crate::object::ObjectKind;
 
 /// Extracts the user name from the API server's "forbidden" message.
 pub(crate) fn user_of(message: &str) -> Option<&str> {
@@ -28,42 +10,31 @@ pub(crate) fn user_of(message: &str) -> Option<&str> {
     Some(rest.split_once('"')?.0).filter(|user| !user.is_empty() && !user.contains(char::is_control))
 }
 
-/// Whether this is the user for requests without a token.
-pub(crate) fn is_anonymous(user: &str) -> bool {
-    user == "system:anonymous"
-}
+/// Returns a Role and its binding as YAML, or a ClusterRole if there is no `namespace`. `user` is the name in
+/// the API server's error message.
+pub(crate) fn role_manifest(resource: ObjectKind, namespace: Option<&str>, user: &str) -> String {
+    let ObjectKind { group, plural } = resource;
+    let (kind, place) = match namespace {
+        Some(namespace) => ("Role", format!(", namespace: {}", quoted(namespace))),
+        None => ("ClusterRole", String::new()),
+    };
+    let account = user.strip_prefix("system:serviceaccount:").and_then(|account| account.split_once(':'));
+    let (subject, role) = match account {
+        Some((home, name)) => (
+            format!("kind: ServiceAccount, name: {}, namespace: {}", quoted(name), quoted(home)),
+            format!("{name}.{home}.{plural}"),
+        ),
+        None => (
+            format!("kind: User, apiGroup: rbac.authorization.k8s.io, name: {}", quoted(user)),
+            format!("{user}.{plural}"),
+        ),
+    };
 
-/// Quotes a YAML string, because it may look like a number. JSON strings are valid YAML.
-fn quoted(name: &str) -> Value {
-    Value::from(name)
-}
-
-impl Display for RoleManifest<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { resource: RbacResource { group, plural }, namespace, user } = self;
-        let (kind, place) = match namespace {
-            Some(namespace) => ("Role", format!(", namespace: {}", quoted(namespace))),
-            None => ("ClusterRole", String::new()),
-        };
-        let account = user.strip_prefix("system:serviceaccount:").and_then(|account| account.split_once(':'));
-        let subject = match account {
-            Some((home, name)) => {
-                format!("kind: ServiceAccount, name: {}, namespace: {}", quoted(name), quoted(home))
-            }
-            None => format!("kind: User, apiGroup: rbac.authorization.k8s.io, name: {}", quoted(user)),
-        };
-
-        // `kubectl apply` replaces the subjects and the rules of an object with the same name. So each user and each
-        // resource needs its own, or this fix would take a permission away from another application.
-        let grantee = match account {
-            Some((home, name)) => format!("{name}.{home}"),
-            None => (*user).to_owned(),
-        };
-        let role =
-            format!("{grantee}.{plural}").replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', ".");
-        write!(
-            f,
-            "apiVersion: rbac.authorization.k8s.io/v1
+    // `kubectl apply` replaces the subjects and the rules of an object with the same name. So each user and each
+    // resource needs its own, or this fix would take a permission away from another application.
+    let role = role.replace(|it: char| !it.is_ascii_alphanumeric() && it != '-', ".");
+    format!(
+        "apiVersion: rbac.authorization.k8s.io/v1
 kind: {kind}
 metadata: {{ name: {role}{place} }}
 rules:
@@ -78,15 +49,19 @@ roleRef: {{ apiGroup: rbac.authorization.k8s.io, kind: {kind}, name: {role} }}
 subjects:
 - {{ {subject} }}
 "
-        )
-    }
+    )
+}
+
+/// Quotes a YAML string, because it may look like a number. JSON strings are valid YAML.
+fn quoted(name: &str) -> Value {
+    Value::from(name)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const SLICES: RbacResource = RbacResource { group: "discovery.k8s.io", plural: "endpointslices" };
+    const SLICES: ObjectKind = ObjectKind { group: "discovery.k8s.io", plural: "endpointslices" };
 
     #[test]
     fn finds_the_user_in_messages_of_the_api_server() {
@@ -119,17 +94,17 @@ mod tests {
             subjects:
             - { kind: ServiceAccount, name: "nobody", namespace: "demo" }
         "#]]
-        .assert_eq(&RoleManifest { resource: SLICES, namespace: Some("demo"), user }.to_string());
+        .assert_eq(&role_manifest(SLICES, Some("demo"), user));
     }
 
     #[test]
     fn a_fix_never_replaces_that_of_another_account_or_resource() {
-        let pods = RbacResource { group: "", plural: "pods" };
+        let pods = ObjectKind { group: "", plural: "pods" };
         let names =
             [(SLICES, "store:shop"), (SLICES, "store:cart"), (SLICES, "test:shop"), (pods, "store:shop")]
                 .map(|(resource, account)| {
                     let user = &format!("system:serviceaccount:{account}");
-                    let text = RoleManifest { resource, namespace: Some("store"), user }.to_string();
+                    let text = role_manifest(resource, Some("store"), user);
                     text.lines().find(|line| line.starts_with("metadata:")).unwrap().to_owned()
                 });
         assert_eq!(std::collections::BTreeSet::from(names).len(), 4);
@@ -137,8 +112,8 @@ mod tests {
 
     #[test]
     fn cluster_role_for_another_user() {
-        let pods = RbacResource { group: "", plural: "pods" };
-        let text = RoleManifest { resource: pods, namespace: None, user: "jane@example" }.to_string();
+        let pods = ObjectKind { group: "", plural: "pods" };
+        let text = role_manifest(pods, None, "jane@example");
         for part in [
             "kind: ClusterRole\n",
             "kind: ClusterRoleBinding\n",

@@ -4,7 +4,8 @@ use cluster_sdk::Reason;
 
 use crate::{
     error::{ApiError, ErrorKind, Verb},
-    rbac::{RbacResource, RoleManifest, is_anonymous, user_of},
+    object::ObjectKind,
+    rbac::{role_manifest, user_of},
 };
 
 /// Returns the reason for a failed request.
@@ -14,40 +15,36 @@ pub(crate) fn failed_request(error: &ApiError, plural: &str, place: &str, server
         Verb::Watch => "watch",
     };
     let message = &error.message;
+    let failed = Reason::new(format!("cannot {verb} {plural} in {place} at {server}: {message}"));
     match error.kind {
         ErrorKind::Unauthenticated => Reason::new(format!("{server} does not accept the token: {message}")).with_help(
             "write a valid token of this cluster to the token file; the file is read again for each request",
         ),
         ErrorKind::Forbidden => format!("may not {verb} {plural} in {place} at {server}: {message}").into(),
         ErrorKind::NotFound => format!("{server} has no {plural}: {message}").into(),
-        ErrorKind::Unreachable => Reason::new(format!("cannot {verb} {plural} in {place} at {server}: {message}"))
-            .with_help("check that the control plane is up and that kubernetes_master is its address"),
-        ErrorKind::Expired | ErrorKind::InvalidEvent | ErrorKind::Failed => {
-            format!("cannot {verb} {plural} in {place} at {server}: {message}").into()
+        ErrorKind::Unreachable => {
+            failed.with_help("check that the control plane is up and that kubernetes_master is its address")
         }
+        ErrorKind::Expired | ErrorKind::InvalidEvent | ErrorKind::Failed => failed,
     }
 }
 
 /// Returns how to grant a missing permission.
 pub(crate) fn missing_permission_help(
-    resource: RbacResource,
+    resource: ObjectKind,
     namespace: Option<&str>,
     error: &ApiError,
 ) -> String {
-    match user_of(&error.message) {
-        Some(user) if is_anonymous(user) => {
-            "mount the token of the service account (automountServiceAccountToken: true)".to_owned()
-        }
-        user => {
-            // If the message names no user, leave placeholders for the operator to fill in.
-            let user = user.unwrap_or("system:serviceaccount:NAMESPACE:NAME");
-            format!("Apply:\n{}", RoleManifest { resource, namespace, user })
-        }
+    // If the message names no user, leave placeholders for the operator to fill in.
+    let user = user_of(&error.message).unwrap_or("system:serviceaccount:NAMESPACE:NAME");
+    if user == "system:anonymous" {
+        return "mount the token of the service account (automountServiceAccountToken: true)".to_owned();
     }
+    format!("Apply:\n{}", role_manifest(resource, namespace, user))
 }
 
 /// Returns why objects are polled and not watched.
-pub(crate) fn polling(error: &ApiError, resource: RbacResource, namespace: Option<&str>) -> Reason {
+pub(crate) fn polling(error: &ApiError, resource: ObjectKind, namespace: Option<&str>) -> Reason {
     let plural = resource.plural;
     let message = &error.message;
     match error.kind {

@@ -1,13 +1,12 @@
 //! Combines the namespace watchers' results, and reports the topology's nodes and health.
 
-use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use cluster_sdk::{Changes, Context, Node, NodeName, Reason, ReportError, View};
 
 use crate::{
-    config::IpFamily,
     object::{Object, ObjectKey},
-    pod_table::{NodeChanges, PodTable, Scope},
+    pod_table::{NodeChanges, PodTable},
 };
 
 /// Where reports go: the daemon, or a test.
@@ -39,20 +38,12 @@ pub(crate) enum Health {
 /// Index of a watcher.
 pub(crate) type WatcherId = usize;
 
-/// The namespace that a report covers, if the topology has several.
-type Part = Option<Arc<str>>;
-
 /// Reporter of one topology.
 #[derive(Debug)]
 pub(crate) struct Reporter<H> {
-    sink: H,
-    state: RefCell<State>,
-}
-
-#[derive(Debug)]
-struct State {
-    table: PodTable,
-    watchers: BTreeMap<WatcherId, WatcherState>,
+    pub(crate) sink: H,
+    pub(crate) table: PodTable,
+    watchers: Vec<WatcherState>,
     /// Why the daemon refused our last report. The next one must then be a complete view.
     refused: Option<ReportError>,
     shown: Health,
@@ -60,102 +51,83 @@ struct State {
 
 #[derive(Debug)]
 struct WatcherState {
-    scope: Scope,
+    /// `None` for all namespaces.
+    namespace: Option<String>,
     health: Health,
     is_listed: bool,
 }
 
 impl<H: ReportSink> Reporter<H> {
-    /// Creates a reporter with a watcher for each scope.
-    pub(crate) fn new(sink: H, table: PodTable, scopes: impl IntoIterator<Item = Scope>) -> Self {
-        let watcher = |scope| WatcherState { scope, health: Health::Starting, is_listed: false };
-        let watchers = scopes.into_iter().map(watcher).enumerate().collect();
-        let state = State { table, watchers, refused: None, shown: Health::Starting };
-        Self { sink, state: RefCell::new(state) }
+    /// Creates a reporter with a watcher for each namespace.
+    pub(crate) fn new(sink: H, table: PodTable, namespaces: impl Iterator<Item = Option<String>>) -> Self {
+        let watcher = |namespace| WatcherState { namespace, health: Health::Starting, is_listed: false };
+        let watchers = namespaces.map(watcher).collect();
+        Self { sink, table, watchers, refused: None, shown: Health::Starting }
     }
 
-    pub(crate) fn count(&self, counter: &'static str) {
-        self.sink.count(counter);
-    }
-
-    /// Whether objects of a scope are known.
-    pub(crate) fn has_objects_in(&self, scope: &Scope) -> bool {
-        self.state.borrow().table.has_objects_in(scope)
-    }
-
-    /// See [`PodTable::missing_family`].
-    pub(crate) fn missing_family<O: Object>(&self, scope: &Scope, objects: &[O]) -> Option<IpFamily> {
-        self.state.borrow().table.missing_family(scope, objects)
-    }
-
-    /// Handles the list of all objects in the scope of a watcher.
-    pub(crate) fn handle_list<O: Object>(&self, id: WatcherId, scope: &Scope, objects: Vec<O>) {
-        let state = &mut *self.state.borrow_mut();
-        let update = state.table.handle_list(scope, objects);
+    /// Handles the list of all objects in a watcher's namespace.
+    pub(crate) fn handle_list<O: Object>(&mut self, id: WatcherId, objects: Vec<O>) {
+        let Some(watcher) = self.watchers.get_mut(id) else { return };
+        watcher.is_listed = true;
+        let update = self.table.handle_list(watcher.namespace.as_deref(), objects);
         tracing::debug!(
-            ?scope,
+            namespace = watcher.namespace,
             changed = update.changed.len(),
             left = update.left.len(),
             missing = update.missing.len(),
             "received a list"
         );
-        if let Some(watcher) = state.watchers.get_mut(&id) {
-            watcher.is_listed = true;
-        }
-        self.report_left(state, update.left);
-        self.report_all(state);
+        self.report_left(update.left);
+        self.report_all();
     }
 
     /// Handles a new or changed object from a watch.
-    pub(crate) fn handle_object<O: Object>(&self, object: O) {
-        let state = &mut *self.state.borrow_mut();
-        let was_empty = state.table.is_empty();
-        let part = state.part(&Scope::Namespace(object.key().namespace));
-        let update = state.table.handle_object(object);
-        self.report(state, update, was_empty, part);
+    pub(crate) fn handle_object<O: Object>(&mut self, object: O) {
+        let was_empty = self.table.is_empty();
+        let key = object.key();
+        let update = self.table.handle_object(object);
+        self.report(update, was_empty, &key.namespace);
     }
 
     /// Handles the deletion of an object from a watch.
-    pub(crate) fn handle_deletion(&self, key: &ObjectKey) {
-        let state = &mut *self.state.borrow_mut();
-        let part = state.part(&Scope::Namespace(Arc::clone(&key.namespace)));
-        let update = state.table.handle_deletion(key);
-        self.report(state, update, false, part);
+    pub(crate) fn handle_deletion(&mut self, key: &ObjectKey) {
+        let update = self.table.handle_deletion(key);
+        self.report(update, false, &key.namespace);
     }
 
     /// Handles a new name of the local node.
-    pub(crate) fn handle_own_name(&self, name: Option<NodeName>) {
-        let state = &mut *self.state.borrow_mut();
-        if state.table.handle_own_name(name) {
-            self.report_all(state);
+    pub(crate) fn handle_own_name(&mut self, name: Option<NodeName>) {
+        if self.table.handle_own_name(name) {
+            self.report_all();
         }
     }
 
     /// Handles the health of a watcher.
-    pub(crate) fn handle_health(&self, id: WatcherId, health: Health) {
-        let state = &mut *self.state.borrow_mut();
-        if let Some(watcher) = state.watchers.get_mut(&id) {
+    pub(crate) fn handle_health(&mut self, id: WatcherId, health: Health) {
+        if let Some(watcher) = self.watchers.get_mut(id) {
             watcher.health = health;
         }
-        self.show(state);
+        self.show();
     }
 
     /// Reports every namespace's full list of nodes. Namespaces that haven't been listed yet go first, as
     /// empty partial views. Otherwise the daemon would take the other views for the whole topology, and count
     /// the remaining nodes as missing.
-    fn report_all(&self, state: &mut State) {
-        let (listed, unlisted): (Vec<_>, Vec<_>) =
-            state.watchers.values().partition(|watcher| watcher.is_listed);
-        let unlisted = unlisted.into_iter().map(|watcher| (watcher, View::partial([])));
-        let listed = listed.into_iter().map(|watcher| (watcher, state.table.view(&watcher.scope)));
-        let views = unlisted.chain(listed).map(|(watcher, mut view)| {
-            view.part = state.part(&watcher.scope);
-            view
-        });
-        // A rejected namespace does not stop the others.
-        let errors: Vec<ReportError> = views.filter_map(|view| self.sink.report(view).err()).collect();
-        state.refused = errors.into_iter().next();
-        self.show(state);
+    fn report_all(&mut self) {
+        let mut watchers: Vec<_> = self.watchers.iter().collect();
+        watchers.sort_by_key(|watcher| watcher.is_listed);
+
+        let mut refused = None;
+        for watcher in watchers {
+            let namespace = watcher.namespace.as_deref();
+            let mut view = if watcher.is_listed { self.table.view(namespace) } else { View::partial([]) };
+            view.part = self.part(namespace);
+            // A rejected namespace does not stop the others.
+            let error = self.sink.report(view).err();
+            refused = refused.or(error);
+        }
+        self.refused = refused;
+        self.show();
     }
 
     /// Reports a change, incrementally if possible.
@@ -164,55 +136,48 @@ impl<H: ReportSink> Reporter<H> {
     /// view instead, so that the daemon waits before removing them, in case a Service was deleted by
     /// accident. After an empty view it waits much longer, until it gets a complete view with nodes, so the
     /// first node to return is also reported that way.
-    fn report(&self, state: &mut State, update: NodeChanges, was_empty: bool, part: Part) {
+    fn report(&mut self, update: NodeChanges, was_empty: bool, namespace: &str) {
         let NodeChanges { changed, left, missing, has_conflict } = update;
-        if state.refused.is_some()
+        let needs_view = self.refused.is_some()
             || has_conflict
             || !missing.is_empty()
-            || (was_empty && !changed.is_empty())
-        {
-            self.report_left(state, left);
-            return self.report_all(state);
+            || (was_empty && !changed.is_empty());
+        self.report_left(left);
+        if needs_view {
+            return self.report_all();
         }
 
-        let mut changes = Changes::default().with_upserts(state.table.nodes(&changed));
-        changes.part = part;
-        self.report_left(state, left);
-        self.apply(state, changes);
+        let mut changes = Changes::default().with_upserts(self.table.nodes(&changed));
+        changes.part = self.part(Some(namespace));
+        self.apply(changes);
     }
 
     /// Removes nodes that no namespace has any more. The report names no part, so they leave all of them.
-    fn report_left(&self, state: &mut State, left: Vec<NodeName>) {
-        self.apply(state, Changes::default().with_removals(left.into_iter().map(Node::new)));
+    fn report_left(&mut self, left: Vec<NodeName>) {
+        self.apply(Changes::default().with_removals(left.into_iter().map(Node::new)));
     }
 
-    fn apply(&self, state: &mut State, changes: Changes) {
+    fn apply(&mut self, changes: Changes) {
         // After a refusal only a complete view is accepted.
-        if state.refused.is_some() || (changes.upserts.is_empty() && changes.removals.is_empty()) {
+        if self.refused.is_some() || (changes.upserts.is_empty() && changes.removals.is_empty()) {
             return;
         }
-        state.refused = self.sink.apply(changes).err();
-        self.show(state);
+        self.refused = self.sink.apply(changes).err();
+        self.show();
     }
 
     /// Reports the worst health of all watchers if it has changed.
-    fn show(&self, state: &mut State) {
-        let health = state.health();
-        if health != state.shown && health != Health::Starting {
+    fn show(&mut self) {
+        let health = self.health();
+        if health != self.shown && health != Health::Starting {
             self.sink.health(&health);
-            state.shown = health;
+            self.shown = health;
         }
     }
-}
 
-impl State {
-    /// Returns the [`View::part`] for a scope: its namespace if the topology has several, and otherwise
-    /// `None`.
-    fn part(&self, scope: &Scope) -> Part {
-        match scope {
-            Scope::Namespace(namespace) if self.watchers.len() > 1 => Some(Arc::clone(namespace)),
-            Scope::Namespace(_) | Scope::All => None,
-        }
+    /// Returns the [`View::part`] for a namespace. Only a topology with several namespaces has parts.
+    fn part(&self, namespace: Option<&str>) -> Option<Arc<str>> {
+        if self.watchers.len() > 1 { namespace.map(Arc::from) } else { None }
     }
 
     /// Combines the watchers' health into the topology's. The worst kind wins.
@@ -221,7 +186,7 @@ impl State {
         let mut degraded = Vec::new();
         let mut notes = Vec::new();
         let mut is_starting = false;
-        for watcher in self.watchers.values() {
+        for watcher in &self.watchers {
             match &watcher.health {
                 Health::Denied(reason) => denied.push(reason),
                 Health::Degraded(reason) => degraded.push(reason),

@@ -25,7 +25,7 @@ use crate::{
     client::{AuthService, TokenFile},
     config::{KubernetesConfig, Namespaces},
     environment::PodEnvironment,
-    pod_table::{PodTable, Scope},
+    pod_table::PodTable,
     policy::{OwnPod, Policy},
     query::ObjectQuery,
     reporter::{Health, ReportSink, Reporter},
@@ -108,15 +108,14 @@ pub(crate) fn follow_as<H, S, B>(
     B: http_body::Body<Data = bytes::Bytes> + Send + 'static,
     B::Error: Into<tower::BoxError>,
 {
-    let namespaces = match &config.kubernetes_namespace {
+    let namespaces: Vec<Option<String>> = match &config.kubernetes_namespace {
         Some(Namespaces::Names(names)) => names.iter().cloned().map(Some).collect(),
         Some(Namespaces::All) => vec![None],
         None => panic!("expected a namespace"),
     };
     let table = PodTable::new(Policy::new(config, &PodEnvironment::default(), OwnPod::default()));
-    let scopes: Vec<_> = namespaces.iter().map(|namespace| Scope::of(namespace.as_deref())).collect();
-    let reporter = Rc::new(Reporter::new(host, table, scopes));
-    let query = Rc::new(ObjectQuery::new(config, "https://api.test".to_owned()));
+    let reporter = Rc::new(RefCell::new(Reporter::new(host, table, namespaces.iter().cloned())));
+    let query = Rc::new(ObjectQuery { config: config.clone(), server: "https://api.test".to_owned() });
     for (id, namespace) in namespaces.into_iter().enumerate() {
         let (sender, outcomes) = mpsc::unbounded_channel();
         let token = token.map(|path| TokenFile::new(path.to_owned()));

@@ -1,34 +1,32 @@
-//! Parses the URLs of API servers and proxies.
+//! Parses the URLs of API servers and proxies. Errors never show a URL that may contain a password.
 
 use std::net::IpAddr;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use cluster_sdk::Reason;
 use http::{HeaderValue, Uri};
-
-/// An invalid URL. One that may contain a password is never printed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum UrlError {
-    #[error("{0:?} is not a valid API server address; write a host, host:port or https://host:port")]
-    Server(String),
-    #[error("the address of the API server must not contain credentials; write them into a kubeconfig")]
-    Credentials,
-    #[error("invalid proxy URL; write one such as http://proxy.example:3128")]
-    Proxy,
-}
 
 /// Returns the URL of an API server. As in libcluster, the cluster domain is appended to a name without a
 /// port, unless the name ends with the domain or with a dot.
-pub(crate) fn api_server_url(master: &str, domain: &str) -> Result<Uri, UrlError> {
+pub(crate) fn api_server_url(master: &str, domain: &str) -> Result<Uri, Reason> {
     if master.contains('@') {
-        return Err(UrlError::Credentials);
+        return Err(Reason::new(
+            "the address of the API server must not contain credentials; write them into a kubeconfig",
+        ));
     }
-    let invalid = || UrlError::Server(master.to_owned());
     let text =
         if master.contains("://") { master.to_owned() } else { format!("https://{}", host(master, domain)) };
-    let uri: Uri = text.parse().map_err(|_error| invalid())?;
+    match text.parse::<Uri>() {
+        Ok(uri) if is_server_url(&uri) => Ok(uri),
+        _ => Err(Reason::new(format!(
+            "{master:?} is not a valid API server address; write a host, host:port or https://host:port"
+        ))),
+    }
+}
+
+fn is_server_url(uri: &Uri) -> bool {
     let has_host = uri.host().is_some_and(|host| !host.is_empty() && !host.starts_with('.'));
-    let is_http = matches!(uri.scheme_str(), Some("http" | "https"));
-    if has_host && is_http && uri.query().is_none() { Ok(uri) } else { Err(invalid()) }
+    has_host && matches!(uri.scheme_str(), Some("http" | "https")) && uri.query().is_none()
 }
 
 fn host(master: &str, domain: &str) -> String {
@@ -47,12 +45,12 @@ fn host(master: &str, domain: &str) -> String {
 }
 
 /// Parses the URL of a proxy.
-pub(crate) fn proxy_url(url: &str) -> Result<Uri, UrlError> {
-    let uri: Uri = url.parse().map_err(|_error| UrlError::Proxy)?;
-    if uri.scheme_str() == Some("http") && uri.host().is_some_and(|host| !host.is_empty()) {
-        Ok(uri)
-    } else {
-        Err(UrlError::Proxy)
+pub(crate) fn proxy_url(url: &str) -> Result<Uri, Reason> {
+    match url.parse::<Uri>() {
+        Ok(uri) if uri.scheme_str() == Some("http") && uri.host().is_some_and(|host| !host.is_empty()) => {
+            Ok(uri)
+        }
+        _ => Err(Reason::new("invalid proxy URL; write one such as http://proxy.example:3128")),
     }
 }
 
@@ -106,7 +104,11 @@ mod tests {
         assert_eq!(format!("{header:?}"), "Sensitive");
         assert_eq!(proxy_credentials(&proxy_url("http://proxy.example:3128").unwrap()), None);
         for invalid in ["", "proxy:3128", "socks5://proxy:1080", "http://"] {
-            assert_eq!(proxy_url(invalid), Err(UrlError::Proxy), "{invalid}");
+            let message = proxy_url(invalid).unwrap_err().to_string();
+            assert_eq!(
+                message, "invalid proxy URL; write one such as http://proxy.example:3128",
+                "{invalid}"
+            );
         }
     }
 }

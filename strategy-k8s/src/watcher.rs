@@ -24,11 +24,10 @@
 
 mod retry;
 
-use std::{rc::Rc, slice, time::Duration};
+use std::{cell::RefCell, rc::Rc, slice, time::Duration};
 
 use cluster_sdk::{Reason, poll_delay};
 use futures_util::{StreamExt as _, stream::BoxStream};
-use http::StatusCode;
 use kube::{
     Api, Client,
     runtime::watcher::{self, Event, ListSemantic, watcher},
@@ -43,10 +42,9 @@ pub(crate) use self::retry::BACKOFF;
 use self::retry::RetryState;
 use crate::{
     client::RequestOutcome,
-    config::IpFamily,
+    config::{IpFamily, LookupMode},
     error::{ApiError, ErrorKind, Verb},
     object::{EndpointSlice, Endpoints, Object, ObjectKind, Pod},
-    pod_table::Scope,
     query::ObjectQuery,
     reason,
     reporter::{Health, ReportSink, Reporter, WatcherId},
@@ -67,7 +65,7 @@ const OBJECTS_MAX: usize = 100_000;
 /// Watcher of one namespace.
 pub(crate) struct NamespaceWatcher<H> {
     id: WatcherId,
-    reporter: Rc<Reporter<H>>,
+    reporter: Rc<RefCell<Reporter<H>>>,
     query: Rc<ObjectQuery>,
     namespace: Option<String>,
     client: Client,
@@ -111,7 +109,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     pub(crate) fn new(
         id: WatcherId,
         client: NamespaceClient,
-        reporter: Rc<Reporter<H>>,
+        reporter: Rc<RefCell<Reporter<H>>>,
         query: Rc<ObjectQuery>,
     ) -> Self {
         let NamespaceClient { namespace, client, outcomes } = client;
@@ -134,37 +132,53 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     /// Runs forever, following the first kind of object that we can list.
     pub(crate) async fn run(mut self) {
         loop {
-            for kind in self.query.kinds {
-                let end = match kind {
-                    ObjectKind::EndpointSlices => self.follow::<EndpointSlice>().await,
-                    ObjectKind::Endpoints => self.follow::<Endpoints>().await,
-                    ObjectKind::Pods => self.follow::<Pod>().await,
-                };
-                let Some(error) = end else {
-                    self.refused = None;
-                    break;
-                };
-
-                tracing::debug!(
-                    ?kind,
-                    namespace = self.namespace,
-                    err = error.message,
-                    "cannot use this kind of object"
-                );
-                let (note, health) = self.refusal(*kind, &error);
-                self.no_watch = None;
-                // Keep the first refusal, since the preferred kind is the one that the operator should fix.
-                self.fallback.get_or_insert(note);
-                self.refused.get_or_insert(health);
+            if self.query.config.kubernetes_ip_lookup_mode == LookupMode::Pods {
+                self.try_kind::<Pod>().await;
+            } else {
+                self.try_kind::<EndpointSlice>().await;
+                if self.refused.is_some() {
+                    self.try_kind::<Endpoints>().await;
+                }
             }
 
             // Every kind was refused.
             if let Some(health) = self.refused.take() {
-                self.reporter.handle_health(self.id, health);
+                self.report_health(health);
                 sleep(self.retry.wait_after_refusal(fastrand::f64())).await;
             }
             self.fallback = None;
         }
+    }
+
+    /// Follows one kind of object for as long as possible, and records whether it was refused.
+    async fn try_kind<O: Object>(&mut self) {
+        let Some(error) = self.follow::<O>().await else {
+            self.refused = None;
+            return;
+        };
+        tracing::debug!(
+            kind = O::KIND.plural,
+            namespace = self.namespace,
+            err = error.message,
+            "cannot use this kind of object"
+        );
+
+        let mut what = self.failed_request::<O>(&error);
+        let health = if error.kind == ErrorKind::NotFound {
+            Health::Degraded(what.clone())
+        } else {
+            what =
+                what.with_help(reason::missing_permission_help(O::KIND, self.namespace.as_deref(), &error));
+            Health::Denied(what.clone())
+        };
+        // The note is shown if the next kind works.
+        let fallback = "Endpoints are used, which contain at most 1,000 addresses and no terminating pods";
+        let note = what.map_message(|message| format!("{message}: {fallback}"));
+
+        self.no_watch = None;
+        // Keep the first refusal, since the preferred kind is the one that the operator should fix.
+        self.fallback.get_or_insert(note);
+        self.refused.get_or_insert(health);
     }
 
     /// Follows one kind of object. Returns the error if this kind is refused or can't stand in for the
@@ -221,15 +235,15 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     /// Reports the changes after a list, at most until the deadline.
     async fn watch<O: Object>(&mut self, mut events: Events<O>, deadline: Option<Instant>) -> WatchEnd {
         loop {
-            let healthy_at = self.retry.healthy_at();
             let event = tokio::select! {
                 Some(answer) = self.outcomes.recv() => {
-                    match self.handle_outcome_of_watcher(answer) {
-                        Some(end) => return end,
-                        None => continue,
+                    self.handle_outcome_of_watch(answer);
+                    if self.retry.are_watches_interrupted() {
+                        return WatchEnd::NoWatch(ApiError::failed(Verb::Watch, "each watch ends immediately"));
                     }
+                    continue;
                 }
-                () = until(healthy_at) => {
+                () = until(self.retry.healthy_at) => {
                     self.report_healthy();
                     continue;
                 }
@@ -243,11 +257,11 @@ impl<H: ReportSink> NamespaceWatcher<H> {
                     return WatchEnd::Relist;
                 }
                 Some(Ok(Event::Apply(object))) => {
-                    self.reporter.handle_object(object);
+                    self.reporter.borrow_mut().handle_object(object);
                     self.handle_event();
                 }
                 Some(Ok(Event::Delete(object))) => {
-                    self.reporter.handle_deletion(&object.key());
+                    self.reporter.borrow_mut().handle_deletion(&object.key());
                     self.handle_event();
                 }
                 Some(Err(err)) => {
@@ -270,7 +284,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         // A fallback already has a note, and the Role that it suggests permits watches too, so don't add a
         // second one.
         if self.fallback.is_none() {
-            let why = reason::polling(error, O::KIND.resource(), self.namespace.as_deref());
+            let why = reason::polling(error, O::KIND, self.namespace.as_deref());
             let interval = self.query.config.polling_interval.get();
             self.no_watch = Some(why.map_message(|why| format!("polling every {interval:?}, because {why}")));
         }
@@ -304,10 +318,6 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         .list_semantic(semantic)
     }
 
-    fn scope(&self) -> Scope {
-        Scope::of(self.namespace.as_deref())
-    }
-
     fn place(&self) -> String {
         match &self.namespace {
             Some(namespace) => format!("namespace {namespace}"),
@@ -319,7 +329,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         self.retry.handle_list(Instant::now());
         self.listed = Some(O::KIND);
         self.truncated = objects.iter().filter(|object| object.is_truncated()).count();
-        self.reporter.handle_list(self.id, &self.scope(), objects);
+        self.reporter.borrow_mut().handle_list(self.id, objects);
         self.report_healthy();
     }
 
@@ -331,25 +341,19 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         }
     }
 
-    /// Handles the outcome of a request of the watch. Returns how the watch ends, if it does.
-    fn handle_outcome_of_watcher(&mut self, answer: RequestOutcome) -> Option<WatchEnd> {
-        let is_watching = answer.is_watch && answer.status == Some(StatusCode::OK);
-        if is_watching && self.no_watch.is_some() {
+    fn handle_outcome_of_watch(&mut self, answer: RequestOutcome) {
+        if answer.is_watching && self.no_watch.is_some() {
             tracing::debug!(namespace = self.namespace, "watching again");
             self.no_watch = None;
             self.report_healthy();
         }
         self.handle_outcome(answer);
-
-        if self.retry.are_watches_interrupted() {
-            return Some(WatchEnd::NoWatch(ApiError::failed(Verb::Watch, "each watch ends immediately")));
-        }
-        None
     }
 
     fn handle_outcome(&mut self, answer: RequestOutcome) {
-        self.reporter.count("requests");
-        self.reporter.count(if answer.is_watch { "watches" } else { "lists" });
+        let reporter = self.reporter.borrow();
+        reporter.sink.count("requests");
+        reporter.sink.count(if answer.is_watch { "watches" } else { "lists" });
         self.retry.handle_outcome(answer, Instant::now());
     }
 
@@ -380,10 +384,10 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     /// Returns the IP family that node names use, if these objects are Endpoints that lack it. Unlike slices,
     /// Endpoints only have addresses of their Service's primary family.
     fn missing_family<O: Object>(&self, objects: &[O]) -> Option<IpFamily> {
-        if O::KIND != ObjectKind::Endpoints {
+        if O::KIND != Endpoints::KIND {
             return None;
         }
-        self.reporter.missing_family(&self.scope(), objects)
+        self.reporter.borrow().table.missing_family(self.namespace.as_deref(), objects)
     }
 
     /// Whether to double-check a refusal, because the same request was allowed before.
@@ -395,21 +399,22 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     /// Whether the list is suddenly empty and needs double-checking. If so, marks the topology as degraded.
     fn is_suddenly_empty<O: Object>(&mut self, objects: &[O]) -> bool {
-        let is_empty = objects.is_empty() && self.reporter.has_objects_in(&self.scope());
+        let is_empty =
+            objects.is_empty() && self.reporter.borrow().table.has_objects_in(self.namespace.as_deref());
         let should_recheck = is_empty && self.retry.should_recheck();
         if should_recheck {
             let place = self.place();
             let text = format!(
                 "the list of {place} is suddenly empty; it is requested again before nodes are removed"
             );
-            self.reporter.handle_health(self.id, Health::Degraded(text.into()));
+            self.report_health(Health::Degraded(text.into()));
         }
         should_recheck
     }
 
     /// Handles an error of the watch. Returns how the watch ends, if it does.
     async fn handle_error<O: Object>(&mut self, error: ApiError) -> Option<WatchEnd> {
-        self.retry.reset_healthy_at();
+        self.retry.healthy_at = None;
         match error.kind {
             _ if self.should_recheck_refusal::<O>(&error) => {
                 self.wait_before_retry().await;
@@ -437,13 +442,12 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     /// Reports an error, and waits before the next attempt.
     async fn fail<O: Object>(&mut self, error: &ApiError) {
-        let what =
-            reason::failed_request(error, O::KIND.resource().plural, &self.place(), &self.query.server);
+        let what = self.failed_request::<O>(error);
         let health = match error.kind {
             ErrorKind::Unauthenticated => Health::Denied(what),
             _ => Health::Degraded(what),
         };
-        self.reporter.handle_health(self.id, health);
+        self.report_health(health);
         self.wait_before_retry().await;
     }
 
@@ -453,25 +457,19 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         let truncated =
             (count > 0).then(|| format!("{count} Endpoints are truncated, so missing pods stay").into());
         let notes = [self.fallback.clone(), self.no_watch.clone(), truncated];
-        self.reporter.handle_health(self.id, Health::Healthy(Reason::join(notes.into_iter().flatten())));
+        self.report_health(Health::Healthy(Reason::join(notes.into_iter().flatten())));
+    }
+
+    fn report_health(&self, health: Health) {
+        self.reporter.borrow_mut().handle_health(self.id, health);
     }
 
     async fn wait_before_retry(&mut self) {
         sleep(self.retry.wait(fastrand::f64())).await;
     }
 
-    /// Returns a note and a health for a refused kind of object. The note is used if the next kind works.
-    fn refusal(&self, kind: ObjectKind, error: &ApiError) -> (Reason, Health) {
-        let resource = kind.resource();
-        let what = reason::failed_request(error, resource.plural, &self.place(), &self.query.server);
-        let fallback = "Endpoints are used, which contain at most 1,000 addresses and no terminating pods";
-        let note = |what: Reason| what.map_message(|message| format!("{message}: {fallback}"));
-        if error.kind == ErrorKind::NotFound {
-            return (note(what.clone()), Health::Degraded(what));
-        }
-        let what =
-            what.with_help(reason::missing_permission_help(resource, self.namespace.as_deref(), error));
-        (note(what.clone()), Health::Denied(what))
+    fn failed_request<O: Object>(&self, error: &ApiError) -> Reason {
+        reason::failed_request(error, O::KIND.plural, &self.place(), &self.query.server)
     }
 }
 

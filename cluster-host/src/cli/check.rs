@@ -16,8 +16,7 @@ use cluster_plugin::PluginRegistry;
 use serde::Serialize;
 
 use super::{
-    Exit,
-    output::{self, Colour},
+    Exit, output,
     plugins::{self, DaemonArgs},
 };
 use crate::{
@@ -49,15 +48,12 @@ pub(super) struct CheckArgs {
     json: bool,
 }
 
-/// The unnamed daemon's configuration with the warnings, or the errors.
-type Checked = Result<(Config, Vec<Diagnostic>), Vec<Diagnostic>>;
-
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 enum Format {
     Json,
     /// One line per error, for programs and editors to parse.
     Lines,
-    Snippets(Colour),
+    Snippets,
 }
 
 /// The output of `--json`.
@@ -102,7 +98,7 @@ pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let mut registry = plugins::registry(&args.daemon.directories(Some(&args.config))?)?;
     let format = match (args.json, io::stdout().is_terminal()) {
         (true, _) => Format::Json,
-        (false, true) => Format::Snippets(Colour::of_stdout()),
+        (false, true) => Format::Snippets,
         (false, false) => Format::Lines,
     };
     report(&args.config, &mut registry, format, out)
@@ -115,43 +111,36 @@ fn report(
     out: &mut dyn Write,
 ) -> Result<ExitCode> {
     let checked = config::check_all(path, registry);
-    match format {
-        Format::Json => print_json(&checked, out)?,
-        Format::Lines => print_text(&checked, &Diagnostic::to_string, out)?,
-        Format::Snippets(colour) => {
-            let text = config::read(path).unwrap_or_default();
-            print_text(&checked, &|diagnostic| snippet::render(diagnostic, &text, colour) + "\n", out)?;
-        }
-    }
-    Ok(Exit::success_if(checked.is_ok()).into())
-}
-
-fn print_json(checked: &Checked, out: &mut dyn Write) -> Result<()> {
-    let checked = CheckedJson {
-        valid: checked.is_ok(),
-        errors: checked.as_ref().err().into_iter().flatten().map(DiagnosticJson::from).collect(),
-        warnings: checked.iter().flat_map(|(_, warnings)| warnings).map(DiagnosticJson::from).collect(),
-        summary: checked.as_ref().ok().map(|(config, _)| Summary::of(config)),
+    let (diagnostics, summary) = match &checked {
+        Ok((config, warnings)) => (warnings, Some(Summary::of(config))),
+        Err(errors) => (errors, None),
     };
-    output::print_json(out, &checked)
-}
+    let valid = summary.is_some();
 
-fn print_text(checked: &Checked, render: &dyn Fn(&Diagnostic) -> String, out: &mut dyn Write) -> Result<()> {
-    match checked {
-        Ok((config, warnings)) => {
-            #[expect(clippy::print_stderr, reason = "the standard output has only the result")]
-            for warning in warnings {
-                eprintln!("{}", render(warning));
-            }
-            writeln!(out, "ok: {}", Summary::of(config))?;
-        }
-        Err(errors) => {
-            for error in errors {
-                writeln!(out, "{}", render(error))?;
-            }
+    if format == Format::Json {
+        let found = diagnostics.iter().map(DiagnosticJson::from).collect();
+        let (errors, warnings) = if valid { (Vec::new(), found) } else { (found, Vec::new()) };
+        output::print_json(out, &CheckedJson { valid, errors, warnings, summary })?;
+        return Ok(Exit::success_if(valid).into());
+    }
+
+    let source = (format == Format::Snippets).then(|| config::read(path).unwrap_or_default());
+    for diagnostic in diagnostics {
+        let text = match &source {
+            Some(source) => snippet::render(diagnostic, source) + "\n",
+            None => diagnostic.to_string(),
+        };
+        // Standard output has only the result, and warnings aren't part of it.
+        if valid {
+            writeln!(io::stderr(), "{text}")?;
+        } else {
+            writeln!(out, "{text}")?;
         }
     }
-    Ok(())
+    if let Some(summary) = summary {
+        writeln!(out, "ok: {summary}")?;
+    }
+    Ok(Exit::success_if(valid).into())
 }
 
 impl<'a> From<&'a Diagnostic> for DiagnosticJson<'a> {

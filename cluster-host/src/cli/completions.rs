@@ -3,10 +3,13 @@
 use std::{io::Write, process::ExitCode};
 
 use anyhow::Result;
-use clap::{Command, ValueEnum};
+use clap::{
+    CommandFactory as _,
+    builder::{PossibleValuesParser, TypedValueParser as _},
+};
 use clap_complete::aot;
 
-use super::Exit;
+use super::Cli;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -19,30 +22,18 @@ Examples:
 #[command(after_help = EXAMPLES)]
 pub(super) struct CompletionsArgs {
     /// Name of the shell
-    #[arg(value_enum)]
-    shell: Shell,
+    #[arg(value_parser = PossibleValuesParser::new(["bash", "zsh", "fish"]).try_map(|name| name.parse::<aot::Shell>()))]
+    shell: aot::Shell,
 }
 
-#[derive(Debug, Clone, Copy, ValueEnum)]
-enum Shell {
-    Bash,
-    Zsh,
-    Fish,
-}
-
-pub(super) fn run(args: &CompletionsArgs, mut command: Command, out: &mut dyn Write) -> Result<ExitCode> {
+pub(super) fn run(args: &CompletionsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // The generators panic on write errors, so have them write to a buffer.
     let mut script = Vec::new();
+    aot::generate(args.shell, &mut Cli::command(), "cluster-host", &mut script);
+
     // If the program's name contains a hyphen, clap_complete 4.6.11's bash script spells each command in two different
     // ways, and bash then fails to complete any options.
-    let (wrong, right) = ("cluster__subcmd__host", "cluster__host");
-    let name = command.get_name().to_owned();
-    let shell = match args.shell {
-        Shell::Bash => aot::Shell::Bash,
-        Shell::Zsh => aot::Shell::Zsh,
-        Shell::Fish => aot::Shell::Fish,
-    };
-    aot::generate(shell, &mut command, name, &mut script);
-    out.write_all(String::from_utf8(script)?.replace(wrong, right).as_bytes())?;
-    Ok(Exit::Success.into())
+    let script = String::from_utf8(script)?.replace("cluster__subcmd__host", "cluster__host");
+    out.write_all(script.as_bytes())?;
+    Ok(ExitCode::SUCCESS)
 }

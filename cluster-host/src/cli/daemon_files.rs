@@ -6,7 +6,7 @@ use cluster_client::{Address, Client, Instance};
 
 use cluster_plugin::check_protected;
 use nix::unistd::Uid;
-use tokio::net::UnixStream;
+use tokio::net::{UnixStream, unix::UCred};
 
 use super::user::Account;
 use crate::config::system_file;
@@ -29,8 +29,7 @@ impl Files {
         if let Some(client) = client
             && let Ok(daemon) = client.daemon().await
         {
-            // A daemon reached over TCP may be on another machine.
-            let account = account_at(client.address()).await;
+            let account = process_at(client.address()).await.map(|it| Account::new(it.uid(), it.gid()));
             return match daemon.config_file.map(PathBuf::from) {
                 // Root switches to the daemon's user before it reads the file.
                 Some(path)
@@ -56,11 +55,10 @@ impl Files {
     }
 }
 
-/// Returns the user that the daemon at a Unix socket runs as.
-async fn account_at(address: &Address) -> Option<Account> {
+/// Identifies the process behind a Unix socket. A daemon reached over TCP has none, as it may be on another machine.
+pub(super) async fn process_at(address: &Address) -> Option<UCred> {
     let Address::Unix(socket) = address else { return None };
-    let peer = UnixStream::connect(socket).await.ok()?.peer_cred().ok()?;
-    Some(Account::new(peer.uid(), peer.gid()))
+    UnixStream::connect(socket).await.ok()?.peer_cred().ok()
 }
 
 /// Whether this process may act on a path that a daemon has named, without giving that daemon's user its own rights.

@@ -4,11 +4,9 @@ mod show;
 
 use std::{io::Write, path::Path, process::ExitCode};
 
-use anyhow::{Result, anyhow};
-use cluster_plugin::{DryRun, DryRunResult, Plugin, open_plugin};
+use anyhow::{Context as _, Result};
+use cluster_plugin::{DryRun, open_plugin};
 use cluster_sdk::{ConfigDuration, ExportKind, LocalNode, host::PluginError};
-use serde_json::{Map, Value};
-use tokio::runtime::Runtime;
 
 use super::{
     Exit,
@@ -39,8 +37,8 @@ pub(super) struct DiscoverArgs {
     /// Name of the strategy
     name: String,
     /// The strategy's options: JSON, TOML, or @FILE [default: no options]
-    #[arg(long, value_name = "CONFIG")]
-    config: Option<String>,
+    #[arg(long, value_name = "CONFIG", default_value = "{}", hide_default_value = true)]
+    config: String,
     #[command(flatten)]
     daemon: DaemonArgs,
     /// Cluster name, for strategies whose nodes announce themselves
@@ -62,13 +60,9 @@ pub(super) struct DiscoverArgs {
 /// # Errors
 /// Fails if the strategy can't be loaded, its options can't be read, or writing to `out` fails.
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    args.daemon
-        .drop_root(args.config.as_deref().and_then(|config| config.strip_prefix('@')).map(Path::new))?;
+    args.daemon.drop_root(args.config.strip_prefix('@').map(Path::new))?;
     logging::init(args.log_level.clone())?;
-    let config = match &args.config {
-        Some(text) => config::inline(text, &platform::variable).map_err(|reason| anyhow!(reason))?,
-        None => Value::Object(Map::new()),
-    };
+    let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;
     let registry = args.daemon.registry(None)?;
     let source = match registry.find(ExportKind::Strategy, &args.name) {
         Ok(source) => source,
@@ -78,44 +72,35 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
         }
     };
     let plugin = open_plugin(&registry, source, &IsolationConfig::ByPlugin, &config)?;
-    match dry_run(args, &*plugin, config, &clock::runtime()?) {
-        Ok(result) => show(args, &result, out),
-        Err(PluginError::Config(errors)) => {
-            for error in errors {
-                print_error(&format!("config: {error}"));
-            }
-            Ok(Exit::Usage.into())
-        }
-        Err(error) => Err(anyhow!(error).context(format!("starting {}", args.name))),
-    }
-}
 
-fn dry_run(
-    args: &DiscoverArgs,
-    plugin: &dyn Plugin,
-    config: Value,
-    runtime: &Runtime,
-) -> Result<DryRunResult, PluginError> {
     // Starting a plugin process reports invalid options only as a single string, but `validate` returns every error.
     let local = LocalNode::default().with_cluster(args.cluster.clone());
-    let errors = plugin.validate(ExportKind::Strategy, &args.name, &config, &local)?;
-    if !errors.is_empty() {
-        return Err(PluginError::Config(errors));
+    let result = match plugin.validate(ExportKind::Strategy, &args.name, &config, &local) {
+        Ok(errors) if errors.is_empty() => {
+            let dry_run = DryRun::new(ExportKind::Strategy, &args.name, config, &args.name, local);
+            let runtime = clock::runtime()?;
+            runtime.block_on(dry_run.run(&*plugin, args.timeout.get()))
+        }
+        Ok(errors) => Err(PluginError::Config(errors)),
+        Err(error) => Err(error),
+    };
+    if let Err(PluginError::Config(errors)) = &result {
+        for error in errors {
+            print_error(&format!("config: {error}"));
+        }
+        return Ok(Exit::Usage.into());
     }
-    let dry_run = DryRun::new(ExportKind::Strategy, &args.name, config, &args.name, local);
-    runtime.block_on(dry_run.run(plugin, args.timeout.get()))
-}
 
-fn show(args: &DiscoverArgs, result: &DryRunResult, out: &mut dyn Write) -> Result<ExitCode> {
+    let result = result.with_context(|| format!("starting {}", args.name))?;
     let Some(view) = &result.discovered else {
         let reason = result.reason().map(|reason| show::reason(&reason));
         print_error(&reason.unwrap_or_else(|| format!("{}: no view within {}", args.name, args.timeout)));
         return Ok(Exit::Negative.into());
     };
     if args.json {
-        show::json(&args.name, view, result, out)?;
+        show::json(&args.name, view, &result, out)?;
     } else {
-        show::text(view, result, out)?;
+        show::text(view, &result, out)?;
     }
-    Ok(Exit::Success.into())
+    Ok(ExitCode::SUCCESS)
 }

@@ -8,15 +8,16 @@ use std::{
 
 use clap::Args;
 use cluster_client::{Message, Update};
-use cluster_core::Event;
+use cluster_core::{Event, Reason};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
-    output::{Colour, headline, members_summary, plain},
+    output::{coloured, headline, members_summary, plain},
     print_error,
 };
+use crate::text::prefixed;
 
 /// How often to check that someone is still reading the output.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,12 +52,11 @@ pub(super) struct EventsArgs {
 
 pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let (client, filter) = (args.api.client().await?, args.filter.parse()?);
-    let colour = Colour::of_stdout();
     let mut print_event = |event: &Message| -> Result<(), CommandError> {
         if args.json {
             writeln!(out, "{}", event.data)?;
         } else {
-            print(out, event, &event.parse()?, colour)?;
+            print(out, event, &event.parse()?)?;
         }
         // Whoever is reading from a pipe needs the line right away.
         Ok(out.flush()?)
@@ -123,50 +123,35 @@ async fn stdout_closed() {
 }
 
 /// Prints one line: the time, the kind, the node, its new state, what changed, the topology, the reason and the cursor.
-pub(super) fn print(
-    out: &mut dyn Write,
-    message: &Message,
-    update: &Update,
-    colour: Colour,
-) -> io::Result<()> {
-    let kind = &message.kind;
-    let padding = " ".repeat("topology_changed".len().saturating_sub(kind.chars().count()));
-    let (at, is_isolated) = match update {
-        Update::Resync(resync) => (resync.at, resync.isolated),
-        Update::Event(event) => (event.at, event.is_isolated),
-    };
-    write!(out, "{}  {}{padding}", humantime::format_rfc3339_millis(at), colour.word(kind))?;
-    match update {
+pub(super) fn print(out: &mut dyn Write, message: &Message, update: &Update) -> io::Result<()> {
+    let (at, details, reason, is_isolated) = match update {
         Update::Resync(resync) => {
-            write!(out, "  {}", members_summary(&resync.members))?;
-            if let Some(reason) = &resync.reason {
-                write!(out, "  reason=\"{}\"", headline(reason))?;
-            }
+            let summary = format!("  {}", members_summary(&resync.members));
+            (resync.at, summary, resync.reason.as_deref(), resync.isolated)
         }
-        Update::Event(event) => print_details(out, event, colour)?,
+        Update::Event(event) => {
+            (event.at, details(event), event.reason.as_ref().map(Reason::message), event.is_isolated)
+        }
+    };
+
+    let kind = &message.kind;
+    let padding = " ".repeat("topology_changed".len().saturating_sub(kind.len()));
+    write!(out, "{}  {}{padding}{details}", humantime::format_rfc3339_millis(at), coloured(kind))?;
+    if let Some(reason) = reason {
+        write!(out, "  reason=\"{}\"", headline(reason))?;
     }
     let isolated = if is_isolated { "  isolated" } else { "" };
     writeln!(out, "{isolated}  cursor={}", message.id)
 }
 
-fn print_details(out: &mut dyn Write, event: &Event, colour: Colour) -> io::Result<()> {
-    if let Some(node) = &event.node {
-        write!(out, "  {node}")?;
-    }
-    if let Some(member) = &event.member {
-        write!(out, "  {}", colour.word(member.state.as_str()))?;
-    }
-    if !event.changed.is_empty() {
-        write!(out, "  changed={}", plain(&event.changed.join(",")))?;
-    }
-    if let Some(status) = &event.status {
-        write!(out, "  {}", colour.word(status.health.as_str()))?;
-    }
-    if let Some(topology) = &event.topology {
-        write!(out, "  topology={topology}")?;
-    }
-    match &event.reason {
-        Some(reason) => write!(out, "  reason=\"{}\"", headline(reason.message())),
-        None => Ok(()),
-    }
+fn details(event: &Event) -> String {
+    let changed = (!event.changed.is_empty()).then(|| plain(&event.changed.join(",")));
+    let parts = [
+        prefixed("  ", event.node.as_ref()),
+        prefixed("  ", event.member.as_ref().map(|member| coloured(member.state.as_str()))),
+        prefixed("  changed=", changed),
+        prefixed("  ", event.status.as_ref().map(|status| coloured(status.health.as_str()))),
+        prefixed("  topology=", event.topology.as_ref()),
+    ];
+    parts.concat()
 }

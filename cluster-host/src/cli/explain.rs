@@ -16,8 +16,8 @@ use cluster_core::{
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Colour, age, cause, count, missing_text, pairs, plain, until},
-    print_error,
+    output::{age, bold, cause, coloured, count, due, missing_text, pairs, plain, until},
+    print_error, print_response,
 };
 use crate::{
     clock,
@@ -56,27 +56,22 @@ pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, 
     check_name(&client, &args.node).await?;
     let response = match client.get(&format!("/v1/members/{}", encode(&args.node))).await {
         Err(error) if error.status() == Some(404) => {
-            let mut around = Vec::new();
-            print_topologies_of_unknown(&mut around, &client, &args.node).await?;
-            let (hint, around) = (hint(&client, &args.node).await?, String::from_utf8_lossy(&around));
-            print_error(&format!("{}{hint}\n{}", error.message, around.trim_end()));
+            let hint = hint(&client, &args.node).await?;
+            print_error(&format!("{}{hint}\n{}", error.message, unknown(&client, &args.node).await?));
             return Ok(Exit::Negative);
         }
         response => response?,
     };
     if args.json {
-        out.write_all(response.bytes())?;
-        writeln!(out)?;
-    } else {
-        let known: Explanation = response.json()?;
-        let topologies = client.topologies().await?.topologies;
-        print(out, (&known, &topologies), clock::now().wall, Colour::of_stdout())?;
-        if known.member.is_none() {
-            writeln!(out)?;
-            print_topologies_of_unknown(out, &client, &args.node).await?;
-        } else if client.members().await?.isolated {
-            writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
-        }
+        return print_response(out, &response);
+    }
+
+    let known: Explanation = response.json()?;
+    print(out, &known, &client.topologies().await?.topologies, clock::now().wall)?;
+    if known.member.is_none() {
+        writeln!(out, "\n{}", unknown(&client, &args.node).await?)?;
+    } else if client.members().await?.isolated {
+        writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
     }
     Ok(Exit::Success)
 }
@@ -91,51 +86,50 @@ pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
     let mut text = Vec::new();
     // Writing to memory cannot fail.
     if let Some(known) = &known {
-        drop(print(&mut text, (known, &host.topologies()), now, Colour::Never));
+        drop(print(&mut text, known, &host.topologies(), now));
     }
     if known.is_none_or(|known| known.member.is_none()) {
         let members: Vec<_> = host.members().members.values().cloned().collect();
-        drop(print_around(&mut text, node, (&host.topologies(), &members), now));
+        text.extend(surroundings(node, &host.topologies(), &members, now).bytes());
     }
     String::from_utf8_lossy(&text).into_owned()
 }
 
-/// Prints which topologies could report an unknown node.
-async fn print_topologies_of_unknown(
-    out: &mut dyn Write,
-    client: &Client,
-    node: &str,
-) -> Result<(), CommandError> {
-    let (topologies, members) = (client.topologies().await?, client.members().await?);
-    print_around(out, node, (&topologies.topologies, &members.members), clock::now().wall)?;
-    writeln!(out, "run 'cluster-host doctor --config FILE --node {}' to look for the cause", plain(node))?;
-    Ok(())
+/// Says which topologies could report an unknown node, and what to do next.
+async fn unknown(client: &Client, node: &str) -> Result<String, CommandError> {
+    let topologies = client.topologies().await?.topologies;
+    let members = client.members().await?.members;
+    let surroundings = surroundings(node, &topologies, &members, clock::now().wall);
+    Ok(format!(
+        "{surroundings}run 'cluster-host doctor --config FILE --node {}' to look for the cause",
+        plain(node)
+    ))
 }
 
-/// Prints the topologies whose strategies do not report a node, and the members on the same host.
-pub(super) fn print_around(
-    out: &mut dyn Write,
+/// Lists the topologies whose strategies do not report a node, and the members on the same host.
+pub(super) fn surroundings(
     node: &str,
-    (topologies, members): (&[Topology], &[Arc<Member>]),
+    topologies: &[Topology],
+    members: &[Arc<Member>],
     now: SystemTime,
-) -> io::Result<()> {
-    writeln!(out, "no topology reports it:")?;
-    for topology in topologies {
-        let Topology { name, strategy, status, .. } = topology;
-        let last = match topology.last_report {
+) -> String {
+    let mut lines = vec!["no topology reports it:".to_owned()];
+    for Topology { name, strategy, status, last_report, members, .. } in topologies {
+        let last = match *last_report {
             Some(at) => format!("last report {} ago", age(at, now)),
             None => "no report yet".to_owned(),
         };
-        let names = count(usize::try_from(topology.members).unwrap_or(usize::MAX), "member");
-        writeln!(out, "  {name}  {strategy}, {}; {last}; {names}{}", status.health, cause(status))?;
+        let names = count(usize::try_from(*members).unwrap_or(usize::MAX), "member");
+        lines.push(format!("  {name}  {strategy}, {}; {last}; {names}{}", status.health, cause(status)));
     }
+
     let host = node.rsplit('@').next().unwrap_or_default();
     let there = members.iter().filter(|member| member.name.host() == host);
-    let there: Vec<String> = there.map(|member| format!("{} ({})", member.name, member.state)).collect();
+    let there = joined(there.map(|member| format!("{} ({})", member.name, member.state)), ", ");
     if !there.is_empty() {
-        writeln!(out, "members on the same host: {}", plain(&there.join(", ")))?;
+        lines.push(format!("members on the same host: {}", plain(&there)));
     }
-    Ok(())
+    lines.join("\n") + "\n"
 }
 
 /// Suggests similar names, as in `; did you mean app@10.0.0.7?`. Returns an empty string if there are none.
@@ -172,11 +166,11 @@ pub(super) fn nearest<'a>(name: &str, members: impl Iterator<Item = &'a str>) ->
 
 pub(super) fn print(
     out: &mut dyn Write,
-    (known, topologies): (&Explanation, &[Topology]),
+    known: &Explanation,
+    topologies: &[Topology],
     now: SystemTime,
-    colour: Colour,
 ) -> io::Result<()> {
-    writeln!(out, "{}", colour.bold(&plain(&summary(known, now))))?;
+    writeln!(out, "{}", bold(&plain(&summary(known, now))))?;
     for Topology { name, status, .. } in topologies {
         if status.health != Health::Running && known.reported_by.iter().any(|report| report.topology == *name)
         {
@@ -188,7 +182,7 @@ pub(super) fn print(
         writeln!(
             out,
             "\n  state        {} since {}",
-            colour.word(member.state.as_str()),
+            coloured(member.state.as_str()),
             when(member.since, now)
         )?;
         for (title, text) in [
@@ -218,7 +212,7 @@ pub(super) fn print(
         writeln!(out, "\nconnections")?;
     }
     for connection in &known.connections {
-        print_connection(out, connection, now, colour)?;
+        print_connection(out, connection, now)?;
     }
     Ok(())
 }
@@ -250,69 +244,51 @@ fn print_failure_detector(out: &mut dyn Write, known: &Explanation, now: SystemT
 
 /// Sums up the state, the reason and the next attempt in one sentence.
 fn summary(known: &Explanation, now: SystemTime) -> String {
+    let up = known.connections.iter().filter(|connection| connection.state == ConnectionState::Up);
+    let connectors = Vec::from_iter(up.map(|connection| &connection.connector));
     let Some(member) = &known.member else {
-        return no_member(known);
+        let though =
+            connectors.first().map(|connector| format!(", although {connector} has a connection to it"));
+        return format!(
+            "{} is not a member: no topology reports it{}.",
+            known.name,
+            though.unwrap_or_default()
+        );
     };
-    let this = if member.is_self { " (this node)" } else { "" };
-    let long = age(member.since, now);
-    let never = if member.state == MemberState::Discovered { ", never connected" } else { "" };
-    let (source, next) = match member.state {
-        MemberState::Up if member.is_self => (String::new(), String::new()),
-        MemberState::Up => (connected_by(known), String::new()),
-        _ => (String::new(), next_attempt(&known.connections, now)),
-    };
-    let failure = if member.is_up() { None } else { known.connections.iter().find_map(last_failure) };
-    let reason = prefixed(": ", member.reason.as_ref().or(failure));
-    format!("{}{this} has been {} for {long}{never}{source}{reason}{next}.", known.name, member.state)
-}
 
-fn no_member(known: &Explanation) -> String {
-    let connection = known.connections.iter().find(|connection| connection.state == ConnectionState::Up);
-    let though = connection.map(|found| format!(", although {} has a connection to it", found.connector));
-    format!("{} is not a member: no topology reports it{}.", known.name, though.unwrap_or_default())
+    let this = if member.is_self { " (this node)" } else { "" };
+    let detail = match member.state {
+        MemberState::Discovered => ", never connected".to_owned(),
+        _ if !member.is_up() || member.is_self => String::new(),
+        _ if !connectors.is_empty() => format!(", connected by {}", joined(connectors, " and ")),
+        _ if known.reported_by.is_empty() => String::new(),
+        _ => format!(", reported by {}", joined(known.reported_by.iter().map(|it| &it.topology), " and ")),
+    };
+
+    // Connection attempts only matter while the member isn't up.
+    let pending: &[_] = if member.is_up() { &[] } else { &known.connections };
+    let failure = pending.iter().find_map(|connection| connection.attempts.last()?.failure.as_ref());
+    let reason = prefixed(": ", member.reason.as_ref().or(failure));
+    let long = age(member.since, now);
+    format!(
+        "{}{this} has been {} for {long}{detail}{reason}{}.",
+        known.name,
+        member.state,
+        next_attempt(pending, now)
+    )
 }
 
 /// Returns `; next attempt in 5s`.
 fn next_attempt(connections: &[ConnectionDetails], now: SystemTime) -> String {
-    match connections
-        .iter()
-        .filter_map(|connection| connection.next_attempt)
-        .min()
-        .map(|next| until(next, now))
-    {
-        None if connections.iter().any(|connection| connection.awaits_heartbeat) => {
-            "; next attempt after its next heartbeat".to_owned()
-        }
-        None => String::new(),
-        Some(None) => "; next attempt now".to_owned(),
-        Some(Some(wait)) => format!("; next attempt in {wait}"),
+    let next = connections.iter().filter_map(|connection| connection.next_attempt).min();
+    if next.is_none() && connections.iter().any(|connection| connection.awaits_heartbeat) {
+        return "; next attempt after its next heartbeat".to_owned();
     }
-}
-
-/// Returns `, connected by erlang` or `, reported by gossip`.
-fn connected_by(known: &Explanation) -> String {
-    let up = known.connections.iter().filter(|connection| connection.state == ConnectionState::Up);
-    let connected: Vec<&str> = up.map(|connection| &*connection.connector).collect();
-    let reporting: Vec<&str> = known.reported_by.iter().map(|report| report.topology.as_str()).collect();
-    match (connected.is_empty(), reporting.is_empty()) {
-        (false, _) => format!(", connected by {}", connected.join(" and ")),
-        (true, false) => format!(", reported by {}", reporting.join(" and ")),
-        (true, true) => String::new(),
-    }
-}
-
-fn last_failure(connection: &ConnectionDetails) -> Option<&Reason> {
-    connection.attempts.last()?.failure.as_ref()
+    prefixed("; next attempt ", next.map(|at| due(at, now)))
 }
 
 fn print_report(out: &mut dyn Write, report: &ReportDetails, now: SystemTime) -> io::Result<()> {
-    let expires = match report.expires_at {
-        None => String::new(),
-        Some(expires) => match until(expires, now) {
-            Some(left) => format!("; expires in {left}"),
-            None => "; expires now".to_owned(),
-        },
-    };
+    let expires = prefixed("; expires ", report.expires_at.map(|at| due(at, now)));
     writeln!(
         out,
         "  {}  since {}; last report {} ago{expires}",
@@ -345,17 +321,12 @@ fn print_report(out: &mut dyn Write, report: &ReportDetails, now: SystemTime) ->
     Ok(())
 }
 
-fn print_connection(
-    out: &mut dyn Write,
-    connection: &ConnectionDetails,
-    now: SystemTime,
-    colour: Colour,
-) -> io::Result<()> {
+fn print_connection(out: &mut dyn Write, connection: &ConnectionDetails, now: SystemTime) -> io::Result<()> {
     write!(
         out,
         "  {}  {} since {}",
         connection.connector,
-        colour.word(connection.state.as_str()),
+        coloured(connection.state.as_str()),
         when(connection.since, now)
     )?;
     if connection.failures > 0 {

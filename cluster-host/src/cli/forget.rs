@@ -3,13 +3,13 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Client, Forgotten, encode};
-use cluster_core::{Member, host_and_port};
+use cluster_client::{Forgotten, encode};
+use cluster_core::host_and_port;
 
 use super::{
     ApiArgs, CommandError, Exit,
     explain::{check_name, hint},
-    print_error, show,
+    print_error, print_response,
 };
 use crate::text::joined;
 
@@ -39,52 +39,45 @@ pub(super) struct ForgetArgs {
 
 pub(super) async fn run(args: ForgetArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client().await?;
-    let is_there = |member: &&Member| {
+    let mut members = client.members().await?.members;
+    members.retain(|member| {
         member.name.host() == args.node || member.addresses.iter().any(|it| host_and_port(it).0 == args.node)
-    };
-    let members = client.members().await?.members;
-    let mut names =
-        Vec::from_iter(members.iter().map(AsRef::as_ref).filter(is_there).map(|it| it.name.as_str()));
+    });
+    let mut names = Vec::from_iter(members.iter().map(|member| member.name.as_str()));
     if names.is_empty() {
         check_name(&client, &args.node).await?;
         names.push(&args.node);
     }
 
-    let mut is_complete = true;
+    let mut exit = Exit::Success;
     for name in names {
-        is_complete &= forget(&client, name, args.json, out).await? == Exit::Success;
+        match client.post(&format!("/v1/members/{}/forget", encode(name))).await {
+            Ok(response) if args.json => {
+                print_response(out, &response)?;
+            }
+            Ok(response) => print(out, &response.json()?)?,
+            Err(error) => {
+                let hint = match error.status() {
+                    Some(404) => hint(&client, name).await?,
+                    Some(409) => String::new(),
+                    _ => return Err(error.into()),
+                };
+                print_error(&format!("{error}{hint}"));
+                exit = Exit::Negative;
+            }
+        }
     }
-    Ok(Exit::success_if(is_complete))
-}
-
-async fn forget(
-    client: &Client,
-    name: &str,
-    as_json: bool,
-    out: &mut dyn Write,
-) -> Result<Exit, CommandError> {
-    let response = match client.post(&format!("/v1/members/{}/forget", encode(name))).await {
-        Err(error) if error.status() == Some(404) => {
-            print_error(&format!("{error}{}", hint(client, name).await?));
-            return Ok(Exit::Negative);
-        }
-        Err(error) if error.status() == Some(409) => {
-            print_error(&error);
-            return Ok(Exit::Negative);
-        }
-        response => response?,
-    };
-    show(out, &response, as_json, |out| Ok(print(out, &response.json()?)?))
+    Ok(exit)
 }
 
 /// Prints the topologies that removed the node, and those that still report it.
-pub(super) fn print(out: &mut dyn Write, forgotten: &Forgotten) -> io::Result<()> {
-    let name = &forgotten.name;
-    if !forgotten.removed_from.is_empty() {
-        writeln!(out, "{name} was removed from {}", joined(&forgotten.removed_from, ", "))?;
+fn print(out: &mut dyn Write, forgotten: &Forgotten) -> io::Result<()> {
+    let Forgotten { name, removed_from, reported_by, .. } = forgotten;
+    if !removed_from.is_empty() {
+        writeln!(out, "{name} was removed from {}", joined(removed_from, ", "))?;
     }
-    if !forgotten.reported_by.is_empty() {
-        writeln!(out, "{name} stays a member: still reported by {}", joined(&forgotten.reported_by, ", "))?;
+    if !reported_by.is_empty() {
+        writeln!(out, "{name} stays a member: still reported by {}", joined(reported_by, ", "))?;
     }
     Ok(())
 }

@@ -10,8 +10,8 @@ use cluster_client::{Hook, Hooks};
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Cell, Colour, Table, age, headline, until},
-    show,
+    output::{Table, age, headline, until},
+    print_response,
 };
 use crate::clock;
 
@@ -27,17 +27,17 @@ pub(super) struct HooksArgs {
 }
 
 pub(super) async fn run(args: HooksArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client().await?;
-    let response = client.get("/v1/hooks").await?;
-    show(out, &response, args.json, |out| {
-        let hooks: Hooks = response.json()?;
-        Ok(print(out, &hooks.hooks, clock::now().wall, Colour::of_stdout())?)
-    })
+    let response = args.api.client().await?.get("/v1/hooks").await?;
+    if args.json {
+        return print_response(out, &response);
+    }
+    print(out, &response.json::<Hooks>()?.hooks, clock::now().wall)?;
+    Ok(Exit::Success)
 }
 
 /// Prints a table. A failure that a hook has recovered from appears only in the JSON.
-pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour: Colour) -> io::Result<()> {
-    let titles = [
+pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime) -> io::Result<()> {
+    let mut table = Table::new(&[
         "NAME",
         "LAG",
         "DELIVERED",
@@ -48,24 +48,21 @@ pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour
         "CURSOR",
         "ACTION",
         "REASON",
-    ];
-    let mut table = Table::new(titles);
+    ]);
     for hook in hooks {
-        table.row([
-            Cell::from(&*hook.name),
-            hook.lag.map_or_else(|| "resync".to_owned(), |lag| lag.to_string()).into(),
-            hook.delivered.to_string().into(),
-            hook.failed.to_string().into(),
-            hook.given_up.to_string().into(),
-            hook.last_success.map(|at| age(at, now)).unwrap_or_default().into(),
-            hook.next_attempt
-                .map(|at| until(at, now).unwrap_or_else(|| "now".to_owned()))
-                .unwrap_or_default()
-                .into(),
-            hook.cursor.to_string().into(),
-            Cell::from(&*hook.action),
-            headline(hook.current_failure().unwrap_or_default()).into(),
+        let next_attempt = hook.next_attempt.map(|at| until(at, now).unwrap_or_else(|| "now".to_owned()));
+        table.row(&[
+            &hook.name,
+            &hook.lag.map_or_else(|| "resync".to_owned(), |lag| lag.to_string()),
+            &hook.delivered,
+            &hook.failed,
+            &hook.given_up,
+            &hook.last_success.map(|at| age(at, now)).unwrap_or_default(),
+            &next_attempt.unwrap_or_default(),
+            &hook.cursor,
+            &headline(&hook.action),
+            &headline(hook.current_failure().unwrap_or_default()),
         ]);
     }
-    table.print(out, colour)
+    table.print(out)
 }

@@ -54,13 +54,12 @@ impl LocalDaemon {
         if error.kind != ErrorKind::NotRunning {
             return error.help.clone().unwrap_or_else(|| "see its log".to_owned());
         }
-        match (&self.instance, self.file.as_ref().filter(|file| system_file(None) != Path::new(file))) {
-            (name, Some(file)) => {
-                format!("run 'cluster-host run --config {file}{}'", prefixed(" --instance ", name.as_ref()))
+        let name = self.instance.as_ref();
+        match &self.file {
+            Some(file) if system_file(None) != Path::new(file) => {
+                format!("run 'cluster-host run --config {file}{}'", prefixed(" --instance ", name))
             }
-            (name, None) => {
-                format!("run 'systemctl enable --now cluster-host{}'", prefixed("@", name.as_ref()))
-            }
+            _ => format!("run 'systemctl enable --now cluster-host{}'", prefixed("@", name)),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    fmt::Display,
     io::{self, Write},
     sync::Arc,
     time::SystemTime,
@@ -9,10 +10,8 @@ use std::{
 
 use cluster_core::{ConnectionState, Member, MemberTopology, NodeName};
 
-use super::output::{Cell, Colour, Table, age, plain, removal};
+use super::output::{Table, age, removal};
 use crate::text::joined;
-
-const TITLES: [&str; 6] = ["NAME", "STATE", "SINCE", "TOPOLOGIES", "ADDRESSES", "REASON"];
 
 /// Prints the whole table. If the daemons' `versions` are known, they get a column before the reason.
 pub(super) fn print(
@@ -20,35 +19,30 @@ pub(super) fn print(
     members: &[Arc<Member>],
     versions: &BTreeMap<NodeName, String>,
     now: SystemTime,
-    colour: Colour,
 ) -> io::Result<()> {
-    let mut titles = Vec::from(TITLES);
-    let column = (!versions.is_empty()).then_some(TITLES.len() - 1);
-    if let Some(column) = column {
-        titles.insert(column, "VERSION");
+    let mut titles = vec!["NAME", "STATE", "SINCE", "TOPOLOGIES", "ADDRESSES"];
+    if !versions.is_empty() {
+        titles.push("VERSION");
     }
-    let mut table = Table::new(titles);
-    for member in members {
-        let mut cells = Vec::from(cells(member, now));
-        if let Some(column) = column {
-            cells.insert(column, plain(versions.get(&member.name).map_or("", String::as_str)).into());
-        }
-        table.row(cells);
-    }
-    table.print(out, colour)
-}
+    titles.push("REASON");
 
-/// Returns a member's row.
-fn cells(member: &Member, now: SystemTime) -> [Cell; TITLES.len()] {
-    let this = if member.is_self { " (self)" } else { "" };
-    [
-        format!("{}{this}", member.name).into(),
-        Cell::word(member.state.as_str()),
-        age(member.since, now).into(),
-        topologies(&member.topologies).into(),
-        plain(&member.addresses.join(" ")).into(),
-        plain(&reason(member, now)).into(),
-    ]
+    let mut table = Table::new(&titles);
+    for member in members {
+        let name = format!("{}{}", member.name, if member.is_self { " (self)" } else { "" });
+        let since = age(member.since, now);
+        let topologies = topologies(&member.topologies);
+        let addresses = member.addresses.join(" ");
+        let version = versions.get(&member.name).map_or("", String::as_str);
+        let reason = reason(member, now);
+
+        let mut cells: Vec<&dyn Display> = vec![&name, &member.state, &since, &topologies, &addresses];
+        if !versions.is_empty() {
+            cells.push(&version);
+        }
+        cells.push(&reason);
+        table.row(&cells);
+    }
+    table.print(out)
 }
 
 /// Lists the topologies, each with its connection state if it has one: `gossip erlang=up`.

@@ -10,8 +10,8 @@ use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
     member_table,
-    output::{Colour, cause, few, plain},
-    print_error, show,
+    output::{cause, few, plain},
+    print_error, print_response,
 };
 use crate::{
     clock,
@@ -62,23 +62,24 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
     if needs_warning {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
-    let versions = if args.json { [].into() } else { client.daemon().await?.member_versions };
-    show(out, &response, args.json, |out| {
-        member_table::print(out, &members.members, &versions, clock::now().wall, Colour::of_stdout())?;
-        if members.isolated {
-            writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
+    if args.json {
+        return print_response(out, &response);
+    }
+
+    member_table::print(out, &members.members, &client.daemon().await?.member_versions, clock::now().wall)?;
+    if members.isolated {
+        writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
+    }
+    if !members.unwatched.is_empty() {
+        let names = few(&members.unwatched);
+        writeln!(out, "\nnot watched by the failure detector: {}\n  {UNWATCHED_HELP}", plain(&names))?;
+    }
+    for topology in &topologies {
+        if let Some(timeout) = topology.status.heartbeat_timeout_ms.map(Duration::from_millis) {
+            writeln!(out, "\nheartbeat time-out of {}: {timeout:?}", topology.name)?;
         }
-        if !members.unwatched.is_empty() {
-            let names = few(&members.unwatched);
-            writeln!(out, "\nnot watched by the failure detector: {}\n  {UNWATCHED_HELP}", plain(&names))?;
-        }
-        for topology in &topologies {
-            if let Some(timeout) = topology.status.heartbeat_timeout_ms.map(Duration::from_millis) {
-                writeln!(out, "\nheartbeat time-out of {}: {timeout:?}", topology.name)?;
-            }
-        }
-        Ok(())
-    })
+    }
+    Ok(Exit::Success)
 }
 
 fn warn_about_unanswered(topologies: &[Topology]) {

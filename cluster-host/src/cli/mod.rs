@@ -124,18 +124,18 @@ enum CliCommand {
 /// Run the daemon in the foreground
 #[derive(Debug, Args)]
 #[command(after_help = format!("{RUN_EXAMPLES}\n\n{DEFAULT_ADDRESS}"))]
-pub(super) struct RunArgs {
+struct RunArgs {
     /// Configuration file (TOML) [default with --instance: NAME.toml in /etc/cluster-host, or else cluster.toml there]
     #[arg(long, value_name = "FILE", required_unless_present_any = ["stdio", "instance"])]
-    pub(super) config: Option<PathBuf>,
+    config: Option<PathBuf>,
     /// Run as a child process, which its parent controls with lines of JSON on standard input and output
     #[arg(long, conflicts_with = "config")]
-    pub(super) stdio: bool,
+    stdio: bool,
     #[command(flatten)]
     directory: plugins::DirectoryArgs,
     /// Address of the API, instead of the default socket; can be repeated. A port that other machines can reach needs TLS: see [api] [default: see below]
     #[arg(long, value_name = "unix:PATH|ADDR:PORT")]
-    pub(super) listen: Vec<ListenAddress>,
+    listen: Vec<ListenAddress>,
     /// Name of this daemon, if the machine has several. It gets its own default socket, and runs [services.NAME] if the file has such tables
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     instance: Option<Instance>,
@@ -144,13 +144,13 @@ pub(super) struct RunArgs {
     socket_group: Option<String>,
     #[arg(help = "Extra address for /healthz, /ready and /metrics only, such as [::]:4445")]
     #[arg(long, value_name = "ADDR:PORT|unix:PATH")]
-    pub(super) probe_listen: Option<ListenAddress>,
+    probe_listen: Option<ListenAddress>,
     /// Log format
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t)]
-    pub(super) log_format: LogFormat,
+    log_format: LogFormat,
     /// Log level: off, error, warn, info, debug, trace, or a list of MODULE=LEVEL
     #[arg(long, value_name = "LEVEL", env = "CLUSTER_HOST_LOG", default_value = "info")]
-    pub(super) log_level: LogLevel,
+    log_level: LogLevel,
 }
 
 // No doc comment here: it would replace the command's description.
@@ -193,7 +193,7 @@ impl ApiArgs {
 
 /// A command's exit code. Scripts rely on these values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Exit {
+enum Exit {
     /// Success.
     Success = 0,
     /// Negative result: the node is unknown, a check failed, or a timeout expired.
@@ -245,15 +245,20 @@ pub fn main_with(plugins: &[&'static PluginEntry]) -> ExitCode {
 }
 
 fn dispatch(command: CliCommand) -> ExitCode {
+    // The daemon's standard output is for its parent process, even on a terminal.
+    if !matches!(command, CliCommand::Run(_)) {
+        output::detect_colour();
+    }
+
     match command {
         CliCommand::Run(args) => run::run(args),
-        CliCommand::Check(args) => print(|out| check::check(&args, out)),
-        CliCommand::Keygen(args) => print(|out| keygen::keygen(&args, out)),
-        CliCommand::Plugins(args) => print(|out| plugins::plugins(&args, out)),
-        CliCommand::Strategies(args) => print(|out| strategies::strategies(&args, out)),
-        CliCommand::Discover(args) => print(|out| discover::discover(&args, out)),
-        CliCommand::Doctor(args) => print(|out| doctor::doctor(&args, out)),
-        CliCommand::Completions(args) => print(|out| completions::run(&args, Cli::command(), out)),
+        CliCommand::Check(args) => print(check::check, &args),
+        CliCommand::Keygen(args) => print(keygen::keygen, &args),
+        CliCommand::Plugins(args) => print(plugins::plugins, &args),
+        CliCommand::Strategies(args) => print(strategies::strategies, &args),
+        CliCommand::Discover(args) => print(discover::discover, &args),
+        CliCommand::Doctor(args) => print(doctor::doctor, &args),
+        CliCommand::Completions(args) => print(completions::run, &args),
         CliCommand::Status(args) => request(status::run, args),
         CliCommand::Members(args) => request(members::run, args),
         CliCommand::Services(args) => request(services::run, args),
@@ -273,17 +278,13 @@ fn dispatch(command: CliCommand) -> ExitCode {
 }
 
 /// Runs a command that does not need the daemon.
-fn print(command: impl FnOnce(&mut dyn Write) -> anyhow::Result<ExitCode>) -> ExitCode {
+fn print<A>(command: impl FnOnce(&A, &mut dyn Write) -> anyhow::Result<ExitCode>, args: &A) -> ExitCode {
     let mut out = io::stdout().lock();
-    let printed = command(&mut out).and_then(|code| Ok(out.flush().map(|()| code)?));
+    let printed = command(args, &mut out).and_then(|code| Ok(out.flush().map(|()| code)?));
     printed.unwrap_or_else(|error| {
-        let closed = |cause: &(dyn std::error::Error + 'static)| {
-            let io = cause.downcast_ref::<io::Error>().map(io::Error::kind);
-            let json = cause.downcast_ref::<serde_json::Error>().and_then(serde_json::Error::io_error_kind);
-            io.or(json) == Some(io::ErrorKind::BrokenPipe)
-        };
-        if error.chain().any(closed) {
-            return Exit::Success.into();
+        let mut io_errors = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+        if io_errors.any(|error| error.kind() == io::ErrorKind::BrokenPipe) {
+            return ExitCode::SUCCESS;
         }
         print_error(&format!("{error:#}"));
         Exit::Usage.into()
@@ -318,24 +319,15 @@ fn request<A>(
     exit.into()
 }
 
-/// Prints the daemon's response, as JSON or as text.
-fn show(
-    out: &mut dyn Write,
-    response: &Response,
-    as_json: bool,
-    print: impl FnOnce(&mut dyn Write) -> Result<(), CommandError>,
-) -> Result<Exit, CommandError> {
-    if as_json {
-        out.write_all(response.bytes())?;
-        writeln!(out)?;
-    } else {
-        print(out)?;
-    }
+/// Prints the daemon's JSON as it is, including any fields that this version doesn't know.
+fn print_response(out: &mut dyn Write, response: &Response) -> Result<Exit, CommandError> {
+    out.write_all(response.bytes())?;
+    writeln!(out)?;
     Ok(Exit::Success)
 }
 
 /// Prints an error.
-pub(super) fn print_error(error: &dyn std::fmt::Display) {
+fn print_error(error: &dyn std::fmt::Display) {
     // Unlike `eprintln!`, this doesn't panic if the log is on a full disk. `form` must still start its program then.
     let _nowhere_to_report = writeln!(io::stderr(), "cluster-host: {error}");
 }

@@ -3,12 +3,12 @@
 #[cfg(test)]
 mod reference_tests;
 
-use std::fmt;
+use std::io::{self, Write};
 
 use cluster_sdk::host::SchemaNode;
 use serde_json::Value;
 
-use super::output::{Cell, Colour, Table};
+use super::output::Table;
 use crate::text::joined;
 
 /// How deep to descend into nested tables.
@@ -36,18 +36,16 @@ impl OptionTable {
     fn of_table(table: SchemaNode<'_>) -> Self {
         Self(table.properties().flat_map(|(key, option)| rows(table, key, option, NESTING_MAX)).collect())
     }
-}
 
-impl fmt::Display for OptionTable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    pub(super) fn print(&self, out: &mut dyn Write) -> io::Result<()> {
         if self.0.is_empty() {
-            return writeln!(f, "No options.");
+            return writeln!(out, "No options.");
         }
-        let mut table = Table::new(["OPTION", "TYPE", "DEFAULT", "DESCRIPTION"]);
+        let mut table = Table::new(&["OPTION", "TYPE", "DEFAULT", "DESCRIPTION"]);
         for OptionRow { name, type_name, default, description } in &self.0 {
-            table.row([name, type_name, default, description].map(Cell::from));
+            table.row(&[name, type_name, default, description]);
         }
-        table.lines(Colour::Never).iter().try_for_each(|line| writeln!(f, "{line}"))
+        table.print(out)
     }
 }
 
@@ -162,6 +160,12 @@ mod tests {
 
     use super::*;
 
+    fn printed(schema: &Value) -> String {
+        let mut out = Vec::new();
+        OptionTable::new(schema).print(&mut out).unwrap();
+        String::from_utf8(out).unwrap()
+    }
+
     #[test]
     fn tables_include_nested_options_and_the_meaning_of_values() {
         use cluster_sdk::{ConfigDuration, NameTemplate, Placeholders, Secret};
@@ -233,7 +237,7 @@ mod tests {
             tls.inner.inner.ca     string                         -          File of the authority
             tls.inner.inner.inner  table                          -          -
             token                  string | { file } | { env }    required   To log in
-        "#]].assert_eq(&OptionTable::new(schema.as_value()).to_string());
+        "#]].assert_eq(&printed(schema.as_value()));
     }
 
     #[test]
@@ -270,7 +274,7 @@ mod tests {
             secret.file  string             -         -
             wait         string             "10s"     a duration
         "#]]
-        .assert_eq(&OptionTable::new(&schema).to_string());
-        assert_eq!(OptionTable::new(&Value::Null).to_string(), "No options.\n");
+        .assert_eq(&printed(&schema));
+        assert_eq!(printed(&Value::Null), "No options.\n");
     }
 }

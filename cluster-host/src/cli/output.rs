@@ -3,12 +3,12 @@
 use std::{
     fmt::Display,
     io::{self, IsTerminal as _, Write},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, SystemTime},
 };
 
 use cluster_core::{Member, MemberState, MissingNode, TopologyStatus};
-use comfy_table::{Row, presets::NOTHING};
+use comfy_table::{Cell, presets::NOTHING};
 use crossterm::style::{Attribute, Color, Stylize as _};
 use serde::Serialize;
 
@@ -22,6 +22,12 @@ use crate::{
 const STATES: [MemberState; 4] =
     [MemberState::Up, MemberState::Discovered, MemberState::Down, MemberState::Leaving];
 
+/// The titles of the columns whose words are coloured.
+const COLOURED_COLUMNS: [&str; 3] = ["STATE", "HEALTH", "RESULT"];
+
+/// Whether to colour the output. It's plain until [`detect_colour`] has run.
+static IS_COLOURED: OnceLock<bool> = OnceLock::new();
+
 /// Combines the errors into one, with a line for each.
 pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
     anyhow::anyhow!("the configuration cannot be used:\n{}", joined(errors, "\n"))
@@ -29,44 +35,30 @@ pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
 
 /// Prints a value as indented JSON.
 pub(super) fn print_json(out: &mut dyn Write, value: &impl Serialize) -> anyhow::Result<()> {
-    serde_json::to_writer_pretty(&mut *out, value)?;
-    Ok(writeln!(out)?)
+    Ok(writeln!(out, "{}", serde_json::to_string_pretty(value)?)?)
 }
 
-/// Whether to colour the output.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Colour {
-    Always,
-    Never,
+/// Turns colours on if standard output is a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
+pub(super) fn detect_colour() {
+    let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+        && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
+    IS_COLOURED.get_or_init(|| wanted && io::stdout().is_terminal());
 }
 
-/// A table whose columns are as wide as their longest cell.
-#[derive(Debug)]
-pub(super) struct Table(comfy_table::Table);
+pub(super) fn is_coloured() -> bool {
+    IS_COLOURED.get() == Some(&true)
+}
 
-/// Text with an optional colour.
-#[derive(Debug)]
-pub(super) struct Cell(comfy_table::Cell);
-
-impl Colour {
-    /// Returns `Always` on a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
-    pub(super) fn of_stdout() -> Self {
-        let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
-            && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
-        if wanted && io::stdout().is_terminal() { Self::Always } else { Self::Never }
+/// Colours a word that names a state, health, check result or event kind.
+pub(super) fn coloured(word: &str) -> String {
+    match colour_of(word) {
+        Some(colour) if is_coloured() => word.with(colour).to_string(),
+        _ => word.to_owned(),
     }
+}
 
-    /// Colours a word that names a state, health, check result or event kind.
-    pub(super) fn word(self, word: &str) -> String {
-        match (self, colour_of(word)) {
-            (Self::Always, Some(colour)) => word.with(colour).to_string(),
-            (Self::Always, None) | (Self::Never, _) => word.to_owned(),
-        }
-    }
-
-    pub(super) fn bold(self, text: &str) -> String {
-        if self == Self::Always { text.bold().to_string() } else { text.to_owned() }
-    }
+pub(super) fn bold(text: &str) -> String {
+    if is_coloured() { text.bold().to_string() } else { text.to_owned() }
 }
 
 /// Returns the colour for a state, health, check result or event kind.
@@ -80,61 +72,44 @@ fn colour_of(word: &str) -> Option<Color> {
     }
 }
 
-impl Cell {
-    /// Creates a cell for a word such as a state, in that word's colour.
-    pub(super) fn word(word: &str) -> Self {
-        let cell = comfy_table::Cell::new(word);
-        Self(match colour_of(word) {
-            Some(colour) => cell.fg(colour),
-            None => cell,
-        })
-    }
-}
-
-impl<T: AsRef<str>> From<T> for Cell {
-    /// Empty text becomes a dash, so that scripts can count columns.
-    fn from(text: T) -> Self {
-        Self(if text.as_ref().is_empty() { "-" } else { text.as_ref() }.into())
-    }
+/// A table whose columns are as wide as their longest cell.
+pub(super) struct Table {
+    grid: comfy_table::Table,
+    coloured_column: Option<usize>,
 }
 
 impl Table {
     /// Creates a table with these column titles. If there are none, it has no header row.
-    pub(super) fn new<'a>(titles: impl AsRef<[&'a str]>) -> Self {
-        let mut table = Self(comfy_table::Table::new());
-        table.0.load_style(NOTHING).set_truncation_indicator("…").force_no_tty().style_text_only();
-        if !titles.as_ref().is_empty() {
-            table.row(
-                titles
-                    .as_ref()
-                    .iter()
-                    .map(|title| Cell(comfy_table::Cell::new(title).add_attribute(Attribute::Bold))),
-            );
+    pub(super) fn new(titles: &[&str]) -> Self {
+        let mut grid = comfy_table::Table::new();
+        grid.load_style(NOTHING).force_no_tty().style_text_only();
+        if is_coloured() {
+            grid.enforce_styling();
         }
-        table
-    }
-
-    /// Adds a row.
-    pub(super) fn row(&mut self, cells: impl IntoIterator<Item = Cell>) {
-        let mut row = Row::from(cells.into_iter().map(|cell| cell.0));
-        row.max_height(1);
-        self.0.add_row(row);
-    }
-
-    /// Prints the table.
-    pub(super) fn print(self, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
-        self.lines(colour).iter().try_for_each(|line| writeln!(out, "{line}"))
-    }
-
-    /// Returns the lines, starting with the titles.
-    pub(super) fn lines(mut self, colour: Colour) -> Vec<String> {
-        if colour == Colour::Always {
-            self.0.enforce_styling();
+        if !titles.is_empty() {
+            grid.add_row(titles.iter().map(|title| Cell::new(title).add_attribute(Attribute::Bold)));
         }
-        for column in self.0.column_iter_mut() {
+        Self { grid, coloured_column: titles.iter().position(|title| COLOURED_COLUMNS.contains(title)) }
+    }
+
+    /// Adds a row. Control characters are replaced, and an empty cell becomes a dash, so that scripts can count columns.
+    pub(super) fn row(&mut self, values: &[&dyn Display]) {
+        let cells = values.iter().enumerate().map(|(column, value)| {
+            let text = plain(&value.to_string());
+            match colour_of(&text) {
+                Some(colour) if Some(column) == self.coloured_column => Cell::new(text).fg(colour),
+                _ if text.is_empty() => Cell::new("-"),
+                _ => Cell::new(text),
+            }
+        });
+        self.grid.add_row(cells);
+    }
+
+    pub(super) fn print(mut self, out: &mut dyn Write) -> io::Result<()> {
+        for column in self.grid.column_iter_mut() {
             column.set_padding((0, 2));
         }
-        self.0.lines().map(|line| line.trim_end().to_owned()).collect()
+        self.grid.lines().try_for_each(|line| writeln!(out, "{}", line.trim_end()))
     }
 }
 
@@ -146,6 +121,11 @@ pub(super) fn age(since: SystemTime, now: SystemTime) -> String {
 /// Returns the time until an event, or `None` if the event is in the past.
 pub(super) fn until(then: SystemTime, now: SystemTime) -> Option<String> {
     then.duration_since(now).ok().map(span)
+}
+
+/// Returns when an event is due: `in 5s`, or `now` if it's in the past.
+pub(super) fn due(then: SystemTime, now: SystemTime) -> String {
+    until(then, now).map_or_else(|| "now".to_owned(), |left| format!("in {left}"))
 }
 
 /// Returns why a missing node is still a member, and until when.
@@ -177,13 +157,16 @@ fn span(duration: Duration) -> String {
 
 /// Returns `3 members: 2 up, 1 down`.
 pub(super) fn members_summary(members: &[Arc<Member>]) -> String {
-    let states = STATES.map(|state| {
+    let mut summary = count(members.len(), "member");
+    let mut separator = ':';
+    for state in STATES {
         let number = members.iter().filter(|member| member.state == state).count();
-        (number > 0).then(|| format!("{number} {state}"))
-    });
-    let states: Vec<String> = states.into_iter().flatten().collect();
-    let colon = if states.is_empty() { "" } else { ": " };
-    format!("{}{colon}{}", count(members.len(), "member"), states.join(", "))
+        if number > 0 {
+            summary = format!("{summary}{separator} {number} {state}");
+            separator = ',';
+        }
+    }
+    summary
 }
 
 /// Returns the pairs as `a=1 b=2`.
@@ -194,6 +177,11 @@ pub(super) fn pairs(pairs: impl IntoIterator<Item = (impl Display, impl Display)
 /// Replaces control characters, which could manipulate the terminal. Reasons can contain text from the network.
 pub(super) fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
+}
+
+/// Like [`plain`], but keeps the line breaks. A suggested fix may be a file to copy, so the lines aren't indented.
+pub(super) fn plain_lines(text: &str) -> String {
+    joined(text.trim_end().lines().map(plain), "\n")
 }
 
 /// Returns the first line of `text` with its control characters replaced, followed by `…` if there are more lines.

@@ -4,12 +4,11 @@ use std::io::{self, Write};
 
 use clap::Args;
 use cluster_client::{Preview, Reload};
-use cluster_core::NodeName;
 
 use super::{
     ApiArgs, CommandError, Exit,
     output::{count, plain},
-    show,
+    print_response,
 };
 
 const EXAMPLES: &str = "\
@@ -20,6 +19,15 @@ SIGHUP also reloads, and so does a change of the files, unless the configuration
 Examples:
   cluster-host reload --dry-run
   cluster-host reload";
+
+/// The kinds of changes as the daemon names them, each with the verb for a dry run.
+const CHANGES: [(&str, &str); 5] = [
+    ("added", "add"),
+    ("changed", "change"),
+    ("restarted", "restart"),
+    ("adjusted", "adjust"),
+    ("removed", "remove"),
+];
 
 /// Reload the configuration and the plugins
 #[derive(Debug, Args)]
@@ -45,7 +53,11 @@ pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, C
             writeln!(out, "{}:", daemon.label())?;
         }
         let response = daemon.client.post(&path).await?;
-        show(out, &response, args.json, |out| Ok(print(out, &response.json()?)?))?;
+        if args.json {
+            print_response(out, &response)?;
+        } else {
+            print(out, &response.json()?)?;
+        }
     }
     Ok(Exit::Success)
 }
@@ -55,62 +67,43 @@ fn print(out: &mut dyn Write, reload: &Reload) -> io::Result<()> {
     for warning in &reload.warnings {
         writeln!(out, "warning: {}", plain(warning))?;
     }
-    for change in &reload.plugin_files {
-        writeln!(out, "{}", plain(change))?;
-    }
-    let verb = |word| if reload.dry_run { would(word) } else { word };
-    let mut is_empty = reload.plugin_files.is_empty();
-    for word in ["added", "changed", "restarted", "adjusted", "removed"] {
-        for name in reload.topologies.get(word).into_iter().flatten() {
-            is_empty = false;
-            writeln!(out, "{:<11}{name}", verb(word))?;
-            if let Some(preview) = reload.previews.get(name) {
-                print_preview(out, preview)?;
-            }
+
+    let mut lines = Vec::from_iter(reload.plugin_files.iter().map(|change| plain(change)));
+    let verbs = CHANGES.map(|(kind, would)| (kind, if reload.dry_run { would } else { kind }));
+    for (kind, verb) in verbs {
+        for name in reload.topologies.get(kind).into_iter().flatten() {
+            lines.push(format!("{verb:<11}{name}"));
+            lines.extend(reload.previews.get(name).into_iter().flat_map(preview_lines));
         }
     }
-    for word in ["added", "changed", "removed"] {
-        for name in reload.hooks.get(word).into_iter().flatten() {
-            is_empty = false;
-            writeln!(out, "{:<11}hook {name}", verb(word))?;
+    for (kind, verb) in verbs {
+        for name in reload.hooks.get(kind).into_iter().flatten() {
+            lines.push(format!("{verb:<11}hook {name}"));
         }
     }
     for table in &reload.tables {
-        is_empty = false;
-        writeln!(out, "{:<11}[{}]", verb("changed"), plain(table))?;
+        lines.push(format!("{:<11}[{}]", if reload.dry_run { "change" } else { "changed" }, plain(table)));
     }
+    if lines.is_empty() {
+        return writeln!(out, "no changes");
+    }
+
     let unchanged = count(reload.topologies.get("unchanged").map_or(0, Vec::len), "topology");
-    match (is_empty, reload.dry_run) {
-        (true, _) => writeln!(out, "no changes"),
-        (false, true) => writeln!(out, "{unchanged} unchanged; this was a dry run"),
-        (false, false) => writeln!(out, "{unchanged} unchanged"),
-    }
+    let note = if reload.dry_run { "; this was a dry run" } else { "" };
+    writeln!(out, "{}\n{unchanged} unchanged{note}", lines.join("\n"))
 }
 
-fn print_preview(out: &mut dyn Write, preview: &Preview) -> io::Result<()> {
-    let mut list =
-        |sign: &str, names: &[NodeName]| names.iter().try_for_each(|name| writeln!(out, "    {sign} {name}"));
-    list("+", &preview.joins)?;
-    list("-", &preview.leaves)?;
+fn preview_lines(preview: &Preview) -> Vec<String> {
+    let mut lines = Vec::from_iter(preview.joins.iter().map(|name| format!("    + {name}")));
+    lines.extend(preview.leaves.iter().map(|name| format!("    - {name}")));
     if let Some(error) = &preview.error {
-        writeln!(out, "    ? {}", plain(error))?;
+        lines.push(format!("    ? {}", plain(error)));
     } else if preview.partial {
-        writeln!(out, "    the first result is incomplete: more nodes may join")?;
-    } else if preview.joins.is_empty() && preview.leaves.is_empty() {
-        writeln!(out, "    no node joins or leaves")?;
+        lines.push("    the first result is incomplete: more nodes may join".to_owned());
+    } else if lines.is_empty() {
+        lines.push("    no node joins or leaves".to_owned());
     }
-    Ok(())
-}
-
-fn would(word: &str) -> &str {
-    match word {
-        "added" => "add",
-        "changed" => "change",
-        "restarted" => "restart",
-        "adjusted" => "adjust",
-        "removed" => "remove",
-        other => other,
-    }
+    lines
 }
 
 #[cfg(test)]

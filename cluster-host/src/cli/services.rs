@@ -3,12 +3,12 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Client, Endpoints, Error as ClientError, Service, ServiceQuery};
+use cluster_client::{Endpoints, Service, ServiceQuery};
 use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Cell, Colour, Table, few, pairs, plain},
+    output::{Table, few, pairs},
     print_error,
 };
 use crate::controller::ISOLATED_HELP;
@@ -50,7 +50,21 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
     if let Some(name) = &args.name {
         let mut query = ServiceQuery::from(name.as_str());
         query.tag = args.tag;
-        return show_endpoints(out, &client, query, args.json).await;
+        let selected = match client.endpoints(query).await {
+            // The daemon doesn't know the endpoints yet. DNS then answers SERVFAIL, and proxies keep their servers.
+            Err(error) if error.status() == Some(503) => {
+                print_error(&error);
+                return Ok(Exit::Negative);
+            }
+            result => result?,
+        };
+
+        if args.json {
+            writeln!(out, "{}", json!(selected))?;
+        } else {
+            print_endpoints(out, &selected)?;
+        }
+        return Ok(Exit::success_if(!selected.endpoints.is_empty()));
     }
 
     let services = client.status().await?.services;
@@ -66,44 +80,16 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
     Ok(Exit::Success)
 }
 
-async fn show_endpoints(
-    out: &mut dyn Write,
-    client: &Client,
-    query: ServiceQuery,
-    as_json: bool,
-) -> Result<Exit, CommandError> {
-    let selected = match client.endpoints(query).await {
-        Err(error) if is_unknown(&error) => {
-            print_error(&error);
-            return Ok(Exit::Negative);
-        }
-        result => result?,
-    };
-
-    if as_json {
-        writeln!(out, "{}", json!(selected))?;
-    } else {
-        print_endpoints(out, &selected)?;
-    }
-    Ok(Exit::success_if(!selected.endpoints.is_empty()))
-}
-
-/// Whether the daemon doesn't know the endpoints yet. DNS then answers SERVFAIL, and proxies keep their servers.
-fn is_unknown(error: &ClientError) -> bool {
-    error.status() == Some(503)
-}
-
 fn print_endpoints(out: &mut dyn Write, selected: &Endpoints) -> io::Result<()> {
     if selected.endpoints.is_empty() {
         return writeln!(out, "no endpoints; 'cluster-host services' lists the services and their instances");
     }
 
-    let mut table = Table::new(["ENDPOINT", "NODE", "ATTRIBUTES"]);
+    let mut table = Table::new(&["ENDPOINT", "NODE", "ATTRIBUTES"]);
     for endpoint in &selected.endpoints {
-        let attributes = pairs(endpoint.attributes.iter());
-        table.row([&endpoint.address, endpoint.node.as_str(), &attributes].map(|text| plain(text).into()));
+        table.row(&[&endpoint.address, &endpoint.node, &pairs(endpoint.attributes.iter())]);
     }
-    table.print(out, Colour::of_stdout())?;
+    table.print(out)?;
 
     if selected.stale {
         writeln!(out, "\n{STALE}")?;
@@ -115,7 +101,7 @@ fn print_endpoints(out: &mut dyn Write, selected: &Endpoints) -> io::Result<()> 
 }
 
 pub(super) fn print_table(out: &mut dyn Write, services: &[Service]) -> io::Result<()> {
-    let mut table = Table::new(["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"]);
+    let mut table = Table::new(&["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"]);
     for service in services {
         let up = service.up;
         let state = match (up, service.not_up.len()) {
@@ -129,13 +115,8 @@ pub(super) fn print_table(out: &mut dyn Write, services: &[Service]) -> io::Resu
             Some(endpoints) => endpoints.to_string(),
         };
 
-        table.row([
-            plain(&service.name).into(),
-            Cell::word(state),
-            format!("{up} of {}", up + service.not_up.len()).into(),
-            endpoints.into(),
-            plain(&few(&service.not_up)).into(),
-        ]);
+        let share = format!("{up} of {}", up + service.not_up.len());
+        table.row(&[&service.name, &state, &share, &endpoints, &few(&service.not_up)]);
     }
-    table.print(out, Colour::of_stdout())
+    table.print(out)
 }

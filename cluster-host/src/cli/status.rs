@@ -3,14 +3,13 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Error as ClientError, Service, Status, StatusCheck, Verdict};
-use cluster_core::Member;
+use cluster_client::{Service, Status, StatusCheck, Verdict};
 use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
     machine::LocalDaemon,
-    output::{Colour, headline, members_summary, plain},
+    output::{bold, coloured, headline, members_summary, plain},
     services,
 };
 
@@ -45,7 +44,13 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
 
     for daemon in &daemons {
         if let Err(error) = &daemon.node {
-            checks.push(unreachable(daemon, error));
+            checks.push(StatusCheck {
+                name: daemon.label(),
+                topology: None,
+                result: Verdict::Warn,
+                message: format!("its daemon doesn't answer: {}", error.message),
+                help: Some(daemon.advice(error)),
+            });
             continue;
         }
 
@@ -70,7 +75,12 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
             json!({ "self": local, "nodes": nodes, "services": services, "warnings": checks })
         )?;
     } else {
-        print_nodes(out, &nodes)?;
+        if nodes.is_empty() {
+            writeln!(out, "this node: none, so the daemon only watches")?;
+        }
+        for node in nodes {
+            writeln!(out, "this node: {} is {}", node.name, coloured(node.state.as_str()))?;
+        }
         writeln!(out, "cluster:   {}\n", members_summary(&members))?;
         print_services(out, services)?;
         print_warnings(out, &checks)?;
@@ -78,26 +88,6 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
 
     let has_failure = checks.iter().any(|check| check.result == Verdict::Fail);
     Ok(Exit::success_if(!has_failure))
-}
-
-fn unreachable(daemon: &LocalDaemon, error: &ClientError) -> StatusCheck {
-    StatusCheck {
-        name: daemon.label(),
-        topology: None,
-        result: Verdict::Warn,
-        message: format!("its daemon doesn't answer: {}", error.message),
-        help: Some(daemon.advice(error)),
-    }
-}
-
-fn print_nodes(out: &mut dyn Write, nodes: &[&Member]) -> io::Result<()> {
-    if nodes.is_empty() {
-        writeln!(out, "this node: none, so the daemon only watches")?;
-    }
-    for node in nodes {
-        writeln!(out, "this node: {} is {}", node.name, Colour::of_stdout().word(node.state.as_str()))?;
-    }
-    Ok(())
 }
 
 fn print_services(out: &mut dyn Write, mut services: Vec<Service>) -> io::Result<()> {
@@ -122,14 +112,13 @@ fn print_warnings(out: &mut dyn Write, warnings: &[StatusCheck]) -> io::Result<(
         return writeln!(out, "no warnings");
     }
 
-    let colour = Colour::of_stdout();
     for StatusCheck { name, topology, result, message, help, .. } in warnings.iter().take(WARNINGS_MAX) {
-        let result = colour.word(if *result == Verdict::Fail { "fail" } else { "warn" });
+        let result = coloured(if *result == Verdict::Fail { "fail" } else { "warn" });
         let subject = match topology {
             Some(topology) => format!("topology {topology}"),
             None => plain(name),
         };
-        writeln!(out, "{result}  {}: {}", colour.bold(&subject), headline(message))?;
+        writeln!(out, "{result}  {}: {}", bold(&subject), headline(message))?;
 
         for line in help.iter().flat_map(|help| help.lines()) {
             writeln!(out, "      {}", plain(line))?;

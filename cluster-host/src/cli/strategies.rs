@@ -1,16 +1,16 @@
 //! `cluster-host strategies`: lists the available strategies and connectors, and describes their options.
 
-use std::{io::Write, path::Path, process::ExitCode};
+use std::{collections::BTreeMap, io::Write, process::ExitCode};
 
 use anyhow::{Context as _, Result};
-use cluster_plugin::{LookupError, LookupErrorCause, PluginRegistry, Source, open_plugin};
+use cluster_plugin::{LookupError, LookupErrorCause, PluginManifest, PluginRegistry, Source, open_plugin};
 use cluster_sdk::ExportKind;
-use serde::Serialize;
+use serde_json::json;
 
 use super::{
     Exit,
     options::OptionTable,
-    output::{Cell, Colour, Table, print_json},
+    output::{Table, print_json},
     plugins::DaemonArgs,
     print_error,
 };
@@ -26,21 +26,6 @@ pub struct StrategiesArgs {
     /// Print JSON
     #[arg(long)]
     json: bool,
-}
-
-#[derive(Serialize)]
-struct Listing<'a> {
-    strategies: Vec<OfferRow<'a>>,
-    connectors: Vec<OfferRow<'a>>,
-}
-
-#[derive(Serialize)]
-struct OfferRow<'a> {
-    name: &'a str,
-    plugin: &'a str,
-    version: &'a str,
-    /// The plugin file, or `null` for a plugin that is linked into this program.
-    file: Option<String>,
 }
 
 /// Runs the command.
@@ -75,53 +60,50 @@ pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode
         args.daemon.drop_root(None)?;
     }
     let registry = args.daemon.registry(None)?;
-    match &args.name {
-        None => list(&registry, args.json, out),
-        Some(name) => describe(&registry, name, args.json, out),
-    }
-}
-
-fn list(registry: &PluginRegistry, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
-    let listing = Listing {
-        strategies: rows(registry, ExportKind::Strategy),
-        connectors: rows(registry, ExportKind::Connector),
-    };
-    if json {
-        print_json(out, &listing)?;
+    let Some(name) = &args.name else {
+        list(&registry, args.json, out)?;
         return Ok(ExitCode::SUCCESS);
-    }
-    let mut table = Table::new([]);
-    for (kind, rows) in [("strategy", &listing.strategies), ("connector", &listing.connectors)] {
-        for OfferRow { name, plugin, version, file } in rows {
-            let file = file.as_deref().unwrap_or("(built in)");
-            table.row([kind, name, &format!("{plugin} {version}"), file].map(Cell::from));
-        }
-    }
-    table.print(out, Colour::Never)?;
-    Ok(ExitCode::SUCCESS)
-}
+    };
 
-fn rows(registry: &PluginRegistry, kind: ExportKind) -> Vec<OfferRow<'_>> {
-    let offers = registry.exports().into_iter().filter(|(offer, _)| offer.kind == kind);
-    offers
-        .map(|(offer, source)| OfferRow {
-            name: &offer.name,
-            plugin: &source.manifest().name,
-            version: &source.manifest().version,
-            file: source.path().map(Path::display).map(|path| path.to_string()),
-        })
-        .collect()
-}
-
-/// Prints a strategy's or connector's options. If there is one of each with this name, both are described.
-fn describe(registry: &PluginRegistry, name: &str, json: bool, out: &mut dyn Write) -> Result<ExitCode> {
-    let sources = match find(registry, name) {
-        Ok(sources) => sources,
+    match find(&registry, name) {
+        Ok(sources) => describe(&registry, sources, name, args.json, out)?,
         Err(error) => {
             print_error(&error);
             return Ok(Exit::Negative.into());
         }
-    };
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn list(registry: &PluginRegistry, json: bool, out: &mut dyn Write) -> Result<()> {
+    let mut table = Table::new(&[]);
+    let mut listing = BTreeMap::new();
+    for (kind, key) in [(ExportKind::Strategy, "strategies"), (ExportKind::Connector, "connectors")] {
+        let mut offers = Vec::new();
+        for (export, source) in registry.exports().into_iter().filter(|(export, _)| export.kind == kind) {
+            let PluginManifest { name: plugin, version, .. } = source.manifest();
+            let file = source.path().map(|path| path.display().to_string());
+            table.row(&[
+                &kind,
+                &export.name,
+                &format!("{plugin} {version}"),
+                &file.as_deref().unwrap_or("(built in)"),
+            ]);
+            offers.push(json!({ "name": export.name, "plugin": plugin, "version": version, "file": file }));
+        }
+        listing.insert(key, offers);
+    }
+    if json { print_json(out, &listing) } else { Ok(table.print(out)?) }
+}
+
+/// Prints a strategy's or connector's options. If there is one of each with this name, both are described.
+fn describe(
+    registry: &PluginRegistry,
+    sources: Vec<Source<'_>>,
+    name: &str,
+    json: bool,
+    out: &mut dyn Write,
+) -> Result<()> {
     let mut described = Vec::new();
     for source in sources {
         let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin, &serde_json::Value::Null)?;
@@ -131,8 +113,7 @@ fn describe(registry: &PluginRegistry, name: &str, json: bool, out: &mut dyn Wri
     }
     if json {
         let described: Vec<_> = described.iter().map(|(_, offer)| offer).collect();
-        print_json(out, &described)?;
-        return Ok(ExitCode::SUCCESS);
+        return print_json(out, &described);
     }
     for (index, (source, offer)) in described.iter().enumerate() {
         if index > 0 {
@@ -144,9 +125,10 @@ fn describe(registry: &PluginRegistry, name: &str, json: bool, out: &mut dyn Wri
         if !offer.description.is_empty() {
             writeln!(out, "\n{}", offer.description)?;
         }
-        write!(out, "\n{}", OptionTable::new(&offer.schema))?;
+        writeln!(out)?;
+        OptionTable::new(&offer.schema).print(out)?;
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 /// Returns the plugins that have a strategy or a connector with this name.

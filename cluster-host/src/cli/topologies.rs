@@ -11,8 +11,8 @@ use cluster_core::Reason;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Cell, Colour, Table, age, headline, missing_text, pairs, plain},
-    show,
+    output::{Table, age, bold, headline, missing_text, pairs, plain, plain_lines},
+    print_response,
 };
 use crate::{clock, text::joined};
 
@@ -28,22 +28,17 @@ pub(super) struct TopologiesArgs {
 }
 
 pub(super) async fn run(args: TopologiesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let client = args.api.client().await?;
-    let response = client.get("/v1/topologies").await?;
-    show(out, &response, args.json, |out| {
-        let topologies: Topologies = response.json()?;
-        Ok(print(out, &topologies.topologies, clock::now().wall, Colour::of_stdout())?)
-    })
+    let response = args.api.client().await?.get("/v1/topologies").await?;
+    if args.json {
+        return print_response(out, &response);
+    }
+    print(out, &response.json::<Topologies>()?.topologies, clock::now().wall)?;
+    Ok(Exit::Success)
 }
 
 /// Prints a table, followed by each topology's details.
-pub(super) fn print(
-    out: &mut dyn Write,
-    topologies: &[Topology],
-    now: SystemTime,
-    colour: Colour,
-) -> io::Result<()> {
-    let mut table = Table::new([
+pub(super) fn print(out: &mut dyn Write, topologies: &[Topology], now: SystemTime) -> io::Result<()> {
+    let mut table = Table::new(&[
         "NAME",
         "STRATEGY",
         "CONNECTOR",
@@ -58,38 +53,46 @@ pub(super) fn print(
     ]);
     for topology in topologies {
         let status = &topology.status;
-        table.row([
-            Cell::from(topology.name.as_str()),
-            Cell::from(&*topology.strategy),
-            Cell::from(&*topology.connector),
-            Cell::word(status.health.as_str()),
-            age(status.since, now).into(),
-            topology.members.to_string().into(),
-            topology.last_report.map(|at| age(at, now)).unwrap_or_default().into(),
-            topology.restarts.to_string().into(),
-            isolation(topology).into(),
-            joined(topology.plugin.iter().chain(&topology.plugin_version), " ").into(),
-            headline(status.reason.as_ref().map_or("", Reason::message)).into(),
+        table.row(&[
+            &topology.name,
+            &topology.strategy,
+            &topology.connector,
+            &status.health,
+            &age(status.since, now),
+            &topology.members,
+            &topology.last_report.map(|at| age(at, now)).unwrap_or_default(),
+            &topology.restarts,
+            &isolation(topology),
+            &joined(topology.plugin.iter().chain(&topology.plugin_version), " "),
+            &headline(status.reason.as_ref().map_or("", Reason::message)),
         ]);
     }
-    table.print(out, colour)?;
-    for topology in topologies {
-        let details = [
-            ("unmanaged connections", joined(&topology.status.unmanaged, " ")),
-            ("counters", pairs(topology.counters.iter())),
-        ];
-        let details: Vec<_> = details.into_iter().filter(|(_, text)| !text.is_empty()).collect();
-        if !(details.is_empty() && topology.status.missing.is_empty()) {
-            writeln!(out, "\n{}", colour.bold(topology.name.as_str()))?;
+    table.print(out)?;
+
+    for Topology { name, status, counters, .. } in topologies {
+        let mut details =
+            Vec::from_iter(status.missing.iter().map(|it| format!("{}: {}", it.name, missing_text(it, now))));
+        if !status.unmanaged.is_empty() {
+            details.push(format!("unmanaged connections: {}", joined(&status.unmanaged, " ")));
         }
-        for missing in &topology.status.missing {
-            writeln!(out, "  {}: {}", missing.name, plain(&missing_text(missing, now)))?;
+        if !counters.is_empty() {
+            details.push(format!("counters: {}", pairs(counters)));
         }
-        for (title, text) in details {
-            writeln!(out, "  {title}: {}", plain(&text))?;
+
+        if !details.is_empty() {
+            writeln!(out, "\n{}", bold(name.as_str()))?;
+        }
+        for line in details {
+            writeln!(out, "  {}", plain(&line))?;
         }
     }
-    topologies.iter().try_for_each(|topology| print_help(out, topology, colour))
+
+    for Topology { name, status, .. } in topologies {
+        if let Some(help) = status.reason.as_ref().and_then(Reason::help) {
+            writeln!(out, "\n{}\n{}", bold(&format!("Suggested fix for {name}:")), plain_lines(help))?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns where the strategy runs, and where the connector runs if that differs.
@@ -99,13 +102,4 @@ fn isolation(topology: &Topology) -> String {
         Some(of_connector) => format!("{}, connector {}", name(topology.isolation), name(of_connector)),
         None => name(topology.isolation).to_owned(),
     }
-}
-
-/// Prints a topology's suggested fix. It isn't indented, so that a manifest can be copied as it is.
-fn print_help(out: &mut dyn Write, topology: &Topology, colour: Colour) -> io::Result<()> {
-    let Some(help) = topology.status.reason.as_ref().and_then(Reason::help) else {
-        return Ok(());
-    };
-    writeln!(out, "\n{}", colour.bold(&format!("Suggested fix for {}:", topology.name)))?;
-    help.trim_end().lines().try_for_each(|line| writeln!(out, "{}", plain(line)))
 }

@@ -1,12 +1,13 @@
 //! `cluster-host wait`
 
-use std::{collections::BTreeMap, fmt::Write as _, io::Write, sync::Arc, time::Duration};
+use std::{io::Write, time::Duration};
 
 use clap::Args;
-use cluster_client::{Client, Error as ClientError, MemberFilter, Members, Update};
+use cluster_client::{Client, Error as ClientError, MemberFilter, Members};
 use cluster_core::{Health, Member, MemberState, MemberTopology, NodeName, Reason, TopologyName};
 use cluster_sdk::ConfigDuration;
 use serde::Serialize;
+use tokio::time::{sleep, timeout};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::text::{joined, prefixed};
 
-/// How long to wait between attempts to reach the daemon.
+/// The shortest time between two requests for the member list.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to wait for the topologies' health after the command has timed out.
 const HEALTH_REQUEST_MAX: Duration = Duration::from_secs(2);
@@ -54,8 +55,8 @@ pub(super) struct WaitArgs {
 }
 
 /// The command's result.
-#[derive(Debug, Default, PartialEq, Serialize)]
-pub(super) struct WaitResult {
+#[derive(Serialize)]
+struct WaitResult {
     reached: bool,
     wanted: usize,
     up: usize,
@@ -65,137 +66,91 @@ pub(super) struct WaitResult {
     topologies: Vec<UnhealthyTopology>,
 }
 
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Serialize)]
 struct MissingMember {
-    name: String,
+    name: NodeName,
     state: String,
     reason: Option<String>,
 }
 
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Serialize)]
 struct UnhealthyTopology {
     name: String,
     health: String,
     reason: Option<String>,
 }
 
-/// Tracks the current members.
-#[derive(Debug, Default)]
-pub(super) struct MembershipTracker {
-    /// For each member, `Ok` if it counts, and otherwise its state and the reason.
-    members: BTreeMap<NodeName, Result<(), (String, Option<String>)>>,
-    /// Whether it's enough for a member's daemon to answer.
-    counts_peers: bool,
-}
-
 pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let WaitArgs { api, members: wanted, filter, peers, timeout, json } = args;
-    let (mut client, timeout) = (api.client().await?, timeout.get());
-    let filter = &filter.parse()?;
-    let mut members = MembershipTracker { counts_peers: peers, ..MembershipTracker::default() };
-    let mut waiting =
-        Waiting { api: &api, client: &mut client, filter, wanted, state: WaitState::Connecting };
-    let reached = tokio::time::timeout(timeout, waiting.until_reached(&mut members)).await;
-    let reached = match reached {
-        Ok(reached) => reached.map(|()| true)?,
-        // If the daemon isn't responding, we don't know the members.
-        Err(_elapsed) => match waiting.state {
-            WaitState::Connecting => return Err(CommandError::NoResponse(client.address().clone())),
-            WaitState::Failed(error) => return Err(error.into()),
-            WaitState::Following => false,
-        },
+    let mut client = args.api.client().await?;
+    let filter = args.filter.parse()?;
+
+    // If the daemon isn't responding when time runs out, we don't know the members.
+    let mut latest = Err(CommandError::NoResponse(client.address().clone()));
+    let until_reached = async {
+        loop {
+            // Which socket is the right one depends on the daemons that have started so far.
+            if let Ok(found) = args.api.client().await {
+                client = found;
+            }
+            match check(&client, &args, &filter, &mut latest).await {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(error) if error.is_transient() => {
+                    latest = Err(error.into());
+                    sleep(TRY_INTERVAL).await;
+                }
+                Err(error) => return Err(error),
+            }
+        }
     };
-    let mut outcome = members.outcome(wanted, reached);
-    if !reached {
-        let unhealthy =
-            tokio::time::timeout(HEALTH_REQUEST_MAX, unhealthy(&client, filter.topologies.first())).await;
-        outcome.topologies = unhealthy.ok().and_then(Result::ok).unwrap_or_default();
+    if let Ok(Err(error)) = timeout(args.timeout.get(), until_reached).await {
+        return Err(error.into());
     }
-    if json {
-        serde_json::to_writer(&mut *out, &outcome).map_err(std::io::Error::from)?;
-        writeln!(out)?;
+
+    let mut outcome = latest?;
+    if !outcome.reached
+        && let Ok(Ok(topologies)) =
+            timeout(HEALTH_REQUEST_MAX, unhealthy(&client, filter.topologies.first())).await
+    {
+        outcome.topologies = topologies;
+    }
+
+    if args.json {
+        writeln!(out, "{}", serde_json::to_string(&outcome).map_err(std::io::Error::from)?)?;
     } else {
         let states = joined(&filter.states, " or ");
         let condition = match states.as_str() {
-            "" if peers => "answering",
+            "" if args.peers => "answering",
             "" => "up",
             states => states,
         };
-        writeln!(out, "{}", outcome.line(timeout, condition))?;
+        writeln!(out, "{}", outcome.line(args.timeout.get(), condition))?;
     }
-    Ok(Exit::success_if(reached))
+    Ok(Exit::success_if(outcome.reached))
 }
 
-/// The state of the connection to the daemon.
-enum WaitState {
-    /// The daemon has not responded yet.
-    Connecting,
-    /// The daemon is sending events.
-    Following,
-    /// The last attempt to connect failed, or the connection was lost.
-    Failed(ClientError),
-}
-
-struct Waiting<'a> {
-    api: &'a ApiArgs,
-    client: &'a mut Client,
-    filter: &'a MemberFilter,
-    wanted: usize,
-    state: WaitState,
-}
-
-impl Waiting<'_> {
-    /// Follows the events until enough members are up, even across daemon restarts.
-    async fn until_reached(&mut self, members: &mut MembershipTracker) -> Result<(), ClientError> {
-        loop {
-            // Which socket is the right one depends on the daemons that have started so far.
-            if let Ok(client) = self.api.client().await {
-                *self.client = client;
-            }
-            let error = match self.client.members().await {
-                Ok(current) => {
-                    self.state = WaitState::Following;
-                    match self.follow(&current, members).await {
-                        Ok(true) => return Ok(()),
-                        Ok(false) => continue,
-                        Err(error) => error,
-                    }
-                }
-                Err(error) => error,
-            };
-            if !error.is_transient() {
-                return Err(error);
-            }
-            self.state = WaitState::Failed(error);
-            tokio::time::sleep(TRY_INTERVAL).await;
-        }
+/// Counts the members into `latest`, and returns whether there are enough. If not, it first waits until that may have
+/// changed.
+async fn check(
+    client: &Client,
+    args: &WaitArgs,
+    filter: &MemberFilter,
+    latest: &mut Result<WaitResult, CommandError>,
+) -> Result<bool, ClientError> {
+    let list = client.members().await?;
+    *latest = Ok(WaitResult::of(&list, args, filter));
+    if latest.as_ref().is_ok_and(|outcome| outcome.reached) {
+        return Ok(true);
     }
 
-    /// Returns whether enough members are up. If not, it first waits until that may have changed. Only the member list
-    /// shows which members are unconfirmed, so it has the last word.
-    async fn follow(&self, current: &Members, members: &mut MembershipTracker) -> Result<bool, ClientError> {
-        members.replace(&current.members, self.filter);
-        for name in &current.unconfirmed {
-            if let Some(member @ Ok(())) = members.members.get_mut(name) {
-                *member = Err((
-                    "saved".to_owned(),
-                    Some("it has not answered since the daemon restarted".to_owned()),
-                ));
-            }
-        }
-        if members.up() >= self.wanted {
-            return Ok(true);
-        }
-        if current.unconfirmed.is_empty() {
-            let mut events = self.client.events(Some(current.cursor()));
-            while members.up() < self.wanted {
-                members.apply(&events.next().await?, self.filter);
-            }
-        } else {
-            tokio::time::sleep(TRY_INTERVAL).await;
-        }
-        Ok(false)
+    let pause = sleep(TRY_INTERVAL);
+    // No event says that a saved member has been confirmed.
+    if list.unconfirmed.is_empty() {
+        let mut events = client.events(Some(list.cursor()));
+        events.next().await?;
     }
+    pause.await;
+    Ok(false)
 }
 
 async fn unhealthy(
@@ -217,45 +172,6 @@ async fn unhealthy(
         reason: topology.status.reason.as_ref().map(Reason::message).map(headline),
     });
     Ok(unhealthy.collect())
-}
-
-impl MembershipTracker {
-    fn replace(&mut self, members: &[Arc<Member>], filter: &MemberFilter) {
-        self.members.clear();
-        for member in members {
-            self.insert(member, filter);
-        }
-    }
-
-    fn insert(&mut self, member: &Member, filter: &MemberFilter) {
-        let is_peer = self.counts_peers && member.answers() && filter.matches(member);
-        let verdict = if is_peer { Ok(()) } else { check_member(member, filter) };
-        self.members.insert(member.name.clone(), verdict);
-    }
-
-    /// Applies an event.
-    pub(super) fn apply(&mut self, update: &Update, filter: &MemberFilter) {
-        match update {
-            Update::Resync(resync) => self.replace(&resync.members, filter),
-            Update::Event(event) => match (&event.member, &event.node) {
-                (Some(member), _) => self.insert(member, filter),
-                (None, Some(node)) => drop(self.members.remove(node)),
-                (None, None) => {}
-            },
-        }
-    }
-
-    fn up(&self) -> usize {
-        self.members.values().filter(|member| member.is_ok()).count()
-    }
-
-    pub(super) fn outcome(&self, wanted: usize, reached: bool) -> WaitResult {
-        let missing = self.members.iter().filter_map(|(name, member)| {
-            let (state, reason) = member.as_ref().err()?.clone();
-            Some(MissingMember { name: name.to_string(), state, reason })
-        });
-        WaitResult { reached, wanted, up: self.up(), missing: missing.collect(), topologies: Vec::new() }
-    }
 }
 
 /// Returns `Ok` if a member is up, and otherwise its state and the reason. A member whose connection is unknown doesn't
@@ -286,33 +202,52 @@ fn check_member(member: &Member, filter: &MemberFilter) -> Result<(), (String, O
 }
 
 impl WaitResult {
-    /// Formats the result as one line, including which members are missing and why.
-    pub(super) fn line(&self, timeout: Duration, states: &str) -> String {
-        let is_up = |number: usize| format!("{} {states}", if number == 1 { "is" } else { "are" });
-        if self.reached {
-            return format!("{} {}", count(self.up, "member"), is_up(self.up));
+    fn of(list: &Members, args: &WaitArgs, filter: &MemberFilter) -> Self {
+        let mut missing = Vec::new();
+        for member in &list.members {
+            let is_peer = args.peers && member.answers() && filter.matches(member);
+            let (state, reason) = match check_member(member, filter) {
+                Err(obstacle) if !is_peer => obstacle,
+                _ if list.unconfirmed.contains(&member.name) => {
+                    ("saved".to_owned(), Some("it has not answered since the daemon restarted".to_owned()))
+                }
+                _ => continue,
+            };
+            missing.push(MissingMember { name: member.name.clone(), state, reason });
         }
-        let Self { wanted, up, missing, topologies, .. } = self;
+
+        let up = list.members.len() - missing.len();
+        Self { reached: up >= args.members, wanted: args.members, up, missing, topologies: Vec::new() }
+    }
+
+    /// Formats the result as one line, including which members are missing and why.
+    fn line(&self, timeout: Duration, states: &str) -> String {
+        let Self { reached, wanted, up, missing, topologies } = self;
+        let verb = |number| if number == 1 { "is" } else { "are" };
+        if *reached {
+            return format!("{} {} {states}", count(*up, "member"), verb(*up));
+        }
+
         let timeout = humantime::format_duration(timeout);
-        let mut line = format!("{up} of {wanted} members {} after {timeout}", is_up(*up));
+        let mut parts = vec![format!("{up} of {wanted} members {} {states} after {timeout}", verb(*up))];
         if !missing.is_empty() {
             let named = missing.iter().take(NAMED_MAX).map(|MissingMember { name, state, reason }| {
                 format!("{name} ({state}{})", prefixed(": ", reason.as_ref()))
             });
-            let _written = write!(line, "; not {states}: {}", joined(named, ", "));
+            let more = match missing.len().saturating_sub(NAMED_MAX) {
+                0 => String::new(),
+                more => format!(" and {more} more"),
+            };
+            parts.push(format!("not {states}: {}{more}", joined(named, ", ")));
         }
-        if let Some(more) = missing.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
-            let _written = write!(line, " and {more} more");
-        }
-        let unknown = wanted.saturating_sub(up.saturating_add(missing.len()));
+        let unknown = wanted.saturating_sub(up + missing.len());
         if unknown > 0 {
-            let _written =
-                write!(line, "; {unknown} more {} not discovered", if unknown == 1 { "is" } else { "are" });
+            parts.push(format!("{unknown} more {} not discovered", verb(unknown)));
         }
         for UnhealthyTopology { name, health, reason } in topologies {
-            let _written = write!(line, "; topology {name} ({health}{})", prefixed(": ", reason.as_ref()));
+            parts.push(format!("topology {name} ({health}{})", prefixed(": ", reason.as_ref())));
         }
-        line
+        parts.join("; ")
     }
 }
 

@@ -1,17 +1,21 @@
 //! `[node.check]`: the local application's health check. The terminology follows [Kubernetes
 //! probes](https://kubernetes.io/docs/concepts/configuration/liveness-readiness-startup-probes/).
 
-use std::{collections::BTreeMap, num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    num::{NonZeroU16, NonZeroU32},
+    path::PathBuf,
+    time::Duration,
+};
 
 use cluster_core::host_and_port;
-use cluster_sdk::{
-    ConfigDuration, Secret,
-    config::{ConfigError, key_path},
-};
+use cluster_sdk::{ConfigDuration, Secret, config::key_path};
 use hyper::header::{self, HeaderName};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use url::Url;
+
+use super::diagnostic::Problems;
 
 /// Anything shorter would only add load.
 const TIME_MIN: Duration = Duration::from_millis(10);
@@ -83,73 +87,64 @@ impl CheckConfig {
         self.url().and_then(|url| url.port_or_known_default()).or_else(|| host_and_port(self.tcp.as_ref()?).1)
     }
 
-    pub(super) fn errors(&self) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
-        let mut require = |holds: bool, path: &str, message: &str| {
-            errors.extend((!holds).then(|| ConfigError::new(path, message)));
-        };
+    /// Adds the errors that the types don't rule out, with keys relative to the check.
+    pub(super) fn validate(&self, errors: &mut Problems) {
         let kinds = [self.http.is_some(), self.tcp.is_some(), self.exec.is_some()];
-        require(
-            kinds.into_iter().filter(|is_set| *is_set).count() == 1,
-            "",
-            "set exactly one of `http`, `tcp` and `exec`",
-        );
-        let is_https = self.url().is_some_and(|url| url.scheme() == "https");
-        if self.http.is_some() && self.url().is_none() {
-            require(
-                false,
-                "http",
-                "is not a path such as /health, or a URL such as http://127.0.0.1:8080/health; write a password in `headers`",
-            );
-        } else {
-            require(
-                self.http.is_some() || self.headers.is_empty(),
-                "headers",
-                "has no effect without `http`",
-            );
-            require(
-                is_https || self.ca_file.is_none(),
-                "ca_file",
-                "has no effect without a URL with https://",
-            );
-            require(
-                is_https || !self.tls_skip_verify,
-                "tls_skip_verify",
-                "has no effect without a URL with https://",
-            );
+        if kinds.into_iter().filter(|is_set| *is_set).count() != 1 {
+            errors.add("", "set exactly one of `http`, `tcp` and `exec`");
         }
 
-        require(
-            self.ca_file.is_none() || !self.tls_skip_verify,
-            "ca_file",
-            "has no effect with `tls_skip_verify`",
-        );
+        if self.http.is_none() && !self.headers.is_empty() {
+            errors.add("headers", "has no effect without `http`");
+        }
+        match self.url() {
+            None if self.http.is_some() => errors.add(
+                "http",
+                "is not a path such as /health, or a URL such as http://127.0.0.1:8080/health; write a password in `headers`",
+            ),
+            Some(url) if url.scheme() == "https" => {}
+            _ => {
+                let message = "has no effect without a URL with https://";
+                if self.ca_file.is_some() {
+                    errors.add("ca_file", message);
+                }
+                if self.tls_skip_verify {
+                    errors.add("tls_skip_verify", message);
+                }
+            }
+        }
+        if self.ca_file.is_some() && self.tls_skip_verify {
+            errors.add("ca_file", "has no effect with `tls_skip_verify`");
+        }
         for name in self.headers.keys() {
-            let (path, name) = (key_path("headers", name), name.parse::<HeaderName>().ok());
-            require(name.is_some(), &path, "is not a valid header name");
-            require(
-                name.is_none_or(|name| !HEADERS_RESERVED.contains(&name)),
-                &path,
-                "is set by the check; remove it",
-            );
+            let path = key_path("headers", name);
+            match name.parse::<HeaderName>() {
+                Ok(name) if HEADERS_RESERVED.contains(&name) => {
+                    errors.add(path, "is set by the check; remove it")
+                }
+                Ok(_) => {}
+                Err(_) => errors.add(path, "is not a valid header name"),
+            }
         }
-        require(self.tcp.as_deref().is_none_or(has_port), "tcp", "is not an address such as 127.0.0.1:8080");
-        require(
-            self.exec.as_ref().is_none_or(|words| !words.is_empty()),
-            "exec",
-            "is empty; write the program and its arguments",
-        );
-        require(self.exec.is_some() || self.pass_env.is_empty(), "pass_env", "has no effect without `exec`");
+
+        if !self.tcp.as_deref().is_none_or(has_port) {
+            errors.add("tcp", "is not an address such as 127.0.0.1:8080");
+        }
+        if self.exec.as_ref().is_some_and(Vec::is_empty) {
+            errors.add("exec", "is empty; write the program and its arguments");
+        }
+        if self.exec.is_none() && !self.pass_env.is_empty() {
+            errors.add("pass_env", "has no effect without `exec`");
+        }
         for (path, time) in [("interval", self.interval), ("timeout", self.timeout)] {
-            require((TIME_MIN..=TIME_MAX).contains(&time.get()), path, "must be between 10ms and 1h");
+            if !(TIME_MIN..=TIME_MAX).contains(&time.get()) {
+                errors.add(path, "must be between 10ms and 1h");
+            }
         }
-        errors
     }
 }
 
 fn has_port(text: &str) -> bool {
-    let is_valid = |(host, port): (&str, &str)| {
-        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|port| port > 0)
-    };
-    text.rsplit_once(':').is_some_and(is_valid)
+    let Some((host, port)) = text.rsplit_once(':') else { return false };
+    !host.is_empty() && !host.contains('/') && port.parse::<NonZeroU16>().is_ok()
 }

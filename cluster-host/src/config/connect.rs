@@ -65,7 +65,6 @@ pub struct ConnectorConfig {
 pub struct PluginConfig(Map<String, Value>);
 
 const NONE: &str = "none";
-const ISOLATION: &str = "isolation";
 const EXPECTED: &str = "\"none\", the name of a connector, or a table such as { tcp = { port = 9000 } }";
 
 impl ConnectConfig {
@@ -155,36 +154,13 @@ impl JsonSchema for ConnectConfig {
 }
 
 /// A connector's table, with the `isolation` key split off from the other options.
+#[derive(Deserialize)]
+#[serde(expecting = "a table with the connector's config")]
 struct ConnectorTable {
+    #[serde(default)]
     isolation: IsolationConfig,
+    #[serde(flatten)]
     config: PluginConfig,
-}
-
-impl<'de> Deserialize<'de> for ConnectorTable {
-    /// Written by hand because with `flatten`, errors in `isolation` would have no path.
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl<'de> de::Visitor<'de> for Visitor {
-            type Value = ConnectorTable;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a table with the connector's config")
-            }
-            fn visit_map<A: de::MapAccess<'de>>(self, mut map: A) -> Result<ConnectorTable, A::Error> {
-                let mut isolation = IsolationConfig::default();
-                let mut config = Map::new();
-                while let Some(key) = map.next_key::<String>()? {
-                    match key.as_str() {
-                        ISOLATION => isolation = map.next_value()?,
-                        _ => {
-                            config.insert(key, map.next_value()?);
-                        }
-                    }
-                }
-                Ok(ConnectorTable { isolation, config: PluginConfig(config) })
-            }
-        }
-        deserializer.deserialize_map(Visitor)
-    }
 }
 
 impl PluginConfig {

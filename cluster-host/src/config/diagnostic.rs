@@ -6,11 +6,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use cluster_core::Reason;
 use cluster_sdk::config::{ConfigError, key_path};
 
 use super::Config;
 use super::address::DerivedAddress;
-use crate::text::joined;
+use crate::text::{joined, prefixed};
 
 /// An error or a warning about a configuration. It prints as `FILE:LINE: key: message; help`.
 ///
@@ -104,9 +105,7 @@ pub struct ConfigErrors(Vec<String>);
 pub struct LoadedConfig {
     /// The configuration.
     pub config: Config,
-    /// The topologies whose nodes won't receive the result of `[node.check]`. Only set once the plugins are checked.
-    pub(super) unannounced: Vec<cluster_core::TopologyName>,
-    /// Warnings about plugin files that are missing, rejected or replaced.
+    /// The warnings that only come to light once the plugins are checked, such as a replaced plugin file.
     pub(crate) plugin_warnings: Vec<Diagnostic>,
     /// The node's address, if it was derived from a network interface.
     pub(crate) derived_address: Option<DerivedAddress>,
@@ -115,8 +114,11 @@ pub struct LoadedConfig {
 }
 
 /// The line number and byte offset of each key.
-#[derive(Debug, Clone, Default)]
-pub(super) struct SpanMap(BTreeMap<String, (usize, usize)>);
+pub(super) type SpanMap = BTreeMap<String, (usize, usize)>;
+
+/// Collects errors or warnings by key. [`LoadedConfig::locate`] adds their line numbers.
+#[derive(Debug, Default)]
+pub(super) struct Problems(pub(super) Vec<ConfigError>);
 
 impl Diagnostic {
     /// Creates an error about the whole file.
@@ -133,13 +135,6 @@ impl Diagnostic {
         }
     }
 
-    #[must_use]
-    pub(super) fn with_help(mut self, help: Option<String>) -> Self {
-        let is_of_service = contains("services", &self.path);
-        self.help = help.map(|help| if is_of_service { help.replace("[node]", "its table") } else { help });
-        self
-    }
-
     /// Returns whether the key is `outer`, or is inside its table or list.
     pub(crate) fn is_within(&self, outer: &str) -> bool {
         contains(outer, &self.path)
@@ -152,12 +147,6 @@ impl Diagnostic {
     }
 
     #[must_use]
-    pub(super) fn about_plugin(mut self) -> Self {
-        self.origin = DiagnosticOrigin::Plugin;
-        self
-    }
-
-    #[must_use]
     pub(super) fn into_warning(mut self) -> Self {
         self.severity = Severity::Warning;
         self
@@ -167,19 +156,14 @@ impl Diagnostic {
 impl fmt::Display for Diagnostic {
     /// Writes a single line. Control characters in a plugin's message become spaces.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:", self.file.display())?;
-        if let Some(line) = self.line {
-            write!(f, "{line}:")?;
+        write!(f, "{}{}: ", self.file.display(), prefixed(":", self.line))?;
+        if self.severity == Severity::Warning {
+            f.write_str("warning: ")?;
         }
-        f.write_str(match self.severity {
-            Severity::Error => " ",
-            Severity::Warning => " warning: ",
-        })?;
         if !self.path.is_empty() {
             write!(f, "{}: ", self.path)?;
         }
-        f.write_str(&one_line(&self.message))?;
-        self.help.as_ref().map_or(Ok(()), |help| write!(f, "; {}", one_line(help)))
+        write!(f, "{}{}", one_line(&self.message), prefixed("; ", self.help.as_deref().map(one_line)))
     }
 }
 
@@ -209,14 +193,7 @@ impl From<Vec<Diagnostic>> for ConfigErrors {
 
 impl LoadedConfig {
     pub(super) fn new(config: Config, file: &Path, spans: SpanMap) -> Self {
-        Self {
-            config,
-            unannounced: Vec::new(),
-            plugin_warnings: Vec::new(),
-            derived_address: None,
-            file: file.to_owned(),
-            spans,
-        }
+        Self { config, plugin_warnings: Vec::new(), derived_address: None, file: file.to_owned(), spans }
     }
 
     /// Returns the file's path, as it was given.
@@ -228,12 +205,17 @@ impl LoadedConfig {
     /// Returns a key's line number, or that of its table if the key isn't in the file.
     #[must_use]
     pub fn line_of(&self, path: &str) -> Option<usize> {
-        self.spans.position_of(path).map(|(line, _)| line)
+        self.position_of(path).map(|(line, _)| line)
+    }
+
+    fn position_of(&self, path: &str) -> Option<(usize, usize)> {
+        // A table sorts before its keys, so the last match is the innermost one.
+        self.spans.iter().rfind(|(known, _)| contains(known, path)).map(|(_, position)| *position)
     }
 
     /// Whether the file contains a key.
     pub(crate) fn is_written(&self, path: &str) -> bool {
-        self.spans.0.contains_key(&self.in_file(path))
+        self.spans.contains_key(&self.in_file(path))
     }
 
     /// Returns a key as it's written. A service's daemon finds its `node` in `[services]`.
@@ -247,24 +229,46 @@ impl LoadedConfig {
     /// Creates an error about a key.
     #[must_use]
     pub fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
-        let path = &self.in_file(path);
+        let path = self.in_file(path);
         // An error about a missing table points at the first line. JSON from a parent process has no lines.
-        let line = (!self.spans.0.is_empty()).then(|| self.line_of(path).unwrap_or(1));
-        let mut error = Diagnostic::about_file(&self.file, line, message.into());
-        error.path.clone_from(path);
-        error.offset = self.spans.position_of(path).map(|(_, offset)| offset);
-        error
+        let line = (!self.spans.is_empty()).then(|| self.line_of(&path).unwrap_or(1));
+        let offset = self.position_of(&path).map(|(_, offset)| offset);
+        Diagnostic { path, offset, ..Diagnostic::about_file(&self.file, line, message.into()) }
+    }
+
+    /// Adds the file and the line number to a problem.
+    pub(super) fn locate(&self, problem: ConfigError) -> Diagnostic {
+        let located = self.error(&problem.path, problem.message);
+        let node_table = if located.is_within("services") { "its table" } else { "[node]" };
+        Diagnostic { help: problem.help.map(|help| help.replace("[node]", node_table)), ..located }
+    }
+
+    /// Creates an error about a plugin that is missing or rejected.
+    pub(super) fn plugin_error(&self, path: &str, reason: &Reason) -> Diagnostic {
+        let help = reason.help().map(str::to_owned);
+        Diagnostic { origin: DiagnosticOrigin::Plugin, help, ..self.error(path, reason.message()) }
     }
 }
 
-impl SpanMap {
-    pub(super) fn insert(&mut self, path: String, line: usize, offset: usize) {
-        self.0.insert(path, (line, offset));
+impl Problems {
+    pub(super) fn add(&mut self, path: impl Into<String>, message: impl Into<String>) {
+        self.0.push(ConfigError::new(path, message));
     }
 
-    fn position_of(&self, path: &str) -> Option<(usize, usize)> {
-        let containing = self.0.iter().filter(|(known, _)| contains(known, path));
-        containing.max_by_key(|(known, _)| known.len()).map(|(_, position)| *position)
+    pub(super) fn add_with_help(&mut self, path: impl Into<String>, message: impl Into<String>, help: &str) {
+        self.0.push(ConfigError::new(path, message).with_help(help));
+    }
+
+    /// Adds problems whose keys are relative to `table`.
+    pub(super) fn add_all(&mut self, table: &str, problems: impl IntoIterator<Item = ConfigError>) {
+        self.0.extend(problems.into_iter().map(|problem| problem.within(table)));
+    }
+
+    /// Runs a check whose keys are relative to `table`.
+    pub(super) fn within(&mut self, table: &str, check: impl FnOnce(&mut Self)) {
+        let mut found = Self::default();
+        check(&mut found);
+        self.add_all(table, found.0);
     }
 }
 

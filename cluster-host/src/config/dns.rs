@@ -2,9 +2,10 @@
 
 use std::net::SocketAddr;
 
-use cluster_sdk::config::ConfigError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
+
+use super::diagnostic::Problems;
 
 /// RFC 1035, section 2.3.4, allows 253 characters. The rest is left for the names within the domain.
 const DOMAIN_CHARS_MAX: usize = 128;
@@ -33,35 +34,29 @@ impl DnsConfig {
     /// The largest UDP response that any client gets.
     pub(crate) const UDP_BYTES_MAX: u16 = 16_384;
 
-    pub(super) fn errors(&self) -> Vec<ConfigError> {
+    pub(super) fn validate(&self, errors: &mut Problems) {
         let is_label = |label: &str| {
             (1..=LABEL_CHARS_MAX).contains(&label.len())
                 && !label.starts_with('-')
                 && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
         };
         let domain = self.domain.strip_suffix('.').unwrap_or(&self.domain);
-        let mut errors = Vec::new();
         if !cfg!(feature = "dns") {
-            errors.push(ConfigError::new(
-                "",
-                "this program has no DNS interface; build it with the feature `dns`",
-            ));
+            errors.add("dns", "this program has no DNS interface; build it with the feature `dns`");
         }
         if self.listen.port() == 0 {
-            errors.push(ConfigError::new("listen", "uses port 0; write an address such as 127.0.0.1:8600"));
+            errors.add("dns.listen", "uses port 0; write an address such as 127.0.0.1:8600");
         }
         if !(512..=Self::UDP_BYTES_MAX).contains(&self.udp_bytes_max) {
-            errors
-                .push(ConfigError::new("udp_bytes_max", "is out of range; write a number from 512 to 16384"));
+            errors.add("dns.udp_bytes_max", "is out of range; write a number from 512 to 16384");
         }
         if domain.len() > DOMAIN_CHARS_MAX || !domain.split('.').all(is_label) {
             let message = format!(
                 "is not a valid domain; write at most {DOMAIN_CHARS_MAX} letters, digits, hyphens and dots, such as \
                  cluster.internal"
             );
-            errors.push(ConfigError::new("domain", message));
+            errors.add("dns.domain", message);
         }
-        errors
     }
 }
 

@@ -11,10 +11,12 @@ use cluster_core::{Member, Reason};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_sdk::{
     ConfigDuration, Secret,
-    config::{ConfigError, OneOrMany, one_or_many},
+    config::{OneOrMany, one_or_many},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
+
+use super::diagnostic::Problems;
 
 /// Close to Serf's port, and below the ephemeral range that kernels use for outgoing connections.
 const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
@@ -83,30 +85,32 @@ impl FailureDetectorConfig {
         secrets.map_err(|error| Reason::from_error(&error).with_help(help))
     }
 
-    pub(super) fn errors(&self) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
+    /// Adds the errors that the types don't rule out.
+    pub(super) fn validate(&self, errors: &mut Problems) {
         if self.secret.len() > SECRETS_MAX {
             let message = format!("has {} entries; write at most {SECRETS_MAX}", self.secret.len());
-            errors.push(ConfigError::new("secret", message));
+            errors.add("failure_detector.secret", message);
         }
         if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&self.timeout.get()) {
-            errors
-                .push(ConfigError::new("timeout", format!("{} is not between 200ms and 10m", self.timeout)));
+            errors.add("failure_detector.timeout", format!("{} is not between 200ms and 10m", self.timeout));
         }
-        if let Some(after) = self.disconnect_after.filter(|after| after.get() > TIMEOUT_MAX) {
-            errors.push(ConfigError::new("disconnect_after", format!("{after} is more than 10m")));
+        if let Some(after) = self.disconnect_after
+            && after.get() > TIMEOUT_MAX
+        {
+            errors.add("failure_detector.disconnect_after", format!("{after} is more than 10m"));
         }
         if self.port.checked_add(PORTS - 1).is_none() {
             let message =
                 format!("must be at most {}, because the next ports may be used too", u16::MAX - PORTS + 1);
-            errors.push(ConfigError::new("port", message));
+            errors.add("failure_detector.port", message);
         }
-        if let Some(address) = self.advertise.filter(|it| it.ip().is_unspecified() || it.port() == 0) {
+        if let Some(address) = self.advertise
+            && (address.ip().is_unspecified() || address.port() == 0)
+        {
             let message =
                 format!("no other machine can reach {address}; write an address such as \"10.0.0.5:21000\"");
-            errors.push(ConfigError::new("advertise", message));
+            errors.add("failure_detector.advertise", message);
         }
-        errors
     }
 }
 

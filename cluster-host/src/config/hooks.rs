@@ -10,7 +10,7 @@ use std::{
 use cluster_core::{EventKind, TopologyName};
 use cluster_plugin::Variables;
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Environment, Secret,
+    ConfigDuration, Environment, Secret,
     config::key_path,
     http::{HttpOptions, Url},
 };
@@ -18,7 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
 
-use super::options::Retry;
+use super::{diagnostic::Problems, node::is_word, options::Retry};
 
 /// The maximum number of hooks.
 pub const HOOKS_MAX: usize = 64;
@@ -44,7 +44,7 @@ const COMMAND_LINE_VARIABLES: &str = "CLUSTER_HOST_";
 pub struct HookConfig {
     /// Unique name, under which the hook's position is saved.
     #[serde(deserialize_with = "name")]
-    #[schemars(with = "String", description = "unique name, under which the hook's position is saved")]
+    #[schemars(description = "unique name, under which the hook's position is saved")]
     pub name: String,
     /// Program and arguments. The event arrives as JSON on standard input. Exit code 0 means success.
     pub command: Option<Vec<String>>,
@@ -109,8 +109,7 @@ fn timeout_default() -> ConfigDuration {
 
 fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let name = String::deserialize(deserializer)?;
-    let is_fit = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_fit) {
+    if !is_word(&name, NAME_BYTES_MAX) {
         let reason = format_args!(
             "{name:?} is not a valid name; use 1 to {NAME_BYTES_MAX} letters, digits, '-' or '_'"
         );
@@ -119,24 +118,19 @@ fn name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> 
     Ok(name)
 }
 
-/// Returns the errors that involve more than one hook.
-pub(super) fn errors(hooks: &[Value]) -> Vec<ConfigError> {
-    let mut errors = Vec::new();
+/// Adds the errors that involve more than one hook.
+pub(super) fn validate_list(hooks: &[Value], errors: &mut Problems) {
     if hooks.len() > HOOKS_MAX {
-        errors.push(ConfigError::new("", format!("{} hooks, but the limit is {HOOKS_MAX}", hooks.len())));
+        errors.add("on_event", format!("{} hooks, but the limit is {HOOKS_MAX}", hooks.len()));
     }
     let mut names = BTreeSet::new();
     for (index, hook) in hooks.iter().enumerate() {
         if let Some(name) = hook.get("name").and_then(Value::as_str)
             && !names.insert(name)
         {
-            errors.push(ConfigError::new(
-                format!("[{index}].name"),
-                format!("another hook has the name {name:?}"),
-            ));
+            errors.add(format!("on_event[{index}].name"), format!("another hook has the name {name:?}"));
         }
     }
-    errors
 }
 
 impl HookConfig {
@@ -159,93 +153,90 @@ impl HookConfig {
         options
     }
 
-    /// Returns the errors that serde can't catch.
-    pub(super) fn errors(&self) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
+    /// Adds the errors that serde can't catch, with keys relative to the hook.
+    pub(super) fn validate(&self, errors: &mut Problems) {
         match (&self.command, &self.post) {
-            (None, None) => {
-                errors.push(ConfigError::new("", "the hook does nothing; set `command` or `post`"));
-            }
+            (None, None) => errors.add("", "the hook does nothing; set `command` or `post`"),
             (Some(_), Some(_)) => {
-                errors
-                    .push(ConfigError::new("post", "a hook has either `post` or `command`; write two hooks"));
+                errors.add("post", "a hook has either `post` or `command`; write two hooks")
             }
-            (Some(command), None) => self.check_command(command, &mut errors),
-            (None, Some(_)) => self.check_post(&mut errors),
+            (Some(command), None) => self.check_command(command, errors),
+            (None, Some(_)) => self.check_post(errors),
         }
-        let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
+
         for (key, time) in [("timeout", Some(self.timeout)), ("debounce", self.debounce)] {
             if let Some(time) = time
                 && !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&time.get())
             {
-                error(key, format!("{time} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
+                errors.add(key, format!("{time} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
             }
         }
         if self.give_up_after.is_some_and(|after| after.get().is_zero()) {
-            error("give_up_after", "must be greater than 0".to_owned());
+            errors.add("give_up_after", "must be greater than 0");
         }
+
         let empty = "an empty list matches no event; remove it to match all";
         if self.events.as_ref().is_some_and(Vec::is_empty) {
-            error("events", empty.to_owned());
+            errors.add("events", empty);
         }
         for (key, list) in [("topologies", &self.topologies), ("nodes", &self.nodes)] {
             match list.as_ref().map(Vec::len) {
-                Some(0) => error(key, empty.to_owned()),
+                Some(0) => errors.add(key, empty),
                 Some(count) if count > FILTERS_MAX => {
-                    error(key, format!("{count} entries, but the limit is {FILTERS_MAX}"));
+                    errors.add(key, format!("{count} entries, but the limit is {FILTERS_MAX}"));
                 }
                 _ => {}
             }
         }
         for (index, name) in self.topologies.iter().flatten().enumerate() {
             if let Err(reason) = TopologyName::try_new(name) {
-                error(&format!("topologies[{index}]"), reason.to_string());
+                errors.add(format!("topologies[{index}]"), reason.to_string());
             }
         }
-        for (index, _) in self.nodes.iter().flatten().enumerate().filter(|(_, pattern)| pattern.is_empty()) {
-            error(&format!("nodes[{index}]"), "an empty pattern matches no node".to_owned());
+        for (index, pattern) in self.nodes.iter().flatten().enumerate() {
+            if pattern.is_empty() {
+                errors.add(format!("nodes[{index}]"), "an empty pattern matches no node");
+            }
         }
-        errors
     }
 
-    fn check_command(&self, command: &[String], errors: &mut Vec<ConfigError>) {
-        errors.extend(self.environment().validate());
-        let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
+    fn check_command(&self, command: &[String], errors: &mut Problems) {
+        errors.add_all("", self.environment().validate());
         if command.first().is_none_or(String::is_empty) {
-            error("command", "the program is missing; write [\"PROGRAM\", \"ARGUMENT\"]");
+            errors.add("command", "the program is missing; write [\"PROGRAM\", \"ARGUMENT\"]");
         }
-        for (index, _) in command.iter().enumerate().filter(|(_, word)| word.contains('\0')) {
-            error(&format!("command[{index}]"), "the argument contains a NUL byte");
+        for (index, word) in command.iter().enumerate() {
+            if word.contains('\0') {
+                errors.add(format!("command[{index}]"), "the argument contains a NUL byte");
+            }
         }
-        for name in self
-            .env
-            .0
-            .keys()
-            .filter(|name| name.starts_with(VARIABLES) && !name.starts_with(COMMAND_LINE_VARIABLES))
-        {
-            error(
-                &key_path("env", name),
-                "variables that start with CLUSTER_ describe the event and cannot be set",
-            );
+        for name in self.env.0.keys() {
+            if name.starts_with(VARIABLES) && !name.starts_with(COMMAND_LINE_VARIABLES) {
+                errors.add(
+                    key_path("env", name),
+                    "variables that start with CLUSTER_ describe the event and cannot be set",
+                );
+            }
         }
-        let of_post = [
+        for (key, is_set) in [
             ("headers", !self.headers.is_empty()),
             ("bearer", self.bearer.is_some()),
             ("ca_file", self.ca_file.is_some()),
             ("client_cert", self.client_cert.is_some()),
             ("client_key", self.client_key.is_some()),
-        ];
-        for (key, _) in of_post.into_iter().filter(|(_, is_set)| *is_set) {
-            error(key, "this option is for `post`, but the hook has a `command`");
+        ] {
+            if is_set {
+                errors.add(key, "this option is for `post`, but the hook has a `command`");
+            }
         }
     }
 
-    fn check_post(&self, errors: &mut Vec<ConfigError>) {
-        // `errors` checks the timeout.
-        errors.extend(self.http_options().errors().into_iter().filter(|error| error.path != "timeout"));
+    fn check_post(&self, errors: &mut Problems) {
+        // `validate` checks the timeout.
+        errors.add_all("", self.http_options().errors().into_iter().filter(|error| error.path != "timeout"));
         for (key, is_set) in [("env", !self.env.0.is_empty()), ("pass_env", !self.pass_env.is_empty())] {
             if is_set {
-                errors.push(ConfigError::new(key, "this option is for `command`, but the hook has `post`"));
+                errors.add(key, "this option is for `command`, but the hook has `post`");
             }
         }
     }

@@ -33,7 +33,7 @@ fn parse(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, Stri
         None => Document::parse(text, env),
     };
     let mut document = parsed.map_err(|(line, reason)| format!("line {line}: {reason}"))?;
-    if let Some(error) = document.errors.first() {
+    if let Some(error) = document.errors.0.first() {
         return Err(error.to_string());
     }
     Ok(match document.value.get_mut("config") {

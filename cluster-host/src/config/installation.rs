@@ -4,7 +4,7 @@ use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 use nix::unistd::User;
 
-use super::{Config, LoadedConfig, settings::SYSTEM_DIRECTORY};
+use super::{Config, LoadedConfig, diagnostic::Problems, settings::SYSTEM_DIRECTORY};
 use crate::platform;
 
 const MAIN_FILE: &str = "cluster.toml";
@@ -34,16 +34,24 @@ pub(crate) fn copied(loaded: &LoadedConfig) -> Option<Copied> {
     }
 }
 
-pub(super) fn warn_about_installation(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
+pub(super) fn warn_about_installation(loaded: &LoadedConfig, warnings: &mut Problems) {
     match copied(loaded) {
-        Some(Copied::Name) => warn("node", format!("is the same node as in {MAIN_FILE}"), COPY_HELP),
-        Some(Copied::Address) => warn("node.port", format!("is the same port as in {MAIN_FILE}"), COPY_HELP),
+        Some(Copied::Name) => {
+            warnings.add_with_help("node", format!("is the same node as in {MAIN_FILE}"), COPY_HELP)
+        }
+        Some(Copied::Address) => {
+            warnings.add_with_help("node.port", format!("is the same port as in {MAIN_FILE}"), COPY_HELP)
+        }
         None => {}
     }
     for file in loaded.config.secret.iter().filter_map(|secret| secret.path()) {
         if file.starts_with(SYSTEM_DIRECTORY) && is_closed_to_service(file) {
             let message = format!("the systemd service cannot read {}", file.display());
-            warn("secret", message, &format!("run 'chown {SERVICE_USER} {}'", file.display()));
+            warnings.add_with_help(
+                "secret",
+                message,
+                &format!("run 'chown {SERVICE_USER} {}'", file.display()),
+            );
         }
     }
 }

@@ -5,6 +5,7 @@ use std::{
     collections::BTreeMap,
     fs::File,
     io::{self, Read},
+    mem,
     path::Path,
     sync::LazyLock,
 };
@@ -18,11 +19,13 @@ use serde_json::{Map, Value};
 
 use super::{
     Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, TopologyConfig,
-    address::{AddressHints, DerivedAddress},
-    diagnostic::contains,
+    address::AddressHints,
+    diagnostic::{Problems, contains},
     document::Document,
     failure_detector::SECRETS_MAX,
-    hooks, short_form, topology, validate,
+    hooks,
+    short_form::{self, Expansion},
+    topology, validate,
 };
 
 /// The maximum size of a config file.
@@ -34,15 +37,13 @@ pub(crate) const INHERITED_FILE: &str = "CLUSTER_HOST_INHERITED_FILE";
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
 struct ConfigParser {
-    errors: Vec<ConfigError>,
-    /// Whether the error at `node.interface` may go away on its own.
-    lacks_address: bool,
+    errors: Problems,
     /// Whether the file has the default topology's seeds at its top level, so that is where their errors belong.
     has_short_seeds: bool,
     /// Whether the file has `[services]`.
     has_services: bool,
     hints: AddressHints,
-    derived_address: Option<DerivedAddress>,
+    expansion: Expansion,
 }
 
 impl Config {
@@ -104,8 +105,8 @@ impl Config {
     pub fn from_json(value: Value) -> Result<Self, ConfigErrors> {
         let mut parser = ConfigParser::default();
         match parser.config(value) {
-            Some(config) if parser.errors.is_empty() => Ok(config),
-            _ => Err(parser.errors.into()),
+            Some(config) if parser.errors.0.is_empty() => Ok(config),
+            _ => Err(parser.distinct_errors().into()),
         }
     }
 }
@@ -150,7 +151,7 @@ pub(crate) fn load_service(
 
 /// Returns an error for each unset variable in a file. An unreadable file yields none.
 pub(crate) fn unset_variables(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Vec<ConfigError> {
-    read_document(path, None, env).map(|document| document.errors).unwrap_or_default()
+    read_document(path, None, env).map(|document| document.errors.0).unwrap_or_default()
 }
 
 /// Reads as much of a file as the plugins need: the pins, the secret and the topologies.
@@ -166,13 +167,13 @@ pub(crate) fn load_plugin_settings(
     }
 
     let mut document = read_document(path, None, env)?;
-    document.errors.clear();
-    let topologies = take(&mut document.value, "topologies", Value::is_object);
+    document.errors.0.clear();
+    let topologies = take_topologies(&mut document.value);
     if let Value::Object(tables) = &mut document.value {
         tables.retain(|key, _| key == "plugins" || key == "secret");
     }
     let mut loaded = load(path, document, env, None)?;
-    if let Some(Value::Object(mut topologies)) = topologies {
+    if let Some(mut topologies) = topologies {
         // A variable in any other option would make its whole topology invalid.
         for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
             topology.retain(|key, _| matches!(key.as_str(), "strategy" | "config" | "connect" | "opts"));
@@ -197,13 +198,11 @@ pub(crate) fn check_json(
 /// Applies a configuration's `[plugins]` to the registry, and checks the plugins' options.
 pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginRegistry) -> Vec<Diagnostic> {
     if let Some(reason) = registry.static_link_error(&loaded.config.plugins) {
-        let error = loaded.error("plugins", reason.message());
-        return vec![error.with_help(reason.help().map(str::to_owned)).about_plugin()];
+        return vec![loaded.plugin_error("plugins", &reason)];
     }
     loaded.config.apply_to(registry, Some(loaded.file()));
     loaded.config.ask_for_properties(registry);
     loaded.plugin_warnings = validate::plugin_warnings(loaded, registry);
-    loaded.unannounced = validate::unannounced(&loaded.config, registry);
     validate(loaded, registry)
 }
 
@@ -254,16 +253,17 @@ fn load(
     let mut loaded = LoadedConfig::new(config.unwrap_or_default(), path, spans);
     (loaded.config.services, loaded.config.service) = (services, service);
     loaded.config.resolve_paths(directory);
-    loaded.derived_address = parser.derived_address;
 
     let mut errors = Vec::new();
-    for error in parser.errors {
-        let mut located = loaded.error(&error.path, error.message).with_help(error.help);
-        if parser.lacks_address && error.path == "node.interface" {
+    for error in parser.distinct_errors() {
+        let is_temporary = parser.expansion.lacks_address && error.path == "node.interface";
+        let mut located = loaded.locate(error);
+        if is_temporary {
             located.origin = DiagnosticOrigin::Network;
         }
         errors.push(located);
     }
+    loaded.derived_address = parser.expansion.derived;
 
     // Without the general settings we don't know which plugins are pinned, so we must not load any.
     if is_parsed && let Some(registry) = registry {
@@ -279,32 +279,28 @@ impl ConfigParser {
     /// can't be parsed.
     fn config(&mut self, mut value: Value) -> Option<Config> {
         if value.get("on_event").is_some_and(Value::is_object) {
-            self.errors.push(ConfigError::new("on_event", "expected a list; write [[on_event]]"));
+            self.errors.add("on_event", "expected a list; write [[on_event]]");
         }
-        match short_form::expand_seeds(&mut value) {
-            Ok(has_short_seeds) => self.has_short_seeds = has_short_seeds,
-            Err(error) => self.report("", [error]),
-        }
+        self.has_short_seeds = short_form::expand_seeds(&mut value, &mut self.errors);
         self.expand_node(&mut value);
 
         let has_cluster = value.get("cluster").is_some();
         let secret = value.get("secret").cloned();
-        let topologies = take(&mut value, "topologies", Value::is_object);
-        let hooks = take(&mut value, "on_event", Value::is_array);
+        let tables = take_topologies(&mut value);
+        let hook_tables = value.get_mut("on_event").and_then(Value::as_array_mut).map(mem::take);
 
         let config = self.part::<Config>("", value);
-        let hooks = hooks.as_ref().and_then(Value::as_array).map(|tables| self.hooks(tables));
-        let tables = topologies.as_ref().and_then(Value::as_object);
-        let mut topologies = tables.map(|tables| self.topologies(tables)).unwrap_or_default();
+        let hooks = self.hooks(hook_tables.unwrap_or_default());
+        let mut topologies = tables.as_ref().map(|tables| self.topologies(tables)).unwrap_or_default();
 
         // An invalid `secret` is reported separately, and so are the other general settings.
         let has_detector = secret.is_some() || config.as_ref().is_none_or(|it| it.failure_detector.is_some());
         for (name, topology) in &topologies {
-            self.report(&topology::path(name), topology.errors(has_detector));
+            self.errors.within(&topology::path(name), |errors| topology.validate(has_detector, errors));
         }
 
         let mut config = config?;
-        config.on_event = hooks.unwrap_or_default();
+        config.on_event = hooks;
 
         if let Some(secret) = &secret {
             self.enable_detector(&mut config);
@@ -313,14 +309,14 @@ impl ConfigParser {
             }
         }
         self.check_settings(&config);
-        if let Some(tables) = tables {
-            self.report("ready", config.ready.errors(tables));
+        if let Some(tables) = &tables {
+            config.ready.validate(tables, &mut self.errors);
         }
 
         if !has_cluster && topologies.values().any(TopologyConfig::has_seeds) {
             let help = "write a name such as cluster = \"production\" at the top of the file, and another one in each \
                         environment, so that a wrong seed can't merge them; in Elixir, set `cluster: \"production\"`";
-            self.report("cluster", [ConfigError::new("", "is required with seeds").with_help(help)]);
+            self.errors.add_with_help("cluster", "is required with seeds", help);
         }
 
         // These decide which plugins are loaded and what they are told. If one is invalid, plugin errors would mislead.
@@ -332,16 +328,16 @@ impl ConfigParser {
 
     /// Reports the errors in the general settings that their types don't rule out.
     fn check_settings(&mut self, config: &Config) {
-        self.report("api", config.api.errors());
+        config.api.validate(&mut self.errors);
         if let Some(dns) = &config.dns {
-            self.report("dns", dns.errors());
+            dns.validate(&mut self.errors);
         }
         // Roles need the failure detector, which an invalid `secret` doesn't enable.
         if self.is_valid("secret") {
-            self.report("node", config.node_errors());
+            config.validate_node(&mut self.errors);
         }
         if let Some(detector) = &config.failure_detector {
-            self.report("failure_detector", detector.errors());
+            detector.validate(&mut self.errors);
         }
     }
 
@@ -349,8 +345,11 @@ impl ConfigParser {
     fn expand_node(&mut self, value: &mut Value) {
         let node = value.get_mut("node").and_then(Value::as_object_mut);
         let is_watcher = node.is_none();
-        let expansion = node.map(|node| short_form::expand(node, &self.hints)).unwrap_or_default();
-        self.lacks_address = expansion.lacks_address;
+        if let Some(node) = node {
+            self.expansion = short_form::expand(node, &self.hints);
+            self.errors.add_all("node", mem::take(&mut self.expansion.errors.0));
+        }
+
         let has_service = value.pointer("/node/service").is_some();
         if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
             for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
@@ -359,14 +358,12 @@ impl ConfigParser {
                 }
             }
         }
-        self.derived_address = expansion.derived;
-        self.report("node", expansion.errors);
     }
 
     /// Enables the failure detector, with `secret` as its default secret.
     fn enable_detector(&mut self, config: &mut Config) {
         if !(1..=SECRETS_MAX).contains(&config.secret.len()) {
-            self.report("secret", [ConfigError::new("", format!("must have 1 to {SECRETS_MAX} entries"))]);
+            self.errors.add("secret", format!("must have 1 to {SECRETS_MAX} entries"));
         }
         if !self.is_valid("secret") {
             return;
@@ -385,19 +382,19 @@ impl ConfigParser {
             match (TopologyName::try_new(name), topology) {
                 (Ok(name), Some(topology)) if self.is_valid(&path) => drop(topologies.insert(name, topology)),
                 (Ok(_), _) => {}
-                (Err(error), _) => self.report(&path, [ConfigError::new("", error.to_string())]),
+                (Err(error), _) => self.errors.add(path, error.to_string()),
             }
         }
         topologies
     }
 
-    fn hooks(&mut self, tables: &[Value]) -> Vec<HookConfig> {
-        self.report("on_event", hooks::errors(tables));
+    fn hooks(&mut self, tables: Vec<Value>) -> Vec<HookConfig> {
+        hooks::validate_list(&tables, &mut self.errors);
         let mut hooks = Vec::new();
-        for (index, table) in tables.iter().enumerate() {
+        for (index, table) in tables.into_iter().enumerate() {
             let path = format!("on_event[{index}]");
-            let Some(hook) = self.part::<HookConfig>(&path, table.clone()) else { continue };
-            self.report(&path, hook.errors());
+            let Some(hook) = self.part::<HookConfig>(&path, table) else { continue };
+            self.errors.within(&path, |errors| hook.validate(errors));
             hooks.push(hook);
         }
         hooks
@@ -405,24 +402,25 @@ impl ConfigParser {
 
     /// Parses one part, or returns `None` if it has an error.
     fn part<T: DeserializeOwned + JsonSchema>(&mut self, path: &str, value: Value) -> Option<T> {
-        cluster_sdk::config::parse(value).map_err(|errors| self.report(path, errors)).ok()
-    }
-
-    /// Records the errors in the part at `path`. Only the first error per key is kept, because an unset environment
-    /// variable causes follow-on errors about its value.
-    fn report(&mut self, path: &str, errors: impl IntoIterator<Item = ConfigError>) {
-        for mut error in errors.into_iter().map(|error| error.within(path)) {
-            if self.has_short_seeds && contains("topologies.default.seeds", &error.path) {
-                error.path = error.path.replacen("topologies.default.", "", 1);
-            }
-            if !self.errors.iter().any(|known| known.path == error.path) {
-                self.errors.push(error);
-            }
-        }
+        cluster_sdk::config::parse(value).map_err(|errors| self.errors.add_all(path, errors)).ok()
     }
 
     fn is_valid(&self, path: &str) -> bool {
-        !self.errors.iter().any(|error| contains(path, &error.path))
+        !self.errors.0.iter().any(|error| contains(path, &error.path))
+    }
+
+    /// Returns the first error for each key. An unset environment variable causes follow-on errors about its value.
+    fn distinct_errors(&self) -> Vec<ConfigError> {
+        let mut distinct = Vec::<ConfigError>::new();
+        for mut error in self.errors.0.iter().cloned() {
+            if self.has_short_seeds && contains("topologies.default.seeds", &error.path) {
+                error.path = error.path.replacen("topologies.default.", "", 1);
+            }
+            if !distinct.iter().any(|known| known.path == error.path) {
+                distinct.push(error);
+            }
+        }
+        distinct
     }
 }
 
@@ -439,10 +437,9 @@ fn resolve_files(secret: &mut Value, directory: &Path) {
     }
 }
 
-/// Removes a key if its value has the right type. Otherwise it stays, and the type error is reported with the rest.
-fn take(value: &mut Value, key: &str, has_type: fn(&Value) -> bool) -> Option<Value> {
-    let tables = value.as_object_mut()?;
-    if tables.get(key).is_some_and(has_type) { tables.remove(key) } else { None }
+/// Takes the topologies' tables out. A value of another type stays, and the type error is reported with the rest.
+fn take_topologies(config: &mut Value) -> Option<Map<String, Value>> {
+    config.get_mut("topologies")?.as_object_mut().map(mem::take)
 }
 
 /// Returns a file's text, or why it can't be used.

@@ -85,6 +85,7 @@ pub(crate) use self::{
     services::{check_all, file_nodes, is_table_removed, service_of, system_file},
     settings::SYSTEM_DIRECTORY,
     state::state_home,
+    topology::PluginRef,
     validate::load_reason,
 };
 

@@ -3,11 +3,11 @@
 use std::{collections::BTreeMap, net::IpAddr, num::NonZeroU16};
 
 use cluster_core::{MAINTENANCE_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE};
-use cluster_sdk::{ConfigError, LocalNode, config::key_path};
+use cluster_sdk::{LocalNode, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::CheckConfig;
+use super::{CheckConfig, diagnostic::Problems};
 use crate::net::{ListenAddress, host_and_port, is_loopback_host};
 
 /// Suggested fix for a [`role_like_tag`].
@@ -32,7 +32,6 @@ pub struct NodeConfig {
     /// Service that this node provides, such as "web". It becomes the `service` attribute and the DNS name,
     /// and makes `connect` default to "none".
     #[serde(default, deserialize_with = "service")]
-    #[schemars(with = "Option<String>")]
     pub service: Option<String>,
     /// The application's port, announced with this machine's address.
     pub port: Option<NonZeroU16>,
@@ -66,32 +65,31 @@ pub struct NodeConfig {
 }
 
 impl NodeConfig {
-    /// Returns the errors in the attributes, the addresses and the check.
-    pub(super) fn errors(&self) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
+    /// Adds the errors in the attributes, the addresses and the check.
+    pub(super) fn validate(&self, errors: &mut Problems) {
         for (key, count, limit) in [
             ("attributes", self.attributes.len(), ATTRIBUTES_MAX),
             ("addresses", self.addresses.len(), ADDRESSES_MAX),
         ] {
             if count > limit {
-                errors.push(ConfigError::new(key, format!("{count} {key}, but the limit is {limit}")));
+                errors.add(key_path("node", key), format!("{count} {key}, but the limit is {limit}"));
             }
         }
 
         for (key, value) in &self.attributes {
             if let Some(message) = attribute_error(key, value) {
-                errors.push(ConfigError::new(key_path("attributes", key), message));
+                errors.add(key_path("node.attributes", key), message);
             }
         }
         for (index, address) in self.addresses.iter().enumerate() {
             if let Some(problem) = address_error(address) {
-                errors
-                    .push(ConfigError::new(format!("addresses[{index}]"), format!("{address:?} {problem}")));
+                errors.add(format!("node.addresses[{index}]"), format!("{address:?} {problem}"));
             }
         }
 
-        errors.extend(self.check.iter().flat_map(CheckConfig::errors).map(|error| error.within("check")));
-        errors
+        if let Some(check) = &self.check {
+            errors.within("node.check", |errors| check.validate(errors));
+        }
     }
 
     /// Returns the port that the application listens on.
@@ -107,29 +105,38 @@ impl NodeConfig {
 }
 
 pub(super) fn is_service_name(name: &str) -> bool {
-    (1..=SERVICE_BYTES_MAX).contains(&name.len())
-        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+    is_word(name, SERVICE_BYTES_MAX)
+}
+
+/// Whether `text` consists of 1 to `bytes_max` letters, digits, `-` and `_`.
+pub(super) fn is_word(text: &str, bytes_max: usize) -> bool {
+    (1..=bytes_max).contains(&text.len())
+        && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
 }
 
 /// Returns why clients couldn't connect to an address, if there is a reason.
 pub(super) fn address_error(address: &str) -> Option<&'static str> {
     let (host, port) = host_and_port(address);
-    let is_name = host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it))
-        && host.contains(char::is_alphabetic);
-    match host.parse::<IpAddr>() {
-        _ if address.contains('/') => Some("is a URL or a subnet; write ip:port, host:port or a host"),
-        ip if ip
-            .as_ref()
-            .map_or_else(|_| port.is_some() && ["", "*"].contains(&host), IpAddr::is_unspecified) =>
-        {
-            Some(
-                "is a listen address, which others can't connect to; replace `addresses` with `port`, which uses this machine's address",
-            )
-        }
-        Ok(ip) if port != Some(0) && !ip.is_multicast() => None,
-        Err(_) if port != Some(0) && is_name => None,
-        _ => Some("is not a valid address; write ip:port, host:port or a host"),
+    let (is_listen_address, is_host) = match host.parse::<IpAddr>() {
+        Ok(ip) => (ip.is_unspecified(), !ip.is_multicast()),
+        Err(_) => (port.is_some() && matches!(host, "" | "*"), is_host_name(host)),
+    };
+
+    if address.contains('/') {
+        Some("is a URL or a subnet; write ip:port, host:port or a host")
+    } else if is_listen_address {
+        Some(
+            "is a listen address, which others can't connect to; replace `addresses` with `port`, which uses this machine's address",
+        )
+    } else if !is_host || port == Some(0) {
+        Some("is not a valid address; write ip:port, host:port or a host")
+    } else {
+        None
     }
+}
+
+fn is_host_name(host: &str) -> bool {
+    host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it)) && host.contains(char::is_alphabetic)
 }
 
 /// Returns why an attribute is invalid, if it is.

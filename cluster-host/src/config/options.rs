@@ -33,7 +33,6 @@ pub struct Options {
     /// Delay before the first restart, doubling with each failure up to 30 s. If you shorten it, raise
     /// `max_restarts`.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub restart_delay: ConfigDuration,
     /// Where the strategy runs. Default: in the daemon for bundled plugins, and in a separate process for
     /// third-party ones.
@@ -44,12 +43,10 @@ pub struct Options {
     pub dials_max: NonZeroUsize,
     /// Time limit for connecting or disconnecting.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub deadline: ConfigDuration,
     /// How often to list a connector's connections, at least 1 s. This catches connections that were lost
     /// silently, as with `exec`.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub list_interval: ConfigDuration,
 }
 
@@ -73,11 +70,9 @@ pub enum Restart {
 pub struct Retry {
     /// Delay after the first failure.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub first: ConfigDuration,
     /// Longest delay.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub cap: ConfigDuration,
 }
 
@@ -88,11 +83,9 @@ pub struct Retry {
 pub struct ConnectRetry {
     /// Delay after the first failure, doubling with each further one.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub first: ConfigDuration,
     /// Longest delay. Raising it means slower healing, but fewer logs on nodes that refuse.
     #[serde(deserialize_with = "positive")]
-    #[schemars(with = "ConfigDuration")]
     pub cap: ConfigDuration,
 }
 
@@ -211,12 +204,6 @@ impl Prune {
     }
 }
 
-impl From<PrunePolicy> for Prune {
-    fn from(policy: PrunePolicy) -> Self {
-        Self { policy, is_leaving: None }
-    }
-}
-
 impl<'de> Deserialize<'de> for Prune {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Visitor;
@@ -227,7 +214,10 @@ impl<'de> Deserialize<'de> for Prune {
             }
             fn visit_str<E: Error>(self, word: &str) -> Result<Prune, E> {
                 match word {
-                    "never" => Ok(PrunePolicy { never: true, ..PrunePolicy::default() }.into()),
+                    "never" => Ok(Prune {
+                        policy: PrunePolicy { never: true, ..PrunePolicy::default() },
+                        is_leaving: None,
+                    }),
                     _ => Err(E::invalid_value(de::Unexpected::Str(word), &self)),
                 }
             }

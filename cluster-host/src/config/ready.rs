@@ -1,10 +1,12 @@
 //! `[ready]`: the readiness conditions.
 
 use cluster_core::TopologyName;
-use cluster_sdk::config::{ConfigError, nearest};
+use cluster_sdk::config::nearest;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
+
+use super::diagnostic::Problems;
 
 /// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must pass its check
 /// and must not be draining.
@@ -36,15 +38,15 @@ impl Default for ReadyConfig {
 }
 
 impl ReadyConfig {
-    /// Returns an error for each topology that does not exist.
-    pub(super) fn errors(&self, existing: &Map<String, Value>) -> Vec<ConfigError> {
-        let named = self.topologies.iter().flatten().enumerate();
-        let unknown = named.filter(|(_, name)| !existing.contains_key(name.as_str()));
-        let error = |(index, name): (usize, &TopologyName)| {
-            let similar = nearest(name.as_str(), existing.keys().map(String::as_str));
-            let hint = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
-            ConfigError::new(format!("topologies[{index}]"), format!("there is no topology {name}{hint}"))
-        };
-        unknown.map(error).collect()
+    /// Adds an error for each topology that does not exist.
+    pub(super) fn validate(&self, existing: &Map<String, Value>, errors: &mut Problems) {
+        for (index, name) in self.topologies.iter().flatten().enumerate() {
+            if !existing.contains_key(name.as_str()) {
+                let similar = nearest(name.as_str(), existing.keys().map(String::as_str));
+                let hint = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+                errors
+                    .add(format!("ready.topologies[{index}]"), format!("there is no topology {name}{hint}"));
+            }
+        }
     }
 }

@@ -8,7 +8,8 @@ use cluster_sdk::{
 };
 
 use super::{
-    Diagnostic, LoadedConfig, failure_detector::default_cookie, settings::SYSTEM_DIRECTORY, topology,
+    LoadedConfig, diagnostic::Problems, failure_detector::default_cookie, settings::SYSTEM_DIRECTORY,
+    topology,
 };
 
 /// 128 bits. A single captured datagram is enough to guess a shorter secret offline.
@@ -21,48 +22,49 @@ const KEYGEN_HELP: &str =
     "create a file with 'cluster-host keygen FILE', and write secret = { file = \"FILE\" }";
 const OTHERS_READ: u32 = 0o004;
 
-/// Returns an error for each secret that is public, or that is just the name of its source.
-pub(super) fn errors(loaded: &LoadedConfig) -> Vec<Diagnostic> {
+/// Adds an error for each secret that is public, or that is just the name of its source.
+pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
     let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
-    let error = |(path, secret): (String, Secret)| {
-        let value = secret.reveal().ok()?;
-        let (message, help) = match &value {
-            text if text == PUBLISHED => ("is a published example", KEYGEN_HELP),
-            text if secret != Secret::inline(text) => return None,
-            text if is_variable(text) => {
-                ("is a placeholder, not its value", "write { env = \"NAME\" } or { file = \"PATH\" }")
-            }
-            text if is_path(text.trim_start_matches("file:"), loaded.file()) => {
-                ("is the path of a file, not its content", "write { file = \"PATH\" }")
-            }
-            _ => return None,
-        };
-        Some(loaded.error(&path, message).with_help(Some(help.to_owned())))
-    };
-    of_cluster(loaded).into_iter().chain(credentials).filter_map(error).collect()
+    for (path, secret) in of_cluster(loaded).into_iter().chain(credentials) {
+        let Ok(value) = secret.reveal() else { continue };
+        let is_inline = secret == Secret::inline(&value);
+
+        if value == PUBLISHED {
+            errors.add_with_help(path, "is a published example", KEYGEN_HELP);
+        } else if is_inline && is_variable(&value) {
+            let help = "write { env = \"NAME\" } or { file = \"PATH\" }";
+            errors.add_with_help(path, "is a placeholder, not its value", help);
+        } else if is_inline && is_path(value.trim_start_matches("file:"), loaded.file()) {
+            errors.add_with_help(path, "is the path of a file, not its content", "write { file = \"PATH\" }");
+        }
+    }
 }
 
-pub(super) fn warn_about_secrets(loaded: &LoadedConfig, mut warn: impl FnMut(&str, String, &str)) {
+pub(super) fn warn_about_secrets(loaded: &LoadedConfig, warnings: &mut Problems) {
     for (path, secret) in of_cluster(loaded).into_iter().chain(cookies(loaded)) {
         if secret.reveal().is_ok_and(|value| value.len() < SECRET_BYTES_MIN) {
             // The Elixir package writes the Erlang cookie into the other keys.
             let is_chosen = path == "secret" || loaded.is_written(&path);
             let origin = if is_chosen { "" } else { "is the Erlang cookie unless you set it, and " };
             let message = format!("{origin}has fewer than {SECRET_BYTES_MIN} bytes, so it can be guessed");
-            warn(&path, message, KEYGEN_HELP);
+            warnings.add_with_help(&path, message, KEYGEN_HELP);
         }
         // Elsewhere, a directory or a container may protect the file.
         if let Some(file) = secret.path().filter(|file| file.starts_with(SYSTEM_DIRECTORY))
             && file.metadata().is_ok_and(|it| it.mode() & OTHERS_READ != 0)
         {
             let message = format!("every user on this machine can read {}", file.display());
-            warn(&path, message, "make the daemon's user its owner, with mode 400");
+            warnings.add_with_help(&path, message, "make the daemon's user its owner, with mode 400");
         }
     }
     for (name, topology) in &loaded.config.topologies {
         if !loaded.config.secret.is_empty() && topology.properties.is_unauthenticated {
-            let message = "the cluster secret does not protect this strategy".to_owned();
-            warn(&key_path(&topology::path(name), "strategy"), message, "use `authenticated_gossip`");
+            let message = "the cluster secret does not protect this strategy";
+            warnings.add_with_help(
+                key_path(&topology::path(name), "strategy"),
+                message,
+                "use `authenticated_gossip`",
+            );
         }
     }
 }

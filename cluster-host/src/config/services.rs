@@ -95,8 +95,8 @@ fn conflict(loaded: &LoadedConfig, earlier: &[Config]) -> Option<Diagnostic> {
     let mut others = earlier.iter().filter_map(|config| config.node.as_ref());
     let other =
         others.find(|it| it.name == node.name || (node.port.is_some() && it.addresses == node.addresses))?;
-    let error = loaded.error("node", format!("has the same name or port as {}", other.name));
-    Some(error.with_help(Some("give each service its own".to_owned())))
+    let error = ConfigError::new("node", format!("has the same name or port as {}", other.name));
+    Some(loaded.locate(error.with_help("give each service its own")))
 }
 
 /// The daemons share most of the file, so they find the same problems there.
@@ -117,14 +117,12 @@ impl Document {
     /// Returns an error if the service has no table.
     pub(super) fn select(&mut self, service: Option<&str>) -> Result<(), String> {
         let Value::Object(top) = &mut self.value else { return Ok(()) };
-        let mut tables = match top.get_mut("services") {
-            Some(Value::Object(tables)) => std::mem::take(tables),
-            _ => serde_json::Map::new(),
-        };
+        let tables = top.get_mut("services").and_then(Value::as_object_mut);
+        let mut tables = tables.map(std::mem::take).unwrap_or_default();
         self.services = tables.keys().cloned().collect();
 
         let Some(name) = service else {
-            self.errors.retain(|error| !contains("services", &error.path));
+            self.errors.0.retain(|error| !contains("services", &error.path));
             return Ok(());
         };
         if top.get("node").is_some_and(|node| node["service"] == name) {
@@ -139,25 +137,25 @@ impl Document {
             UNNAMED_ONLY.iter().any(|key| contains(key, path))
                 || (contains("services", path) && !contains(&table, path))
         };
-        self.errors.retain(|error| !is_foreign(&error.path));
-        for error in self.errors.iter_mut().filter(|error| contains(&table, &error.path)) {
+        self.errors.0.retain(|error| !is_foreign(&error.path));
+        for error in self.errors.0.iter_mut().filter(|error| contains(&table, &error.path)) {
             error.path = error.path.replacen(&table, "node", 1);
         }
 
-        if node
-            .as_object_mut()
-            .and_then(|keys| keys.insert("service".to_owned(), name.into()))
-            .is_some_and(|it| it != name)
-        {
-            self.errors.push(
-                ConfigError::new("node.service", "differs from the table's name").with_help("remove it"),
-            );
+        if let Value::Object(keys) = &mut node {
+            let written = keys.insert("service".to_owned(), name.into());
+            if written.is_some_and(|it| it != name) {
+                self.errors.add_with_help("node.service", "differs from the table's name", "remove it");
+            }
         }
         for (outer, key) in UNSHARED {
             if top.get(outer).is_some_and(|table| table.get(key).is_some()) {
-                let error =
-                    ConfigError::new(key_path(outer, key), "can't be shared by the daemons of [services]");
-                self.errors.push(error.with_help("remove it, or give each service a file of its own"));
+                let help = "remove it, or give each service a file of its own";
+                self.errors.add_with_help(
+                    key_path(outer, key),
+                    "can't be shared by the daemons of [services]",
+                    help,
+                );
             }
         }
 

@@ -11,14 +11,14 @@ use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{
     LocalNode, Secret,
-    config::{ConfigError, OneOrMany, key_path, one_or_many},
+    config::{OneOrMany, key_path, one_or_many},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
-    TopologyConfig, node,
+    TopologyConfig, diagnostic::Problems, node,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig, host_and_port};
 
@@ -33,7 +33,6 @@ pub struct Config {
     /// Cluster name. Daemons with different names ignore each other, so give each environment its own. Required
     /// with seeds.
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
-    #[schemars(with = "String")]
     pub cluster: String,
     /// Cluster secret from `cluster-host keygen`, such as { file = "/etc/cluster-host/secret" }. Enables the
     /// failure detector, and is the default secret for it and `authenticated_gossip`. To rotate it, use a
@@ -174,22 +173,19 @@ impl Config {
         self.failure_detector.as_ref()?.advertise
     }
 
-    /// Returns the errors in `[node]` that the types don't rule out.
-    pub(super) fn node_errors(&self) -> Vec<ConfigError> {
-        let Some(own) = &self.node else { return Vec::new() };
-        let mut errors = own.errors();
+    /// Adds the errors in `[node]` that the types don't rule out.
+    pub(super) fn validate_node(&self, errors: &mut Problems) {
+        let Some(own) = &self.node else { return };
+        own.validate(errors);
 
         let mut largest = self.local_node(0);
         for (role, check) in &own.roles {
-            let path = key_path("roles", role);
-            errors.extend(check.errors().into_iter().map(|error| error.within(&path)));
+            let path = key_path("node.roles", role);
+            errors.within(&path, |errors| check.validate(errors));
             if !node::is_service_name(role) {
-                errors.push(ConfigError::new(
-                    &path,
-                    "is not a valid DNS label; write letters, digits, `-` or `_`",
-                ));
+                errors.add(path, "is not a valid DNS label; write letters, digits, `-` or `_`");
             } else if self.failure_detector.is_none() {
-                errors.push(ConfigError::new(&path, "needs the failure detector").with_help("set `secret`"));
+                errors.add_with_help(path, "needs the failure detector", "set `secret`");
             }
             largest.attributes.entry(ROLES_ATTRIBUTE.to_owned()).or_default().extend([role, ","]);
         }
@@ -200,25 +196,25 @@ impl Config {
                 "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
                  {DESCRIPTION_BYTES_MAX}; shorten them"
             );
-            errors.push(ConfigError::new("attributes", message));
+            errors.add("node.attributes", message);
         }
-        errors
     }
 
     /// Resolves relative paths against the config file's directory.
     pub(super) fn resolve_paths(&mut self, directory: &Path) {
-        let tls = self.api.tls.as_mut().map(|TlsConfig { certificate, key, client_ca }| {
-            [Some(certificate), Some(key), client_ca.as_mut()]
-        });
-        let paths = tls.into_iter().flatten().flatten();
-        let paths = paths.chain(&mut self.api.token_file);
-        let paths = paths.chain(
-            self.node
-                .iter_mut()
-                .flat_map(|node| node.check.iter_mut().chain(node.roles.values_mut()))
-                .flat_map(|check| &mut check.ca_file),
-        );
-        for path in paths.chain(&mut self.state.directory) {
+        let mut paths = Vec::from_iter(&mut self.state.directory);
+        paths.extend(&mut self.api.token_file);
+        if let Some(TlsConfig { certificate, key, client_ca }) = &mut self.api.tls {
+            paths.extend([certificate, key]);
+            paths.extend(client_ca);
+        }
+        if let Some(node) = &mut self.node {
+            for check in node.roles.values_mut().chain(&mut node.check) {
+                paths.extend(&mut check.ca_file);
+            }
+        }
+
+        for path in paths {
             *path = directory.join(&path);
         }
     }
@@ -243,20 +239,19 @@ impl ApiConfig {
         AccessConfig { token_file, tls, allow_writes, allow_plaintext }
     }
 
-    /// Returns the errors that involve more than one option.
-    pub(super) fn errors(&self) -> Vec<ConfigError> {
+    /// Adds the errors that involve more than one option.
+    pub(super) fn validate(&self, errors: &mut Problems) {
         let access = self.access();
-        let mut errors = Vec::new();
-        if let Some(listen) = self.listen.as_ref().filter(|listen| listen.is_open())
+        if let Some(listen) = &self.listen
+            && listen.is_open()
             && let Some(refusal) = access.open_port_error()
         {
-            errors.push(ConfigError::new("listen", format!("cannot listen on {listen}: {refusal}")));
+            errors.add("api.listen", format!("cannot listen on {listen}: {refusal}"));
         }
         if self.allow_writes && !access.needs_credentials() {
             let message = "needs `token_file`, or `client_ca` in [api.tls]: otherwise any client could write";
-            errors.push(ConfigError::new("allow_writes", message));
+            errors.add("api.allow_writes", message);
         }
-        errors
     }
 }
 

@@ -4,15 +4,19 @@
 use std::net::IpAddr;
 
 use cluster_core::SERVICE_ATTRIBUTE;
-use cluster_sdk::config::{ConfigError, key_path};
+use cluster_sdk::config::key_path;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::{
     address::{AddressHints, DerivedAddress},
+    diagnostic::Problems,
     node::{address_error, is_service_name},
 };
-use crate::net::{InterfaceAddress, host_and_port, with_port};
+use crate::{
+    net::{InterfaceAddress, host_and_port, with_port},
+    text::joined,
+};
 
 /// A placeholder host for keys that can't be derived, so that they don't cause follow-on errors.
 const UNKNOWN_HOST: &str = "unknown.invalid";
@@ -21,8 +25,8 @@ const UNKNOWN_HOST: &str = "unknown.invalid";
 #[derive(Debug, Default)]
 pub(super) struct Expansion {
     /// The errors, with paths relative to `node`.
-    pub(super) errors: Vec<ConfigError>,
-    /// Whether the machine has no address yet.
+    pub(super) errors: Problems,
+    /// Whether the machine has no address yet, so that the error at `interface` may go away on its own.
     pub(super) lacks_address: bool,
     /// The node's address, if it was derived from a network interface.
     pub(super) derived: Option<DerivedAddress>,
@@ -45,7 +49,7 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
                 .insert(SERVICE_ATTRIBUTE.to_owned(), basename.into())
                 .is_some_and(|it| it != service)
         {
-            expansion.refuse("attributes.service", "differs from `service`", "remove it");
+            expansion.errors.add_with_help("attributes.service", "differs from `service`", "remove it");
         }
     }
     if let Some(port) = node.get("port") {
@@ -57,26 +61,26 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
 }
 
 /// Copies the top-level `seeds` into `[topologies.default]`. Returns whether there were any.
-pub(super) fn expand_seeds(config: &mut Value) -> Result<bool, ConfigError> {
+pub(super) fn expand_seeds(config: &mut Value, errors: &mut Problems) -> bool {
     let Some(seeds) = config.get("seeds").and_then(|seeds| Vec::<String>::deserialize(seeds).ok()) else {
-        return Ok(false);
+        return false;
     };
     if seeds.is_empty() {
-        return Err(ConfigError::new("seeds", "is empty").with_help("list at least one address"));
+        errors.add_with_help("seeds", "is empty", "list at least one address");
+        return false;
     }
 
     let mut table = config;
     for key in ["topologies", "default"] {
-        let Value::Object(outer) = table else { return Ok(false) };
+        let Value::Object(outer) = table else { return false };
         table = outer.entry(key).or_insert_with(|| json!({}));
     }
-    match table.as_object_mut().and_then(|topology| topology.insert("seeds".to_owned(), seeds.into())) {
-        Some(_) => {
-            Err(ConfigError::new("seeds", "is also set in [topologies.default]")
-                .with_help("remove one of them"))
-        }
-        None => Ok(true),
+    let written =
+        table.as_object_mut().and_then(|topology| topology.insert("seeds".to_owned(), seeds.into()));
+    if written.is_some() {
+        errors.add_with_help("seeds", "is also set in [topologies.default]", "remove one of them");
     }
+    written.is_none()
 }
 
 impl Expansion {
@@ -87,7 +91,11 @@ impl Expansion {
             node.contains_key("port") || (node.contains_key("service") && !node.contains_key("name"));
         if !is_needed || node.contains_key("addresses") {
             if node.contains_key("interface") {
-                self.refuse("interface", "has no effect, because no address is derived", "remove it");
+                self.errors.add_with_help(
+                    "interface",
+                    "has no effect, because no address is derived",
+                    "remove it",
+                );
             }
             return addresses(node).next().map_or(UNKNOWN_HOST, |it| host_and_port(it).0).to_owned();
         }
@@ -100,35 +108,30 @@ impl Expansion {
 
     fn machine_address(&mut self, selector: Option<&str>, hints: &AddressHints) -> String {
         let all = InterfaceAddress::all();
-        let list = |addresses: &[&InterfaceAddress]| {
-            Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ")
-        };
         let candidates = match hints.choose(&all, selector) {
             Ok(derived) => return self.derived.insert(derived).address.address.addr().to_string(),
             Err(candidates) => candidates,
         };
-        match candidates.as_slice() {
-            [] => {
-                let wanted = selector.map_or_else(
-                    || "IPv4 address for other machines".to_owned(),
-                    |it| format!("address for {it:?}"),
-                );
-                let message = format!("this machine has no {wanted}, only [{}]", list(&Vec::from_iter(&all)));
-                self.refuse(
-                    "interface",
-                    &message,
-                    "connect the network, or set `interface` to a subnet with one of these",
-                );
-                self.lacks_address = true;
-            }
-            several @ [first, ..] => {
-                let message = format!("this machine has several addresses: {}", list(several));
-                let help = format!(
-                    "select an interface or a subnet in [node], such as interface = \"{}\"",
-                    first.address.trunc()
-                );
-                self.refuse("interface", &message, &help);
-            }
+
+        if let Some(first) = candidates.first() {
+            let message = format!("this machine has several addresses: {}", joined(&candidates, ", "));
+            let help = format!(
+                "select an interface or a subnet in [node], such as interface = \"{}\"",
+                first.address.trunc()
+            );
+            self.errors.add_with_help("interface", message, &help);
+        } else {
+            let wanted = match selector {
+                Some(selector) => format!("address for {selector:?}"),
+                None => "IPv4 address for other machines".to_owned(),
+            };
+            let message = format!("this machine has no {wanted}, only [{}]", joined(&all, ", "));
+            self.errors.add_with_help(
+                "interface",
+                message,
+                "connect the network, or set `interface` to a subnet with one of these",
+            );
+            self.lacks_address = true;
         }
         UNKNOWN_HOST.to_owned()
     }
@@ -138,7 +141,11 @@ impl Expansion {
             match address.as_str().filter(|it| address_error(it).is_none()).map(host_and_port) {
                 Some((host, None)) => *address = with_port(host, port).into(),
                 Some((_, Some(other))) if other != port => {
-                    self.refuse("port", "differs from a port in `addresses`", "remove one of them");
+                    self.errors.add_with_help(
+                        "port",
+                        "differs from a port in `addresses`",
+                        "remove one of them",
+                    );
                 }
                 _ => {}
             }
@@ -162,7 +169,7 @@ impl Expansion {
                             *check = json!({ "http": check });
                         } else if check.is_array() {
                             // The parser would assign the items to the check's fields by position.
-                            self.refuse(
+                            self.errors.add_with_help(
                                 &path,
                                 "expected a URL or a table, found a list",
                                 "write a command as { exec = [...] }",
@@ -181,8 +188,8 @@ impl Expansion {
                 && path.starts_with('/')
             {
                 if address.is_none() && is_valid {
-                    self.refuse(
-                        &format!("{key}.http"),
+                    self.errors.add_with_help(
+                        format!("{key}.http"),
                         "is a path, but the node has no port",
                         "set `port` in [node], or write a URL",
                     );
@@ -190,10 +197,6 @@ impl Expansion {
                 *path = format!("http://{}{path}", address.as_deref().unwrap_or(UNKNOWN_HOST));
             }
         }
-    }
-
-    fn refuse(&mut self, path: &str, message: &str, help: &str) {
-        self.errors.push(ConfigError::new(path, message).with_help(help));
     }
 }
 

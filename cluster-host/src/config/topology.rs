@@ -3,14 +3,15 @@
 use std::num::NonZeroUsize;
 
 use cluster_core::{Allow, Reason, TopologyName};
-use cluster_plugin::{PluginHandle, PluginRegistry, open_plugin};
+use cluster_plugin::{IsolationConfig, PluginHandle, PluginRegistry, Source, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
-    connect::{ConnectConfig, PluginConfig},
+    connect::{ConnectConfig, ConnectorConfig, PluginConfig},
+    diagnostic::Problems,
     node::address_error,
     options::{Options, Prune},
 };
@@ -76,6 +77,18 @@ pub enum SeedsConfig {
     List(Vec<String>),
 }
 
+/// A strategy or connector that a topology names.
+#[derive(Debug)]
+pub(crate) struct PluginRef<'a> {
+    pub(crate) kind: ExportKind,
+    pub(crate) name: &'a str,
+    pub(crate) config: &'a PluginConfig,
+    pub(crate) isolation: &'a IsolationConfig,
+    /// Where `config` is within the topology's table, for error messages.
+    pub(crate) config_key: String,
+    has_cluster_secret: bool,
+}
+
 impl Default for SeedsConfig {
     fn default() -> Self {
         Self::FromStrategy(false)
@@ -137,7 +150,7 @@ impl TopologyConfig {
         self.failure_detector || self.has_seeds()
     }
 
-    /// Returns the accepted networks. [`TopologyConfig::errors`] has already refused invalid ones.
+    /// Returns the accepted networks. [`TopologyConfig::validate`] has already refused invalid ones.
     pub(crate) fn allow(&self) -> Allow {
         Allow::try_new(self.allow.as_deref()).unwrap_or_default()
     }
@@ -152,29 +165,27 @@ impl TopologyConfig {
         self.seed_list().iter().any(|seed| !is_loopback_host(host_and_port(seed).0))
     }
 
-    /// Returns the errors that the types don't rule out, with paths relative to the topology.
-    pub(super) fn errors(&self, has_detector: bool) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
+    /// Adds the errors that the types don't rule out, with keys relative to the topology.
+    pub(super) fn validate(&self, has_detector: bool, errors: &mut Problems) {
         if self.strategy.is_none() && (self.seed_list().is_empty() || self.config != PluginConfig::default())
         {
             let help = "name a strategy, or write just a list of seeds, such as seeds = [\"10.0.0.5\"]";
-            errors.push(ConfigError::new("strategy", "missing").with_help(help));
+            errors.add_with_help("strategy", "missing", help);
         }
         if self.has_seeds() && !has_detector {
             let help = "set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`";
-            errors.push(ConfigError::new("seeds", "seeds need the failure detector").with_help(help));
+            errors.add_with_help("seeds", "seeds need the failure detector", help);
         }
         for (index, seed) in self.seed_list().iter().enumerate() {
             if address_error(seed).is_some() || host_and_port(seed).1 == Some(GOSSIP_PORT) {
                 let message = format!("{seed:?} is not the address of a failure detector");
                 let help = "write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one";
-                errors.push(ConfigError::new(format!("seeds[{index}]"), message).with_help(help));
+                errors.add_with_help(format!("seeds[{index}]"), message, help);
             }
         }
         if let Err(invalid) = Allow::try_new(self.allow.as_deref()) {
-            errors.push(ConfigError::new("allow", invalid.to_string()));
+            errors.add("allow", invalid.to_string());
         }
-        errors
     }
 
     /// Returns the error for a strategy that only lists nodes, if there is a list of seeds next to it. One would remove
@@ -196,29 +207,58 @@ impl TopologyConfig {
         }
     }
 
-    /// Returns the strategy and the connector, as far as the topology has them.
-    pub(crate) fn components(&self) -> impl Iterator<Item = (ExportKind, &str)> {
-        let connector = self.connect.connector().map(|it| (ExportKind::Connector, it.name.as_str()));
-        self.strategy.as_deref().map(|name| (ExportKind::Strategy, name)).into_iter().chain(connector)
+    /// Returns the strategy, unless the topology has only seeds.
+    pub(crate) fn strategy_plugin(&self) -> Option<PluginRef<'_>> {
+        Some(PluginRef {
+            kind: ExportKind::Strategy,
+            name: self.strategy.as_deref()?,
+            config: &self.config,
+            isolation: &self.opts.isolation,
+            config_key: "config".to_owned(),
+            has_cluster_secret: self.has_cluster_secret,
+        })
     }
 
-    /// Checks that the strategy's plugin is allowed to receive its options.
-    pub(crate) fn check_recipient(&self, registry: &PluginRegistry) -> Result<(), Reason> {
-        match registry.find(ExportKind::Strategy, self.strategy_name()) {
-            Ok(source) if self.has_cluster_secret => registry.check_shipped(source),
-            _ => Ok(()),
-        }
+    /// Returns the connector, unless it's `"none"`.
+    pub(crate) fn connector_plugin(&self) -> Option<PluginRef<'_>> {
+        let ConnectorConfig { name, config, isolation } = self.connect.connector()?;
+        let config_key = key_path("connect", name);
+        Some(PluginRef {
+            kind: ExportKind::Connector,
+            name,
+            config,
+            isolation,
+            config_key,
+            has_cluster_secret: false,
+        })
+    }
+
+    /// Returns the strategy and the connector, as far as the topology has them.
+    pub(crate) fn components(&self) -> impl Iterator<Item = (ExportKind, &str)> {
+        self.strategy_plugin().into_iter().chain(self.connector_plugin()).map(|it| (it.kind, it.name))
     }
 
     /// Opens the strategy's plugin. If that fails, [`validate`](super::validate) says why.
     pub(super) fn open_strategy(&self, registry: &PluginRegistry) -> Option<PluginHandle> {
-        let source = registry.find(ExportKind::Strategy, self.strategy.as_deref()?).ok()?;
-        self.check_recipient(registry).ok()?;
-        open_plugin(registry, source, &self.opts.isolation, &self.config.to_value()).ok()
+        let strategy = self.strategy_plugin()?;
+        let source = registry.find(strategy.kind, strategy.name).ok()?;
+        strategy.check_recipient(registry, source).ok()?;
+        open_plugin(registry, source, strategy.isolation, &self.config.to_value()).ok()
     }
 
     /// Returns whether two topologies share a connector, which takes the same `connect` and connection options.
     pub(crate) fn shares_connector(&self, other: &Self) -> bool {
         self.connect == other.connect && self.opts.connection_options() == other.opts.connection_options()
+    }
+}
+
+impl PluginRef<'_> {
+    /// Checks that the plugin from `source` is allowed to receive the options.
+    pub(crate) fn check_recipient(
+        &self,
+        registry: &PluginRegistry,
+        source: Source<'_>,
+    ) -> Result<(), Reason> {
+        if self.has_cluster_secret { registry.check_shipped(source) } else { Ok(()) }
     }
 }

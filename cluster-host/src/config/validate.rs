@@ -1,14 +1,14 @@
 //! Has the plugins check their strategies' and connectors' options.
 
-use cluster_core::{Reason, TopologyName};
+use cluster_core::Reason;
 use cluster_plugin::{
     CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, connectors::stdio,
     open_plugin,
 };
-use cluster_sdk::{ConfigError, ExportKind, LocalNode, Secret, config::key_path, host::PluginError};
+use cluster_sdk::{ConfigError, ExportKind, Secret, host::PluginError};
 
 use super::{
-    Config, ConnectorConfig, Diagnostic, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig,
+    Config, Diagnostic, LoadedConfig, PluginRef, TopologyConfig, diagnostic::Problems,
     failure_detector::default_cookie, secrets, topology,
 };
 
@@ -36,57 +36,100 @@ pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnos
             loaded.error("plugins", "bug: [plugins] is not applied; call PluginRegistry::apply_config first"),
         ];
     }
-    let local = loaded.config.local_node(0);
-    let mut validator = Validator { loaded, registry, local: &local, errors: Vec::new() };
+
+    let mut errors = Vec::new();
     for (name, topology) in &loaded.config.topologies {
-        validator.topology(name, topology);
+        let path = topology::path(name);
+        let mut problems = Problems::default();
+
+        for (key, wanted) in
+            [("strategy", topology.strategy_plugin()), ("connect", topology.connector_plugin())]
+        {
+            if let Some(wanted) = wanted
+                && let Err(reason) = check_plugin(&wanted, &loaded.config, registry, &mut problems)
+            {
+                errors.push(loaded.plugin_error(&format!("{path}.{key}"), &reason));
+            }
+        }
+        if let Some(error) = topology.seed_list_error()
+            && only_lists(topology, registry)
+        {
+            problems.0.push(error);
+        }
+        if let Some(key) = different_cookie(topology) {
+            let message = "differs from the connector \"erlang\", but the strategy uses the same cookie";
+            problems.add_with_help(
+                key,
+                message,
+                "write the same option in both places, or set `secret` in `config`",
+            );
+        }
+        errors.extend(problems.0.into_iter().map(|problem| loaded.locate(problem.within(&path))));
     }
-    validator.errors.extend(secrets::errors(loaded));
-    if let Some(detector) = &loaded.config.failure_detector
-        && let Err(reason) = detector.secrets()
-    {
-        let is_common = !detector.secret.is_empty() && detector.secret == loaded.config.secret;
-        let error =
-            loaded.error(if is_common { "secret" } else { "failure_detector.secret" }, reason.message());
-        validator.errors.push(error.with_help(reason.help().map(str::to_owned)));
-    }
-    validator.errors.extend(unsupported_disconnect(loaded));
-    validator.errors
+
+    let mut problems = Problems::default();
+    secrets::validate(loaded, &mut problems);
+    check_detector(&loaded.config, &mut problems);
+    errors.extend(problems.0.into_iter().map(|problem| loaded.locate(problem)));
+    errors
 }
 
-/// Returns an error if `disconnect_after` has no effect, or if a topology would connect Erlang nodes too early.
-fn unsupported_disconnect(loaded: &LoadedConfig) -> Option<Diagnostic> {
-    loaded.config.failure_detector.as_ref()?.disconnect_after?;
-    let topologies = || loaded.config.topologies.values();
-    let (message, help) = if topologies().any(|topology| topology.connect.name() == CONNECTOR_DEFAULT) {
-        (
-            "the connector \"erlang\" does not support it",
-            "use the package for Elixir and Erlang, or remove this option",
-        )
-    } else if topologies().len() == 0 && stdio::is_enabled() {
-        // Applications often have no topology in their tests, but other nodes can still connect to them.
-        return None;
-    } else if !topologies().any(|topology| topology.connect.name() == "stdio" && topology.is_watched()) {
-        (
+/// Adds the errors that a plugin finds in its options, with keys relative to the topology.
+///
+/// # Errors
+/// Returns why the plugin can't be used at all.
+fn check_plugin(
+    wanted: &PluginRef<'_>,
+    config: &Config,
+    registry: &PluginRegistry,
+    errors: &mut Problems,
+) -> Result<(), Reason> {
+    let source = match registry.find(wanted.kind, wanted.name) {
+        Ok(source) => source,
+        // This is only a warning, so that a pin may arrive before its plugin.
+        Err(error) if error.cause == LookupErrorCause::NotInstalled => return Ok(()),
+        Err(error) => return Err(Reason::new(error.message).with_help(error.help)),
+    };
+    wanted.check_recipient(registry, source)?;
+
+    let table = if wanted.kind == ExportKind::Strategy { "opts" } else { wanted.config_key.as_str() };
+    errors
+        .add_all(&format!("{table}.isolation.process"), wanted.isolation.process().environment().validate());
+
+    let options = wanted.config.to_value();
+    let plugin = open_plugin(registry, source, wanted.isolation, &options).map_err(load_reason)?;
+    match plugin.validate(wanted.kind, wanted.name, &options, &config.local_node(0)) {
+        Ok(found) | Err(PluginError::Config(found)) => errors.add_all(&wanted.config_key, found),
+        Err(error) => return Err(error.to_string().into()),
+    }
+    Ok(())
+}
+
+/// Checks that the failure detector can read its secrets, and that `disconnect_after` can work.
+fn check_detector(config: &Config, errors: &mut Problems) {
+    let Some(detector) = &config.failure_detector else { return };
+    if let Err(reason) = detector.secrets() {
+        let is_common = !detector.secret.is_empty() && detector.secret == config.secret;
+        let path = if is_common { "secret" } else { "failure_detector.secret" };
+        errors.add_with_help(path, reason.message(), reason.help().unwrap_or_default());
+    }
+
+    // Applications often have no topology in their tests, but other nodes can still connect to them.
+    if detector.disconnect_after.is_none() || (config.topologies.is_empty() && stdio::is_enabled()) {
+        return;
+    }
+    let path = "failure_detector.disconnect_after";
+    if config.topologies.values().any(|it| it.connect.name() == CONNECTOR_DEFAULT) {
+        // It would connect Erlang nodes too early.
+        let help = "use the package for Elixir and Erlang, or remove this option";
+        errors.add_with_help(path, "the connector \"erlang\" does not support it", help);
+    } else if !config.topologies.values().any(|it| it.connect.name() == "stdio" && it.is_watched()) {
+        errors.add_with_help(
+            path,
             "closes only connections of the package for Elixir and Erlang, but the failure detector watches none",
             "remove this option, or add a topology of the package without `failure_detector = false`",
-        )
-    } else {
-        return None;
-    };
-    Some(loaded.error("failure_detector.disconnect_after", message).with_help(Some(help.to_owned())))
-}
-
-/// Returns the topologies whose nodes won't receive the result of `[node.check]`.
-pub(super) fn unannounced(config: &Config, registry: &PluginRegistry) -> Vec<TopologyName> {
-    // Next to a watched topology, an unwatched one lists something without daemons, such as a hosted database.
-    let is_watched =
-        config.failure_detector.is_some() && config.topologies.values().any(TopologyConfig::is_watched);
-    if is_watched || config.node.as_ref().is_none_or(|node| node.check.is_none()) {
-        return Vec::new();
+        );
     }
-    let silent = config.topologies.iter().filter(|(_, it)| only_lists(it, registry));
-    silent.map(|(name, _)| name.clone()).collect()
 }
 
 /// Whether a topology's strategy only lists nodes, and doesn't announce the local one. A plugin that can't be asked
@@ -98,13 +141,10 @@ fn only_lists(topology: &TopologyConfig, registry: &PluginRegistry) -> bool {
     !exports.iter().any(|export| export.name == topology.strategy_name() && export.announces_local_node)
 }
 
-/// Warns wherever a topology doesn't get the plugin that its operator may expect.
+/// Warns wherever a topology doesn't get the plugin that its operator may expect, or its strategy doesn't pass on the
+/// result of `[node.check]`. [`warnings`](super::warnings) sets the severity.
 pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
-    let mut warn = |path: &str, message: String, help: Option<String>| {
-        warnings.push(loaded.error(path, message).with_help(help).about_plugin().into_warning());
-    };
-
     let mut may_stand_in = false;
     for (topology_name, topology) in &loaded.config.topologies {
         let path = topology::path(topology_name);
@@ -112,18 +152,16 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
             match (registry.find(kind, name), registry.replaced(kind, name)) {
                 (Ok(source), Some(replaced)) => {
                     let message = format!("{source} replaces the {kind} {name} of {replaced}");
-                    warn(
-                        &path,
-                        message,
-                        Some("to use the one that comes with cluster-host, remove that file".to_owned()),
-                    );
+                    let help = "to use the one that comes with cluster-host, remove that file";
+                    warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
                 }
                 (Ok(source), None) => {
                     let is_shipped = source.manifest().is_shipped && !loaded.config.plugins.is_empty();
                     may_stand_in |= kind == ExportKind::Strategy && (source.path().is_none() || is_shipped);
                 }
                 (Err(error), _) if error.cause == LookupErrorCause::NotInstalled => {
-                    warn(&path, error.message, Some(error.help));
+                    warnings
+                        .push(loaded.plugin_error(&path, &Reason::new(error.message).with_help(error.help)));
                 }
                 (Err(_), _) => {}
             }
@@ -133,110 +171,30 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
     // One of our strategies may be standing in for a rejected file. Otherwise, needing such a file is an error.
     if may_stand_in {
         for rejected in registry.files().iter().filter_map(|file| file.result.as_ref().err()) {
-            let RejectedPlugin { path, reason } = rejected;
-            let message = format!("{}: {reason}, so it replaces no built-in strategy", path.display());
-            warn("plugins", message, rejected.help());
+            let reason = rejection_reason(rejected)
+                .map_message(|message| format!("{message}, so it replaces no built-in strategy"));
+            warnings.push(loaded.plugin_error("plugins", &reason));
+        }
+    }
+
+    // Next to a watched topology, an unwatched one lists something without daemons, such as a hosted database.
+    let Config { node, topologies, failure_detector, .. } = &loaded.config;
+    let is_watched = failure_detector.is_some() && topologies.values().any(TopologyConfig::is_watched);
+    if !is_watched && node.as_ref().is_some_and(|node| node.check.is_some()) {
+        for (name, _) in topologies.iter().filter(|(_, topology)| only_lists(topology, registry)) {
+            let message = format!(
+                "the nodes of topology {name} do not receive the result, because its strategy only lists nodes"
+            );
+            let help = "add [failure_detector] on all nodes, and do not turn it off in the topology";
+            warnings.push(loaded.locate(ConfigError::new("node.check", message).with_help(help)));
         }
     }
     warnings
 }
 
-struct Validator<'a> {
-    loaded: &'a LoadedConfig,
-    registry: &'a PluginRegistry,
-    local: &'a LocalNode,
-    errors: Vec<Diagnostic>,
-}
-
-/// A strategy or connector to validate, along with its options' key paths.
-struct PluginValidation<'a> {
-    kind: ExportKind,
-    name: &'a str,
-    config: &'a PluginConfig,
-    isolation: &'a IsolationConfig,
-    isolation_path: String,
-    name_path: String,
-    config_path: String,
-}
-
-impl Validator<'_> {
-    fn topology(&mut self, name: &TopologyName, topology: &TopologyConfig) {
-        let path = topology::path(name);
-        let strategy = PluginValidation {
-            kind: ExportKind::Strategy,
-            name: topology.strategy_name(),
-            config: &topology.config,
-            isolation: &topology.opts.isolation,
-            isolation_path: key_path(&key_path(&path, "opts"), "isolation"),
-            name_path: key_path(&path, "strategy"),
-            config_path: key_path(&path, "config"),
-        };
-        match topology.check_recipient(self.registry) {
-            _ if topology.strategy.is_none() => {}
-            Ok(()) => self.component(&strategy),
-            Err(reason) => self.unusable(&strategy, &reason),
-        }
-        if let Some(error) = topology.seed_list_error()
-            && only_lists(topology, self.registry)
-        {
-            self.report(&path, vec![error]);
-        }
-        if let Some(connector) = topology.connect.connector() {
-            let connect = key_path(&path, "connect");
-            let options = key_path(&connect, &connector.name);
-            self.component(&PluginValidation {
-                kind: ExportKind::Connector,
-                name: &connector.name,
-                config: &connector.config,
-                isolation: &connector.isolation,
-                isolation_path: key_path(&options, "isolation"),
-                config_path: options,
-                name_path: connect,
-            });
-            if let Some(option) = different_cookie(topology, connector) {
-                let message = "differs from the connector \"erlang\", but the strategy uses the same cookie";
-                let help = "write the same option in both places, or set `secret` in `config`".to_owned();
-                let error = self.loaded.error(&key_path(&key_path(&path, "config"), option), message);
-                self.errors.push(error.with_help(Some(help)));
-            }
-        }
-    }
-
-    fn component(&mut self, component: &PluginValidation<'_>) {
-        let PluginValidation { kind, name, isolation, .. } = component;
-        let source = match self.registry.find(*kind, name) {
-            Ok(source) => source,
-            // This is only a warning, so that a pin may arrive before its plugin.
-            Err(error) if error.cause == LookupErrorCause::NotInstalled => return,
-            Err(error) => return self.unusable(component, &Reason::new(error.message).with_help(error.help)),
-        };
-        let environment = isolation.process().environment().validate();
-        self.report(&key_path(&component.isolation_path, "process"), environment);
-        let config = component.config.to_value();
-        let plugin = match open_plugin(self.registry, source, isolation, &config) {
-            Ok(plugin) => plugin,
-            Err(error) => return self.unusable(component, &load_reason(error)),
-        };
-        match plugin.validate(*kind, name, &config, self.local) {
-            Ok(errors) | Err(PluginError::Config(errors)) => self.report(&component.config_path, errors),
-            Err(error) => self.unusable(component, &error.to_string().into()),
-        }
-    }
-
-    fn report(&mut self, path: &str, errors: Vec<ConfigError>) {
-        for error in errors.into_iter().map(|error| error.within(path)) {
-            self.errors.push(self.loaded.error(&error.path, error.message).with_help(error.help));
-        }
-    }
-
-    fn unusable(&mut self, component: &PluginValidation<'_>, reason: &Reason) {
-        let error = self.loaded.error(&component.name_path, reason.message());
-        self.errors.push(error.with_help(reason.help().map(str::to_owned)).about_plugin());
-    }
-}
-
-/// If a strategy uses another Erlang cookie than the `erlang` connector, returns the option that names one of them.
-fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> Option<&'static str> {
+/// If a strategy uses another Erlang cookie than the `erlang` connector, returns the key that names one of them.
+fn different_cookie(topology: &TopologyConfig) -> Option<&'static str> {
+    let connector = topology.connect.connector()?;
     let of_strategy = topology.cookie()?;
     let option = |key| connector.config.get(key)?.as_str();
     let named = option("cookie_file").map(Secret::file).or_else(|| option("cookie_env").map(Secret::env));
@@ -245,15 +203,19 @@ fn different_cookie(topology: &TopologyConfig, connector: &ConnectorConfig) -> O
         return None;
     }
     Some(if of_strategy.path().is_some() && of_connector.path().is_some() {
-        "cookie_file"
+        "config.cookie_file"
     } else {
-        "cookie_env"
+        "config.cookie_env"
     })
 }
 
 /// Returns why a plugin cannot be loaded, and how to fix it.
 pub(crate) fn load_reason(error: LoadError) -> Reason {
     let LoadError::Rejected(rejected) = error else { return error.to_string().into() };
+    rejection_reason(&rejected)
+}
+
+fn rejection_reason(rejected: &RejectedPlugin) -> Reason {
     let reason = Reason::new(format!("{}: {}", rejected.path.display(), rejected.reason));
     match rejected.help() {
         Some(help) => reason.with_help(help),

@@ -4,7 +4,7 @@
 //! again. So additions come before removals, and a removed topology keeps its members until every added
 //! topology has reported, for at most [`REPORT_AWAITED_MAX`].
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use cluster_core::{
     Health, Now, TopologyName,
@@ -16,23 +16,14 @@ use super::{
     Controller,
     check::{Checker, RoleChecker},
     desired::{DesiredConnector, DesiredState, DesiredTopology},
-    diff::{ConfigDiff, PendingRemoval, TopologyChange},
+    diff::{ConfigDiff, PendingRemoval},
     instance::SupervisedInstance,
     spec::InstanceId,
 };
-use crate::{clock, config::NodeConfig};
+use crate::{clock, config::NodeConfig, text::joined};
 
 /// How long a removed topology keeps its members while it waits for the added ones to report.
 const REPORT_AWAITED_MAX: Duration = Duration::from_mins(1);
-
-/// A topology to apply: how it differs from the active one, and the connector that it uses.
-#[derive(Clone, Copy)]
-struct TopologyUpdate<'a> {
-    name: &'a TopologyName,
-    desired: &'a DesiredTopology,
-    change: TopologyChange,
-    connector: Option<ConnectorId>,
-}
 
 impl Controller {
     /// Applies a configuration, and returns how it differs from the previous one.
@@ -43,7 +34,7 @@ impl Controller {
         if let Some(node) = &desired.config.node {
             self.apply_checks(node);
             let node = desired.config.local_node(0);
-            self.ctx.local_node.set_interface(node.interface);
+            self.ctx.local_node.local.interface = node.interface;
             self.ctx.local_node.set_attributes(&node.addresses, &node.attributes);
         }
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.config.failure_detector) {
@@ -51,30 +42,30 @@ impl Controller {
         }
 
         // Connectors come first, because the topologies refer to them.
-        let ids = self.active.match_connectors(&desired.connectors);
-        for (id, connector) in ids.iter().zip(&desired.connectors) {
+        let connectors = self.active.match_connectors(&desired.connectors);
+        for (id, connector) in &connectors {
             self.apply_connector(*id, connector, now);
         }
         for (name, topology) in &desired.topologies {
-            let connector = topology.connector.and_then(|index| ids.get(index).copied());
-            let change = self.active.diff_topology(name, topology);
-            self.apply_topology(TopologyUpdate { name, desired: topology, change, connector }, now);
-        }
+            let connector = connectors.iter().find(|(_, it)| it.topologies.contains(name));
+            self.membership.change_topology(topology.spec(name, connector.map(|(id, _)| *id)), now);
+            self.apply_strategy(name, topology, &diff, now);
 
-        let awaited: BTreeSet<_> = diff.added.iter().cloned().collect();
+            let isolation = connector.map(|(_, it)| it.plugin.isolation());
+            self.ctx.status.set_connector(name, topology.config.connect.name(), isolation);
+        }
         for name in &diff.removed {
-            self.remove_topology(name, awaited.clone(), now);
+            self.remove_topology(name, diff.added.clone(), now);
         }
 
         self.hooks.apply(&desired.config, self.events.log(), &self.ctx.status);
-        self.active.set(desired, ids);
+        self.active.set(desired);
         self.ctx.readiness.configure(&desired.config, self.ctx.local_node.is_expected());
-        self.is_announced = desired.topologies.values().any(|topology| topology.has_heartbeats);
 
         // A removal that isn't waiting for any added topology is due right away.
         self.remove_due();
         self.watch_members();
-        self.publish_local_node(now);
+        self.publish_local_node();
         diff
     }
 
@@ -139,7 +130,7 @@ impl Controller {
         let before = self.active.connectors.insert(id, desired.clone());
         let (Some(instance), Some(before)) = (self.instances.get_mut(&instance_id), before) else {
             if desired.attaches() {
-                self.ctx.local_node.await_connector(id, &desired.name);
+                self.ctx.local_node.await_connector(id, &desired.plugin.name);
             }
             self.membership.add_connector(desired.spec(id));
             let instance =
@@ -160,26 +151,28 @@ impl Controller {
     }
 
     /// Starts a new topology's strategy, or updates a running one.
-    fn apply_topology(&mut self, update: TopologyUpdate<'_>, now: Now) {
-        let TopologyUpdate { name, desired, change, connector } = update;
-
+    fn apply_strategy(
+        &mut self,
+        name: &TopologyName,
+        desired: &DesiredTopology,
+        diff: &ConfigDiff,
+        now: Now,
+    ) {
         // A later reload can bring a topology back while its removal is still pending.
         let was_removed = self.active.removals.remove(name).is_some();
-        self.membership.change_topology(desired.spec(name, connector), now);
         self.membership.set_missing_is_leaving(name, desired.config.missing_is_leaving(), now);
-        if change == TopologyChange::Source || was_removed {
+        if diff.changed.contains(name) || was_removed {
             self.membership.replace_source(name, now);
         }
 
         let id = InstanceId::Strategy(name.clone());
-        let is_same_strategy = matches!(change, TopologyChange::Adjusted | TopologyChange::None);
-        // A reload also revives a strategy that we gave up on, since the cause may have been fixed.
-        if is_same_strategy && !self.instances.get(&id).is_some_and(SupervisedInstance::has_given_up) {
-            if let Some(instance) = self.instances.get_mut(&id) {
-                instance.set_policy(desired.policy());
+        if diff.adjusted.contains(name) || diff.unchanged.contains(name) {
+            let Some(instance) = self.instances.get_mut(&id) else { return };
+            // A reload revives a strategy that we gave up on, since the cause may have been fixed.
+            if !instance.has_given_up() {
+                instance.restarts.policy = desired.policy();
+                return;
             }
-            self.ctx.status.set_connector(name, desired.config.connect.name(), desired.connector_isolation);
-            return;
         }
 
         self.ctx.status.add(name.clone(), desired.stats());
@@ -199,11 +192,10 @@ impl Controller {
     }
 
     /// Stops a topology's strategy. Its members stay until the `awaited` topologies have reported.
-    fn remove_topology(&mut self, name: &TopologyName, awaited: BTreeSet<TopologyName>, now: Now) {
+    fn remove_topology(&mut self, name: &TopologyName, awaited: Vec<TopologyName>, now: Now) {
         self.membership.strategy_stopped(name, now);
         if !awaited.is_empty() {
-            let names: Vec<_> = awaited.iter().map(TopologyName::as_str).collect();
-            let names = names.join(", ");
+            let names = joined(&awaited, ", ");
             let reason = format!("topology removed; its members stay until {names} has reported its nodes");
             self.membership.set_health(name, Health::Stopped, Some(reason.into()), now);
         }
@@ -214,14 +206,6 @@ impl Controller {
         self.stop_instance(&InstanceId::Strategy(name.clone()), now);
     }
 
-    /// Stops a connector. Connections that can outlive it stay open.
-    fn remove_connector(&mut self, id: ConnectorId, now: Now) {
-        self.active.connectors.remove(&id);
-        self.ctx.local_node.remove_connector(id);
-        self.membership.remove_connector(id, now);
-        self.stop_instance(&InstanceId::Connector(id), now);
-    }
-
     /// Completes the pending removals that are due, and stops the connectors that no topology uses any more.
     pub(super) fn remove_due(&mut self) {
         let now = clock::now();
@@ -229,8 +213,11 @@ impl Controller {
             self.ctx.status.remove(&name);
             self.membership.remove_topology(&name, now);
         }
-        for id in self.active.unused_connectors() {
-            self.remove_connector(id, now);
+        // Connections that can outlive their connector stay open.
+        for id in self.active.take_unused_connectors() {
+            self.ctx.local_node.remove_connector(id);
+            self.membership.remove_connector(id, now);
+            self.stop_instance(&InstanceId::Connector(id), now);
         }
     }
 }

@@ -19,7 +19,7 @@ use super::{
     context::Context,
     mailbox::{InstanceEvent, Mailbox},
     restart::ExitReason,
-    spec::{EventSource, InstanceId, InstanceSpec},
+    spec::{InstanceId, InstanceSpec},
 };
 use crate::status::HostStatus;
 
@@ -27,7 +27,9 @@ use crate::status::HostStatus;
 /// block.
 #[derive(Debug)]
 pub(crate) struct InstanceCallbacks {
-    source: EventSource,
+    id: InstanceId,
+    /// The serial number of this start.
+    start: u64,
     label: String,
     topologies: Mutex<Vec<TopologyName>>,
     mailbox: Arc<Mailbox>,
@@ -39,7 +41,8 @@ pub(crate) struct InstanceCallbacks {
 impl InstanceCallbacks {
     pub(crate) fn new(spec: &InstanceSpec, start: u64, ctx: &Context) -> Self {
         Self {
-            source: EventSource { instance: spec.id.clone(), start },
+            id: spec.id.clone(),
+            start,
             label: spec.label(),
             topologies: Mutex::new(spec.topologies.clone()),
             mailbox: Arc::clone(&ctx.mailbox),
@@ -59,7 +62,7 @@ impl InstanceCallbacks {
     }
 
     fn push(&self, event: InstanceEvent) {
-        self.mailbox.push(self.source.clone(), event);
+        self.mailbox.push(self.start, event);
     }
 }
 
@@ -70,10 +73,10 @@ impl HostCallbacks for InstanceCallbacks {
 
     fn report(&self, report: Report) -> Result<(), ReportError> {
         // Only strategies discover nodes.
-        let InstanceId::Strategy(topology) = &self.source.instance else {
+        let InstanceId::Strategy(topology) = &self.id else {
             return Err(ReportError::HostFailed);
         };
-        self.mailbox.report(topology, self.source.start, report)?;
+        self.mailbox.report(topology, self.start, report)?;
         self.status.record_report(topology);
         Ok(())
     }

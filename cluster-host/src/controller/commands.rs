@@ -80,7 +80,7 @@ impl Controller {
             }
             Command::SetFrozen(is_frozen) => {
                 self.ctx.local_node.set_parent_frozen(is_frozen);
-                self.publish_local_node(clock::now());
+                self.publish_local_node();
             }
             Command::SetVisibleNodes(names) => {
                 if let Some(detector) = &mut self.detector {
@@ -114,13 +114,13 @@ impl Controller {
         if let Some(sockets) = sockets {
             self.ctx.local_node.handle_check(CheckEvent::Sockets(sockets), false);
         }
-        self.publish_local_node(clock::now());
+        self.publish_local_node();
 
         let snapshot = self.membership.snapshot();
         let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
         Ok(UpdatedNode {
             member: Arc::clone(member.ok_or(UpdateError::NoNode)?),
-            announced: self.detector.is_some() || self.is_announced,
+            announced: self.detector.is_some() || self.active.topologies.values().any(|it| it.has_heartbeats),
         })
     }
 

@@ -3,30 +3,25 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
-use cluster_client::Isolation;
 use cluster_core::{
     Reason, TopologyName,
     membership::{ConnectorId, ConnectorSpec, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
 use cluster_plugin::{
-    CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry,
+    CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry, Source,
     open_plugin,
 };
-use cluster_sdk::{
-    ConfigError, ExportKind, LocalNode,
-    config::key_path,
-    host::{Export, PluginError},
-};
+use cluster_sdk::{ConfigError, LocalNode, host::PluginError};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::{
     restart::RestartPolicy,
-    spec::{InstanceId, InstanceSpec},
+    spec::{InstanceId, InstanceSpec, ResolvedPlugin},
 };
 use crate::{
-    config::{Config, IsolationConfig, Options, PluginConfig, Restart, TopologyConfig},
+    config::{Config, Options, PluginRef, Restart, TopologyConfig},
     state::{Sources, StateError},
     status::TopologyStats,
 };
@@ -91,14 +86,12 @@ pub(crate) struct DesiredState {
     pub(crate) connectors: Vec<DesiredConnector>,
 }
 
-/// A topology with its strategy. `connector` is an index into [`DesiredState::connectors`].
+/// A topology with its strategy.
 #[derive(Debug, Clone)]
 pub(crate) struct DesiredTopology {
     pub(crate) config: TopologyConfig,
     /// `None` if the topology has only seeds.
     pub(crate) plugin: Option<ResolvedPlugin>,
-    pub(crate) connector: Option<usize>,
-    pub(crate) connector_isolation: Option<Isolation>,
     /// Whether the nodes announce themselves, through the strategy or through seeds.
     pub(crate) has_heartbeats: bool,
     pub(crate) uses_failure_detector: bool,
@@ -109,22 +102,10 @@ pub(crate) struct DesiredTopology {
 /// A connector, shared by all topologies with the same `connect`.
 #[derive(Debug, Clone)]
 pub(crate) struct DesiredConnector {
-    pub(crate) name: String,
     /// The configuration of the first of these topologies.
     pub(crate) config: TopologyConfig,
     pub(crate) topologies: Vec<TopologyName>,
     pub(crate) plugin: ResolvedPlugin,
-    offer: Option<Export>,
-}
-
-/// A plugin that is ready to start.
-#[derive(Debug, Clone)]
-pub(crate) struct ResolvedPlugin {
-    pub(crate) plugin: PluginHandle,
-    pub(crate) code_id: CodeId,
-    /// The plugin's display name. Like the version, it's unknown if the plugin isn't installed.
-    source: Option<String>,
-    version: Option<String>,
 }
 
 /// Finds the plugins that a configuration needs.
@@ -133,66 +114,48 @@ struct Resolver<'a> {
     local: LocalNode,
 }
 
-/// A strategy or connector that a topology names.
-struct PluginRef<'a> {
-    kind: ExportKind,
-    name: &'a str,
-    isolation: &'a IsolationConfig,
-    config: &'a PluginConfig,
-    /// Where its options are within the topology's table, for error messages.
-    path: String,
-}
-
 impl DesiredState {
     /// Finds and checks a configuration's plugins.
     pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
         config.apply_to(registry, None);
         let resolver = Resolver { registry, local: config.local_node(0) };
-        let mut desired =
-            Self { config: Config::default(), topologies: BTreeMap::new(), connectors: Vec::new() };
+        let mut topologies = BTreeMap::new();
+        let mut connectors = Vec::<DesiredConnector>::new();
 
         for (name, topology) in &mut config.topologies {
-            topology
-                .check_recipient(registry)
-                .map_err(|reason| StartError::NotShipped(name.clone(), reason))?;
-
-            let strategy = PluginRef {
-                kind: ExportKind::Strategy,
-                name: topology.strategy_name(),
-                isolation: &topology.opts.isolation,
-                config: &topology.config,
-                path: "config".to_owned(),
-            };
-            let plugin = topology.strategy.as_ref().map(|_| resolver.resolve(name, &strategy)).transpose()?;
-            let offer = plugin.as_ref().and_then(|plugin| plugin.offer(&strategy));
-            let announces = offer.map(|offer| offer.announces_local_node);
-            if let (Some(false), Some(error)) = (announces, topology.seed_list_error()) {
-                return Err(StartError::Options { topology: name.clone(), errors: vec![error] });
-            }
-
-            if let Some(ResolvedPlugin { plugin, .. }) = &plugin {
+            let plugin =
+                topology.strategy_plugin().map(|wanted| resolver.resolve(name, &wanted)).transpose()?;
+            let mut has_heartbeats = topology.has_seeds();
+            if let Some(strategy) = &plugin {
+                let announces = strategy.offer.as_ref().map(|offer| offer.announces_local_node);
+                if let (Some(false), Some(error)) = (announces, topology.seed_list_error()) {
+                    return Err(StartError::Options { topology: name.clone(), errors: vec![error] });
+                }
+                has_heartbeats |= announces == Some(true);
                 topology.properties =
-                    plugin.properties(strategy.name, &strategy.config.to_value(), &resolver.local);
+                    strategy.handle.properties(&strategy.name, &strategy.config.to_value(), &resolver.local);
             }
 
-            let connector = desired.connector(&resolver, name, topology)?;
-            let uses_failure_detector = topology.is_watched() && config.failure_detector.is_some();
-            let connector_isolation =
-                connector.and_then(|it| Some(desired.connectors.get(it)?.plugin.isolation()));
-            let part = DesiredTopology {
+            if let Some(shared) = connectors.iter_mut().find(|it| it.config.shares_connector(topology)) {
+                shared.topologies.push(name.clone());
+            } else if let Some(wanted) = topology.connector_plugin() {
+                connectors.push(DesiredConnector {
+                    config: topology.clone(),
+                    topologies: vec![name.clone()],
+                    plugin: resolver.resolve(name, &wanted)?,
+                });
+            }
+
+            let desired = DesiredTopology {
                 config: topology.clone(),
                 plugin,
-                connector,
-                connector_isolation,
-                has_heartbeats: announces == Some(true) || topology.has_seeds(),
-                uses_failure_detector,
+                has_heartbeats,
+                uses_failure_detector: topology.is_watched() && config.failure_detector.is_some(),
                 interface: resolver.local.interface,
             };
-            desired.topologies.insert(name.clone(), part);
+            topologies.insert(name.clone(), desired);
         }
-
-        desired.config = config;
-        Ok(desired)
+        Ok(Self { config, topologies, connectors })
     }
 
     /// Returns this state with the running strategy, and its old options, wherever a pin has arrived before its plugin.
@@ -204,9 +167,8 @@ impl DesiredState {
                 && topology.code_id() == Some(CodeId::Missing)
                 && old.code_id() != Some(CodeId::Missing)
             {
-                let DesiredTopology { connector, connector_isolation, .. } = *topology;
                 let connect = topology.config.connect.clone();
-                *topology = DesiredTopology { connector, connector_isolation, ..old.clone() };
+                topology.clone_from(old);
                 topology.config.connect = connect;
                 kept.config.topologies.insert(name.clone(), topology.config.clone());
             }
@@ -224,96 +186,57 @@ impl DesiredState {
     pub(crate) fn sources(&self) -> Sources {
         self.topologies.iter().map(|(name, topology)| (name.clone(), topology.fingerprint())).collect()
     }
-
-    /// Returns the index of a topology's connector, adding it unless an earlier topology has the same
-    /// `connect`.
-    fn connector(
-        &mut self,
-        resolver: &Resolver<'_>,
-        name: &TopologyName,
-        topology: &TopologyConfig,
-    ) -> Result<Option<usize>, StartError> {
-        let Some(connector) = topology.connect.connector() else {
-            return Ok(None);
-        };
-
-        for (index, existing) in self.connectors.iter_mut().enumerate() {
-            if existing.config.shares_connector(topology) {
-                existing.topologies.push(name.clone());
-                return Ok(Some(index));
-            }
-        }
-
-        let wanted = PluginRef {
-            kind: ExportKind::Connector,
-            name: &connector.name,
-            isolation: &connector.isolation,
-            config: &connector.config,
-            path: key_path("connect", &connector.name),
-        };
-        let plugin = resolver.resolve(name, &wanted)?;
-        self.connectors.push(DesiredConnector {
-            name: connector.name.clone(),
-            config: topology.clone(),
-            topologies: vec![name.clone()],
-            offer: plugin.offer(&wanted),
-            plugin,
-        });
-        Ok(Some(self.connectors.len().saturating_sub(1)))
-    }
 }
 
 impl Resolver<'_> {
-    /// Finds and opens a plugin. A built-in plugin also validates its options here, since that costs nothing.
+    /// Finds and opens a plugin.
     fn resolve(&self, topology: &TopologyName, wanted: &PluginRef<'_>) -> Result<ResolvedPlugin, StartError> {
-        let source = match self.registry.find(wanted.kind, wanted.name) {
-            Ok(source) => source,
+        let found = self.registry.find(wanted.kind, wanted.name);
+        let source = found.as_ref().ok().copied();
+        let handle: PluginHandle = match found {
+            Ok(source) => self.open(topology, wanted, source)?,
             // A pinned version that isn't installed only degrades its topology. The daemon still starts.
-            Err(error) if error.cause == LookupErrorCause::NotInstalled => {
-                return Ok(ResolvedPlugin {
-                    plugin: Arc::new(MissingPlugin(error)),
-                    code_id: CodeId::Missing,
-                    source: None,
-                    version: None,
-                });
-            }
+            Err(error) if error.cause == LookupErrorCause::NotInstalled => Arc::new(MissingPlugin(error)),
             Err(error) => return Err(StartError::Lookup { topology: topology.clone(), error }),
         };
+
+        let offers = handle.describe().unwrap_or_default();
+        Ok(ResolvedPlugin {
+            kind: wanted.kind,
+            name: wanted.name.to_owned(),
+            config: wanted.config.clone(),
+            handle,
+            code_id: source.map_or(CodeId::Missing, |it| it.code_id()),
+            offer: offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name),
+            source: source.map(|it| it.to_string()),
+            version: source.map(|it| it.manifest().version.clone()),
+        })
+    }
+
+    /// Opens a plugin. A built-in plugin also validates its options here, since that costs nothing.
+    fn open(
+        &self,
+        topology: &TopologyName,
+        wanted: &PluginRef<'_>,
+        source: Source<'_>,
+    ) -> Result<PluginHandle, StartError> {
+        let allowed = wanted.check_recipient(self.registry, source);
+        allowed.map_err(|reason| StartError::NotShipped(topology.clone(), reason))?;
 
         let config = wanted.config.to_value();
         let plugin = open_plugin(self.registry, source, wanted.isolation, &config);
         let plugin = plugin.map_err(|error| StartError::Load { topology: topology.clone(), error })?;
 
-        if source.code_id() == CodeId::BuiltIn {
-            let errors = match plugin.validate(wanted.kind, wanted.name, &config, &self.local) {
-                Ok(errors) | Err(PluginError::Config(errors)) => errors,
-                // Any other error resurfaces when the plugin starts.
-                Err(_) => Vec::new(),
-            };
-            if !errors.is_empty() {
-                let errors = errors.into_iter().map(|error| error.within(&wanted.path)).collect();
-                return Err(StartError::Options { topology: topology.clone(), errors });
-            }
+        // Any other error resurfaces when the plugin starts.
+        if source.code_id() == CodeId::BuiltIn
+            && let Ok(errors) | Err(PluginError::Config(errors)) =
+                plugin.validate(wanted.kind, wanted.name, &config, &self.local)
+            && !errors.is_empty()
+        {
+            let errors = errors.into_iter().map(|error| error.within(&wanted.config_key)).collect();
+            return Err(StartError::Options { topology: topology.clone(), errors });
         }
-
-        Ok(ResolvedPlugin {
-            plugin,
-            code_id: source.code_id(),
-            source: Some(source.to_string()),
-            version: Some(source.manifest().version.clone()),
-        })
-    }
-}
-
-impl ResolvedPlugin {
-    fn isolation(&self) -> Isolation {
-        if self.plugin.is_isolated() { Isolation::Process } else { Isolation::InProcess }
-    }
-
-    /// Returns the plugin's description of a strategy or connector. Errors are left for the start to report.
-    fn offer(&self, wanted: &PluginRef<'_>) -> Option<Export> {
-        let offers = self.plugin.describe().ok()?;
-        offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name)
+        Ok(plugin)
     }
 }
 
@@ -361,7 +284,6 @@ impl DesiredTopology {
             plugin_version: plugin.and_then(|it| it.version.clone()),
             isolation: plugin.map(ResolvedPlugin::isolation).unwrap_or_default(),
             connector: self.config.connect.name().to_owned(),
-            connector_isolation: self.connector_isolation,
             ..TopologyStats::default()
         }
     }
@@ -375,10 +297,7 @@ impl DesiredTopology {
     pub(crate) fn instance(&self, name: &TopologyName) -> Option<InstanceSpec> {
         Some(InstanceSpec {
             id: InstanceId::Strategy(name.clone()),
-            kind: ExportKind::Strategy,
-            name: self.config.strategy.clone()?,
-            plugin: self.plugin.as_ref()?.plugin.clone(),
-            config: self.config.config.to_value(),
+            plugin: self.plugin.clone()?,
             topologies: vec![name.clone()],
         })
     }
@@ -403,17 +322,14 @@ impl DesiredConnector {
     /// Returns the connector as the membership needs it.
     pub(crate) fn spec(&self, id: ConnectorId) -> ConnectorSpec {
         let opts = &self.config.opts;
+        let offer = self.plugin.offer.as_ref();
         ConnectorSpec {
             id,
-            name: self.name.as_str().into(),
-            uses_addresses: self.offer.as_ref().is_some_and(|offer| offer.uses_addresses),
-            uses_attributes: self
-                .offer
-                .as_ref()
-                .map(|offer| offer.uses_attributes.clone())
-                .unwrap_or_default(),
-            connections_persist: self.offer.as_ref().is_some_and(|offer| offer.connections_persist),
-            disconnects_dead_nodes: self.offer.as_ref().is_some_and(|offer| offer.disconnects_dead_nodes),
+            name: self.plugin.name.as_str().into(),
+            uses_addresses: offer.is_some_and(|it| it.uses_addresses),
+            uses_attributes: offer.map(|it| it.uses_attributes.clone()).unwrap_or_default(),
+            connections_persist: offer.is_some_and(|it| it.connections_persist),
+            disconnects_dead_nodes: offer.is_some_and(|it| it.disconnects_dead_nodes),
             dials_max: opts.dials_max.get(),
             deadline: opts.deadline.get(),
             retry: opts.retry.into(),
@@ -424,18 +340,14 @@ impl DesiredConnector {
     /// Whether the connector attaches to the local node: it stays connected to that node and reports whether
     /// it's running, as `erlang` does.
     pub(crate) fn attaches(&self) -> bool {
-        self.offer.as_ref().is_some_and(|offer| offer.tracks_local_node)
+        self.plugin.offer.as_ref().is_some_and(|offer| offer.tracks_local_node)
     }
 
     /// Returns what's needed to start the connector.
     pub(crate) fn instance(&self, id: ConnectorId) -> InstanceSpec {
-        let config = self.config.connect.connector().map(|connector| connector.config.to_value());
         InstanceSpec {
             id: InstanceId::Connector(id),
-            kind: ExportKind::Connector,
-            name: self.name.clone(),
-            plugin: self.plugin.plugin.clone(),
-            config: config.unwrap_or_default(),
+            plugin: self.plugin.clone(),
             topologies: self.topologies.clone(),
         }
     }

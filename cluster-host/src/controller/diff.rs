@@ -2,16 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-    num::NonZeroU16,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use cluster_core::{NodeName, Snapshot, TopologyName, membership::ConnectorId};
 
 use super::desired::{DesiredConnector, DesiredState, DesiredTopology};
 use crate::{
-    config::{Config, NodeConfig},
+    config::{Config, FailureDetectorConfig, NodeConfig},
     hooks::HookChanges,
 };
 
@@ -63,10 +61,12 @@ pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
     ("node.name", |one, other| node_name(one) != node_name(other)),
     ("node.service", |one, other| renames(one, other, |node| &node.service)),
     ("node.interface", |one, other| renames(one, other, |node| &node.interface)),
-    ("failure_detector.port", |one, other| detector_address(one).0 != detector_address(other).0),
-    ("failure_detector.bind", |one, other| detector_address(one).1 != detector_address(other).1),
+    ("failure_detector.port", |one, other| detector_differs(one, other, |it| it.port)),
+    ("failure_detector.bind", |one, other| detector_differs(one, other, |it| it.bind)),
     ("failure_detector.advertise", |one, other| one.advertised() != other.advertised()),
-    ("failure_detector.disconnect_after", |one, other| disconnect_after(one) != disconnect_after(other)),
+    ("failure_detector.disconnect_after", |one, other| {
+        detector_differs(one, other, |it| it.disconnect_after)
+    }),
     ("api", |one, other| one.api != other.api),
     ("dns", |one, other| one.dns != other.dns),
     ("reload", |one, other| one.reload != other.reload),
@@ -83,25 +83,29 @@ const TABLES: &[(&str, Differs)] = &[
 
 type Differs = fn(&Config, &Config) -> bool;
 
-/// Returns the failure detector's port and bind address, if there is a detector.
-fn detector_address(config: &Config) -> (Option<NonZeroU16>, Option<IpAddr>) {
-    config.failure_detector.as_ref().map_or((None, None), |detector| (Some(detector.port), detector.bind))
-}
-
-fn disconnect_after(config: &Config) -> Option<Duration> {
-    Some(config.failure_detector.as_ref()?.disconnect_after?.get())
+fn detector_differs<T: PartialEq>(
+    one: &Config,
+    other: &Config,
+    key: fn(&FailureDetectorConfig) -> T,
+) -> bool {
+    one.failure_detector.as_ref().map(key) != other.failure_detector.as_ref().map(key)
 }
 
 /// Whether the node's name changed along with a key that it can be derived from.
 fn renames(one: &Config, other: &Config, key: fn(&NodeConfig) -> &Option<String>) -> bool {
-    one.node
-        .as_ref()
-        .zip(other.node.as_ref())
-        .is_some_and(|(one, other)| one.name != other.name && key(one) != key(other))
+    let (Some(one), Some(other)) = (&one.node, &other.node) else { return false };
+    one.name != other.name && key(one) != key(other)
 }
 
 fn node_name(config: &Config) -> Option<&NodeName> {
     config.node.as_ref().map(|node| &node.name)
+}
+
+/// Whether a strategy has to restart, although its source is the same.
+fn needs_restart(old: &DesiredTopology, new: &DesiredTopology) -> bool {
+    old.code_id() != new.code_id()
+        || old.config.opts.isolation != new.config.opts.isolation
+        || old.interface != new.interface
 }
 
 /// The active configuration, with its running connectors and the topologies that are being removed.
@@ -122,19 +126,8 @@ pub(super) struct ActiveState {
 #[derive(Debug)]
 pub(super) struct PendingRemoval {
     /// Added topologies that must answer first.
-    pub(super) awaited: BTreeSet<TopologyName>,
+    pub(super) awaited: Vec<TopologyName>,
     pub(super) deadline: Instant,
-}
-
-/// How one topology differs. Each variant corresponds to a field of [`ConfigDiff`]: `Source` to `changed`,
-/// `None` to `unchanged`, and the others to the field of the same name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TopologyChange {
-    Added,
-    Source,
-    Restarted,
-    Adjusted,
-    None,
 }
 
 impl ConfigDiff {
@@ -158,17 +151,6 @@ impl ConfigDiff {
             (UNCHANGED, unchanged),
         ]
     }
-
-    fn add(&mut self, change: TopologyChange, name: &TopologyName) {
-        let names = match change {
-            TopologyChange::Added => &mut self.added,
-            TopologyChange::Source => &mut self.changed,
-            TopologyChange::Restarted => &mut self.restarted,
-            TopologyChange::Adjusted => &mut self.adjusted,
-            TopologyChange::None => &mut self.unchanged,
-        };
-        names.push(name.clone());
-    }
 }
 
 impl ActiveState {
@@ -176,14 +158,20 @@ impl ActiveState {
     pub(super) fn diff(&self, desired: &DesiredState) -> ConfigDiff {
         let mut diff = ConfigDiff::default();
         for (name, topology) in &desired.topologies {
-            diff.add(self.diff_topology(name, topology), name);
+            let names = match self.topologies.get(name) {
+                None => &mut diff.added,
+                Some(old) if old.fingerprint() != topology.fingerprint() => &mut diff.changed,
+                Some(old) if needs_restart(old, topology) => &mut diff.restarted,
+                Some(old) if old.config != topology.config => &mut diff.adjusted,
+                Some(_) => &mut diff.unchanged,
+            };
+            names.push(name.clone());
         }
         let is_removed = |name: &&TopologyName| !desired.topologies.contains_key(*name);
         diff.removed = self.config.topologies.keys().filter(is_removed).cloned().collect();
 
         diff.hooks = HookChanges::between(&self.config.on_event, &desired.config.on_event);
-        let differing = TABLES.iter().filter(|(_, differs)| differs(&self.config, &desired.config));
-        diff.tables = differing.map(|(table, _)| *table).collect();
+        diff.tables = self.differing(TABLES, &desired.config);
         diff
     }
 
@@ -201,79 +189,63 @@ impl ActiveState {
             return Err(vec!["the presence of [failure_detector] or `secret`"]);
         }
 
-        let differing = RESTART_KEYS.iter().filter(|(_, differs)| differs(&self.config, config));
-        let keys: RestartRequired = differing.map(|(key, _)| *key).collect();
+        let keys = self.differing(RESTART_KEYS, config);
         if keys.is_empty() { Ok(()) } else { Err(keys) }
     }
 
-    /// Returns how a topology differs from the active one.
-    pub(super) fn diff_topology(&self, name: &TopologyName, desired: &DesiredTopology) -> TopologyChange {
-        let Some(old) = self.topologies.get(name) else { return TopologyChange::Added };
-        if old.fingerprint() != desired.fingerprint() {
-            TopologyChange::Source
-        } else if old.code_id() != desired.code_id()
-            || old.config.opts.isolation != desired.config.opts.isolation
-            || old.interface != desired.interface
-        {
-            TopologyChange::Restarted
-        } else if old.config != desired.config {
-            TopologyChange::Adjusted
-        } else {
-            TopologyChange::None
-        }
+    fn differing(&self, keys: &[(&'static str, Differs)], config: &Config) -> Vec<&'static str> {
+        keys.iter().filter(|(_, differs)| differs(&self.config, config)).map(|(key, _)| *key).collect()
     }
 
-    /// Records that a configuration has been applied, along with the IDs of its connectors.
-    pub(super) fn set(&mut self, desired: &DesiredState, connectors: Vec<ConnectorId>) {
+    /// Records that a configuration has been applied.
+    pub(super) fn set(&mut self, desired: &DesiredState) {
         self.topologies.clone_from(&desired.topologies);
         self.config = desired.config.clone();
-        self.wanted = connectors.into_iter().collect();
     }
 
-    /// Returns an ID for each desired connector.
+    /// Gives each desired connector an ID, and records that these are now the wanted ones.
     ///
     /// A running connector with the same configuration is reused. Failing that, one with the same name and a
     /// topology in common is changed in place. Anything else gets a new ID.
-    pub(super) fn match_connectors(&mut self, desired: &[DesiredConnector]) -> Vec<ConnectorId> {
-        let mut ids: Vec<Option<ConnectorId>> = vec![None; desired.len()];
-        self.reuse(&mut ids, desired, |new, old| old.config.shares_connector(&new.config));
-        self.reuse(&mut ids, desired, |new, old| {
-            old.name == new.name && old.topologies.iter().any(|name| new.topologies.contains(name))
-        });
+    pub(super) fn match_connectors<'a>(
+        &mut self,
+        desired: &'a [DesiredConnector],
+    ) -> BTreeMap<ConnectorId, &'a DesiredConnector> {
+        let rules: [fn(&DesiredConnector, &DesiredConnector) -> bool; 2] = [
+            |old, new| old.config.shares_connector(&new.config),
+            |old, new| {
+                old.plugin.name == new.plugin.name
+                    && old.topologies.iter().any(|it| new.topologies.contains(it))
+            },
+        ];
+        let mut matched = BTreeMap::<ConnectorId, _>::new();
+        let mut unmatched = Vec::from_iter(desired);
 
-        let mut new_id = || {
-            let id = ConnectorId(self.connectors_count);
-            self.connectors_count = self.connectors_count.saturating_add(1);
-            id
-        };
-        ids.into_iter().map(|id| id.unwrap_or_else(&mut new_id)).collect()
-    }
-
-    /// Assigns matching running connectors to the desired ones that don't have an ID yet.
-    fn reuse(
-        &self,
-        ids: &mut [Option<ConnectorId>],
-        desired: &[DesiredConnector],
-        matches: impl Fn(&DesiredConnector, &DesiredConnector) -> bool,
-    ) {
-        for (index, new) in desired.iter().enumerate() {
-            let is_free = |id: &ConnectorId| !ids.contains(&Some(*id));
-            let found = self.connectors.iter().find(|(id, old)| is_free(id) && matches(new, old));
-            let found = found.map(|(id, _)| *id);
-            if let Some(id) = ids.get_mut(index) {
-                *id = id.or(found);
+        for is_match in rules {
+            for (id, old) in &self.connectors {
+                if !matched.contains_key(id)
+                    && let Some(index) = unmatched.iter().position(|new| is_match(old, new))
+                {
+                    matched.insert(*id, unmatched.remove(index));
+                }
             }
         }
+        for new in unmatched {
+            matched.insert(ConnectorId(self.connectors_count), new);
+            self.connectors_count += 1;
+        }
+
+        self.wanted = matched.keys().copied().collect();
+        matched
     }
 
-    /// Returns the connectors that no topology uses any more.
-    pub(super) fn unused_connectors(&self) -> Vec<ConnectorId> {
-        let is_used = |id: &ConnectorId, connector: &DesiredConnector| {
-            self.wanted.contains(id)
-                || connector.topologies.iter().any(|name| self.removals.contains_key(name))
-        };
-        let unused = self.connectors.iter().filter(|(id, connector)| !is_used(id, connector));
-        unused.map(|(id, _)| *id).collect()
+    /// Takes the connectors that no topology uses any more.
+    pub(super) fn take_unused_connectors(&mut self) -> Vec<ConnectorId> {
+        let unused = self.connectors.extract_if(.., |id, connector| {
+            !self.wanted.contains(id)
+                && !connector.topologies.iter().any(|name| self.removals.contains_key(name))
+        });
+        unused.map(|(id, _)| id).collect()
     }
 
     /// Returns the earliest deadline among the pending removals.
@@ -286,9 +258,9 @@ impl ActiveState {
         // An awaited topology that has itself been removed since will never answer.
         let has_answered =
             |name: &TopologyName| snapshot.topologies.get(name).is_none_or(|status| status.answered);
-        let is_due =
-            |removal: &PendingRemoval| removal.awaited.iter().all(has_answered) || removal.deadline <= now;
-        let due = self.removals.extract_if(.., |_, removal| is_due(removal));
+        let due = self
+            .removals
+            .extract_if(.., |_, removal| removal.awaited.iter().all(has_answered) || removal.deadline <= now);
         due.map(|(name, _)| name).collect()
     }
 }

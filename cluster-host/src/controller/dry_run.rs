@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_client::Preview;
-use cluster_core::{Completeness, EventLog, Member, NodeName, Snapshot, TopologyName};
+use cluster_core::{Completeness, EventLog, NodeName, Snapshot, TopologyName};
 use cluster_plugin::{Discovered, DryRun};
 use cluster_sdk::LocalNode;
 use futures_util::future::join_all;
@@ -56,8 +56,8 @@ pub(crate) async fn dry_run(
 
 /// Returns the members that a topology's strategy currently reports.
 fn members_of(snapshot: &Snapshot, topology: &TopologyName) -> BTreeSet<NodeName> {
-    let is_reported = |member: &Member| member.topologies.iter().any(|reported| reported.name == *topology);
-    let members = snapshot.members.values().filter(|member| is_reported(member));
+    let members =
+        snapshot.members.values().filter(|member| member.topologies.iter().any(|it| it.name == *topology));
     members.map(|member| member.name.clone()).collect()
 }
 
@@ -73,8 +73,9 @@ fn compare(before: &BTreeSet<NodeName>, discovered: Discovered, local: Option<&N
 /// Runs one topology's strategy until its first result.
 async fn discover(strategy: InstanceSpec, local: LocalNode) -> Result<Discovered, String> {
     let label = format!("dry run of {}", strategy.label());
-    let dry_run = DryRun::new(strategy.kind, &strategy.name, strategy.config, &label, local);
-    let result = dry_run.run(&*strategy.plugin, PREVIEW_MAX).await;
+    let plugin = strategy.plugin;
+    let dry_run = DryRun::new(plugin.kind, &plugin.name, plugin.config.to_value(), &label, local);
+    let result = dry_run.run(&*plugin.handle, PREVIEW_MAX).await;
     let result = result.map_err(|error| format!("cannot start the strategy: {error}"))?;
 
     let reason = result.reason().map(|reason| reason.to_string());

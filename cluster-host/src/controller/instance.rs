@@ -17,7 +17,7 @@ use super::{
     callbacks::InstanceCallbacks,
     context::Context,
     restart::{ExitReason, RestartDecision, RestartPolicy, RestartTracker},
-    spec::InstanceSpec,
+    spec::{InstanceSpec, ResolvedPlugin},
 };
 
 /// How long an instance gets to exit after being asked to stop.
@@ -27,7 +27,7 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct SupervisedInstance {
     pub(crate) spec: InstanceSpec,
-    restarts: RestartTracker,
+    pub(crate) restarts: RestartTracker,
     state: InstanceState,
     /// The serial number of the current start.
     start: u64,
@@ -67,7 +67,7 @@ impl SupervisedInstance {
 
     /// Whether `start` is the serial number of the running plugin. Events from any other start are stale.
     pub(crate) fn is_current(&self, start: u64) -> bool {
-        self.start == start && matches!(self.state, InstanceState::Running { .. })
+        self.start == start && self.running().is_some()
     }
 
     /// Like [`Self::is_current`], but also true while the plugin is stopping to be replaced.
@@ -87,12 +87,8 @@ impl SupervisedInstance {
 
     /// Returns the plugin's instance and its callbacks, while it runs.
     pub(crate) fn running(&self) -> Option<(&InstanceHandle, &InstanceCallbacks)> {
-        match &self.state {
-            InstanceState::Running { plugin, callbacks } => Some((plugin, callbacks)),
-            InstanceState::Waiting { .. } | InstanceState::Stopping { .. } | InstanceState::Ended { .. } => {
-                None
-            }
-        }
+        let InstanceState::Running { plugin, callbacks } = &self.state else { return None };
+        Some((plugin, callbacks))
     }
 
     /// Starts the plugin. `start` is a serial number that no other start has.
@@ -106,12 +102,12 @@ impl SupervisedInstance {
         self.restarts.started(now);
 
         let callbacks = Arc::new(InstanceCallbacks::new(&self.spec, self.start, ctx));
-        let mut args =
-            InstanceArgs::new(self.spec.kind, &self.spec.name, self.spec.config.clone(), &self.spec.label());
+        let ResolvedPlugin { kind, name, config, handle, .. } = &self.spec.plugin;
+        let mut args = InstanceArgs::new(*kind, name, config.to_value(), &self.spec.label());
         args.local = ctx.local_node.local().clone();
         args.log_level = LevelFilter::current();
 
-        let plugin = self.spec.plugin.start(&args, Arc::clone(&callbacks) as _);
+        let plugin = handle.start(&args, Arc::clone(&callbacks) as _);
         let plugin =
             plugin.map_err(|error| ExitReason::Failed(format!("cannot start the plugin: {error}").into()))?;
         self.state = InstanceState::Running { plugin, callbacks };
@@ -130,14 +126,12 @@ impl SupervisedInstance {
         decision
     }
 
-    /// Asks the plugin to stop. Its exit is reported later.
-    pub(crate) fn stop(&mut self, reason: StopReason, within: Duration) {
-        match &self.state {
-            InstanceState::Running { plugin, .. } => plugin.stop(reason, within),
-            InstanceState::Stopping { .. } => {}
-            InstanceState::Waiting { .. } | InstanceState::Ended { .. } => {
-                self.state = InstanceState::Ended { given_up: false }
-            }
+    /// Asks the plugin to stop within [`STOP_MAX`]. Its exit is reported later.
+    pub(crate) fn stop(&mut self, reason: StopReason) {
+        if let Some((plugin, _)) = self.running() {
+            plugin.stop(reason, STOP_MAX);
+        } else if !self.is_running() {
+            self.detach();
         }
     }
 
@@ -160,21 +154,14 @@ impl SupervisedInstance {
                 plugin.stop(StopReason::Restart, STOP_MAX);
                 InstanceState::Stopping { plugin, until: now + STOP_MAX }
             }
-            InstanceState::Stopping { plugin, until } => InstanceState::Stopping { plugin, until },
-            InstanceState::Waiting { .. } | InstanceState::Ended { .. } => {
-                InstanceState::Waiting { due: now }
-            }
+            stopping @ InstanceState::Stopping { .. } => stopping,
+            _ => InstanceState::Waiting { due: now },
         };
     }
 
     /// Handles the exit of the plugin that is being replaced.
     pub(crate) fn on_replaced_exit(&mut self, now: Instant) {
         self.replace_state(InstanceState::Waiting { due: now });
-    }
-
-    /// Changes the restart policy, without a restart.
-    pub(crate) fn set_policy(&mut self, policy: RestartPolicy) {
-        self.restarts.set_policy(policy);
     }
 
     /// Changes the topologies that use the instance, without a restart.
@@ -185,24 +172,14 @@ impl SupervisedInstance {
         }
     }
 
-    /// Returns how often the instance was restarted.
-    pub(crate) fn restarts(&self) -> u32 {
-        self.restarts.count
-    }
-
     fn replace_state(&mut self, state: InstanceState) {
-        match std::mem::replace(&mut self.state, state) {
-            InstanceState::Running { plugin, .. } | InstanceState::Stopping { plugin, .. } => {
-                self.ending.push(plugin);
-            }
-            InstanceState::Waiting { .. } | InstanceState::Ended { .. } => {}
+        let mut ending = std::mem::take(&mut self.ending);
+        let previous = std::mem::replace(&mut self.state, state);
+        if let InstanceState::Running { plugin, .. } | InstanceState::Stopping { plugin, .. } = previous {
+            ending.push(plugin);
         }
-        self.reap();
-    }
 
-    /// Frees the plugin instances that have exited.
-    fn reap(&mut self) {
-        let ending = std::mem::take(&mut self.ending);
+        // Free the plugin instances that have exited.
         self.ending = ending.into_iter().filter_map(|plugin| plugin.try_destroy().err()).collect();
     }
 }

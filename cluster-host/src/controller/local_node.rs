@@ -48,7 +48,9 @@ pub enum UpdateError {
 #[derive(Debug, Clone, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub(crate) struct LocalNodeTracker {
-    local: LocalNode,
+    /// The node as plugins know it. The controller sets `interface`, `detector_port` and `monitored` directly, since
+    /// nothing here depends on them.
+    pub(super) local: LocalNode,
     /// The latest report from each connector that attaches to the node.
     reports: BTreeMap<ConnectorId, LocalReport>,
     /// The attributes from the config file.
@@ -370,21 +372,6 @@ impl LocalNodeTracker {
         }
     }
 
-    /// Sets [`LocalNode::interface`].
-    pub(super) fn set_interface(&mut self, address: Option<std::net::IpAddr>) {
-        self.local.interface = address;
-    }
-
-    /// Sets [`LocalNode::detector_port`].
-    pub(super) fn set_detector_port(&mut self, port: Option<u16>) {
-        self.local.detector_port = port;
-    }
-
-    /// Sets [`LocalNode::monitored`].
-    pub(crate) fn set_monitored(&mut self, monitored: bool) {
-        self.local.monitored = monitored;
-    }
-
     /// Handles a connector's report. Connectors that don't attach to the node are ignored.
     pub(crate) fn on_report(&mut self, id: ConnectorId, report: LocalReport) {
         let Some(last) = self.reports.get_mut(&id) else {
@@ -394,10 +381,7 @@ impl LocalNodeTracker {
         self.awaited.remove(&id);
 
         // If several connectors report the node, the first one decides its name and incarnation.
-        let up = self.reports.values().find_map(|report| match report {
-            LocalReport::Up(identity) => Some(identity.clone()),
-            _ => None,
-        });
+        let up = self.identities().next().cloned();
         if let Some(LocalIdentity { name, incarnation, .. }) = up {
             self.local.name = Some(name);
             // The incarnation belongs to the node, so restarting the daemon causes no events on other nodes.
@@ -451,12 +435,10 @@ impl LocalNodeTracker {
         }
 
         // One connector that sees the node outweighs any that don't.
-        let of_connectors = self.reports.values().find_map(|report| match report {
-            LocalReport::Down(reason) => Some(reason.clone()),
-            _ => None,
-        });
-        if of_connectors.is_some() && !self.is_up() {
-            return of_connectors;
+        if !self.is_up()
+            && let Some(LocalReport::Down(reason)) = self.reports.values().next()
+        {
+            return Some(reason.clone());
         }
 
         match &self.check {
@@ -487,9 +469,7 @@ impl LocalNodeTracker {
     }
 
     fn has_lasting_connections(&self) -> bool {
-        self.reports
-            .values()
-            .any(|report| matches!(report, LocalReport::Up(identity) if identity.outlives_host))
+        self.identities().any(|identity| identity.outlives_host)
     }
 
     /// Whether the application is a separate process that a check keeps track of.
@@ -520,9 +500,13 @@ impl LocalNodeTracker {
 
         // A removal is only worth remembering while it hides a configured attribute.
         self.overrides.retain(|key, value| value.is_some() || self.configured.contains_key(key));
-        let kept = self.configured.iter().filter(|(key, _)| !self.overrides.contains_key(*key));
-        let set = self.overrides.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
-        self.local.attributes = kept.chain(set).map(|(key, value)| (key.clone(), value.clone())).collect();
+        self.local.attributes.clone_from(&self.configured);
+        for (key, value) in self.overrides.clone() {
+            match value {
+                Some(value) => self.local.attributes.insert(key, value),
+                None => self.local.attributes.remove(&key),
+            };
+        }
 
         // Hide tags that are named like a role. Clients look both up by the same name, so during a failover
         // they would get the tagged node, although nobody holds the role.
@@ -539,13 +523,19 @@ impl LocalNodeTracker {
     }
 
     fn is_frozen(&self) -> bool {
-        let is_frozen =
-            |report: &LocalReport| matches!(report, LocalReport::Up(identity) if identity.is_frozen);
-        self.is_parent_frozen || self.reports.values().any(is_frozen)
+        self.is_parent_frozen || self.identities().any(|identity| identity.is_frozen)
     }
 
     fn is_up(&self) -> bool {
-        self.reports.values().any(|report| matches!(report, LocalReport::Up(_)))
+        self.identities().next().is_some()
+    }
+
+    /// Returns the node's identity according to each connector that sees it running.
+    fn identities(&self) -> impl Iterator<Item = &LocalIdentity> {
+        self.reports.values().filter_map(|report| match report {
+            LocalReport::Up(identity) => Some(identity),
+            _ => None,
+        })
     }
 }
 

@@ -4,14 +4,14 @@
 //! dropped in favor of a later one. Even a complete list can't replace an earlier report, because it only
 //! shows that a node is missing, and not that it has left.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use cluster_core::{Health, Reason, Report, TopologyName, membership::ConnectorInput};
 use cluster_sdk::{LocalReport, ReportError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{restart::ExitReason, spec::EventSource};
+use super::restart::ExitReason;
 
 /// How many nodes may wait in one topology's reports. A report that doesn't fit is refused, unless it's the
 /// only one.
@@ -42,7 +42,8 @@ pub(crate) struct Mailbox {
 #[derive(Debug, Default)]
 pub(crate) struct Drained {
     pub(crate) reports: BTreeMap<TopologyName, PendingReports>,
-    pub(crate) events: VecDeque<(EventSource, InstanceEvent)>,
+    /// Each event comes with the serial number of the start that sent it.
+    pub(crate) events: Vec<(u64, InstanceEvent)>,
     /// How many connection changes were dropped.
     pub(crate) dropped: u64,
 }
@@ -92,7 +93,7 @@ impl Mailbox {
     }
 
     /// Adds an event.
-    pub(crate) fn push(&self, source: EventSource, event: InstanceEvent) {
+    pub(crate) fn push(&self, start: u64, event: InstanceEvent) {
         let mut queue = self.queue.lock();
 
         // The next list of connections makes up for these. Nothing would repeat an exit or a completed
@@ -102,9 +103,9 @@ impl Mailbox {
             InstanceEvent::Connector(ConnectorInput::Changed { .. } | ConnectorInput::Listed { .. })
         );
         if can_be_dropped && queue.events.len() >= PENDING_EVENTS_MAX {
-            queue.dropped = queue.dropped.saturating_add(1);
+            queue.dropped += 1;
         } else {
-            queue.events.push_back((source, event));
+            queue.events.push((start, event));
         }
         drop(queue);
         self.notify.notify_one();

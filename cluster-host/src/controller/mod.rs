@@ -28,7 +28,6 @@ mod spec;
 use std::{
     collections::BTreeMap,
     pin::{Pin, pin},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -36,7 +35,7 @@ use cluster_core::{
     Health, Membership, Now, Report, TopologyName, View,
     membership::{ConnectorId, ConnectorInput},
 };
-use cluster_sdk::{LocalNode, LocalReport, StopReason};
+use cluster_sdk::{ExportKind, LocalNode, LocalReport, StopReason};
 use futures_util::future::Either;
 use tokio::sync::mpsc;
 use tracing::{debug, info, warn};
@@ -50,9 +49,9 @@ use self::{
     check::{CheckEvent, Checker, RoleChecker, RoleEvent, passes_last_check},
     diff::ActiveState,
     instance::{SupervisedInstance, health_for_exit},
-    mailbox::{Drained, InstanceEvent},
+    mailbox::InstanceEvent,
     restart::{ExitReason, RestartDecision},
-    spec::{EventSource, InstanceId},
+    spec::InstanceId,
 };
 pub(crate) use self::{
     commands::Command,
@@ -117,10 +116,10 @@ pub(crate) struct Controller {
     stopping: Vec<(SupervisedInstance, Instant)>,
     /// The local node as it was last sent to the plugins.
     published_local: LocalNode,
-    /// Whether a strategy announces the local node.
-    is_announced: bool,
     /// Whether the daemon was isolated when the events were last published.
     is_isolated: bool,
+    /// Whether the instances are being stopped, so that one that exits must not be restarted.
+    is_shutting_down: bool,
     /// The total number of instance starts, which gives each start its serial number.
     starts: u64,
 }
@@ -134,7 +133,7 @@ impl Controller {
         detector: Option<FailureDetector>,
         random: fastrand::Rng,
     ) -> Self {
-        ctx.local_node.set_detector_port(detector.as_ref().map(|detector| detector.public_port));
+        ctx.local_node.local.detector_port = detector.as_ref().map(|detector| detector.public_port);
         let hooks = Hooks::new(events.directory(), ctx.api.clone());
         Self {
             membership,
@@ -151,8 +150,8 @@ impl Controller {
             local_hosts_due: None,
             stopping: Vec::new(),
             published_local: LocalNode::default(),
-            is_announced: false,
             is_isolated: false,
+            is_shutting_down: false,
             starts: 0,
         }
     }
@@ -184,15 +183,16 @@ impl Controller {
                 detector.close().await;
             }
             self.ctx.local_node.leave();
-            self.publish_local_node(clock::now());
+            self.publish_local_node();
             self.flush_outputs();
         } else {
             drop(detector);
         }
 
-        self.stop_instances(reason, |id| matches!(id, InstanceId::Strategy(_))).await;
+        self.is_shutting_down = true;
+        self.stop_instances(ExportKind::Strategy, reason).await;
         // Connectors are always told `Leave`, because `Restart` would promise them a successor in this daemon.
-        self.stop_instances(StopReason::Leave, |id| matches!(id, InstanceId::Connector(_))).await;
+        self.stop_instances(ExportKind::Connector, StopReason::Leave).await;
         self.events.close().await;
         self.hooks.stop().await;
     }
@@ -203,7 +203,6 @@ impl Controller {
         commands: &mut mpsc::Receiver<Command>,
         mut end: Pin<&mut (dyn Future<Output = Stop> + Send)>,
     ) -> Stop {
-        let mailbox = Arc::clone(&self.ctx.mailbox);
         loop {
             self.start_due();
             self.flush_outputs();
@@ -211,7 +210,7 @@ impl Controller {
             let due = self.next_due();
             tokio::select! {
                 stop = &mut end => return stop,
-                () = mailbox.notified() => self.drain_mailbox(mailbox.drain()),
+                () = self.ctx.mailbox.notified() => self.drain_mailbox(),
                 Some(command) = commands.recv() => self.on_command(command),
                 () = clock::sleep_until(due) => self.on_timeout(),
                 Some(input) = operations::roles_or_detector(&mut self.role_checker, &mut self.detector) => match input {
@@ -227,7 +226,7 @@ impl Controller {
         // A node without a check still has a checker, with the default config, to watch its sockets.
         let is_configured = self.checker.as_ref().is_some_and(|it| it.config != CheckConfig::default());
         self.ctx.local_node.handle_check(event, is_configured);
-        self.publish_local_node(clock::now());
+        self.publish_local_node();
     }
 
     /// Decides whether the node leaves with the daemon. If nothing else settles that, a final check does.
@@ -307,23 +306,25 @@ impl Controller {
     /// Starts the instances that are due.
     fn start_due(&mut self) {
         let now = clock::now();
-        let is_due =
-            |instance: &&mut SupervisedInstance| instance.due().is_some_and(|due| due <= now.instant);
         let mut failed = Vec::new();
 
         // Connectors sort last but start first, because they're needed as soon as a node is known.
-        for instance in self.instances.values_mut().rev().filter(is_due) {
-            self.starts = self.starts.saturating_add(1);
+        for instance in self.instances.values_mut().rev() {
+            if instance.due().is_none_or(|due| due > now.instant) {
+                continue;
+            }
+
+            self.starts += 1;
             let started = instance.start(&self.ctx, self.starts, now.instant);
             match (&instance.spec.id, started) {
                 (InstanceId::Strategy(topology), Ok(())) => {
                     self.membership.strategy_started(topology, now);
                     self.membership.set_health(topology, Health::Starting, None, now);
-                    debug!(%topology, strategy = instance.spec.name, "strategy started");
+                    debug!(%topology, strategy = instance.spec.plugin.name, "strategy started");
                 }
                 (InstanceId::Connector(id), Ok(())) => {
                     self.membership.handle_connector(*id, ConnectorInput::Started, now);
-                    debug!(connector = instance.spec.name, "connector started");
+                    debug!(connector = instance.spec.plugin.name, "connector started");
                 }
                 (id, Err(exit)) => failed.push((id.clone(), exit)),
             }
@@ -342,7 +343,8 @@ impl Controller {
     }
 
     /// Handles everything that was waiting in the mailbox.
-    fn drain_mailbox(&mut self, drained: Drained) {
+    fn drain_mailbox(&mut self) {
+        let drained = self.ctx.mailbox.drain();
         for (topology, pending) in drained.reports {
             let id = InstanceId::Strategy(topology.clone());
             if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
@@ -352,16 +354,18 @@ impl Controller {
             }
         }
 
-        for (EventSource { instance: id, start }, event) in drained.events {
+        for (start, event) in drained.events {
             let has_exited = matches!(event, InstanceEvent::Exited(_));
-            match self.instances.get_mut(&id) {
-                Some(instance) if instance.is_current(start) => self.on_instance_event(&id, event),
-                // An instance that is being replaced has exited, so its successor can start early.
-                Some(instance) if has_exited && instance.is_live(start) => {
-                    instance.on_replaced_exit(clock::now().instant);
+            match self.instances.values_mut().find(|instance| instance.is_live(start)) {
+                Some(instance) if has_exited && self.is_shutting_down => instance.detach(),
+                Some(instance) if instance.is_current(start) => {
+                    let id = instance.spec.id.clone();
+                    self.on_instance_event(&id, event);
                 }
+                // An instance that is being replaced has exited, so its successor can start early.
+                Some(instance) if has_exited => instance.on_replaced_exit(clock::now().instant),
                 // An instance that a reload removed.
-                _ if has_exited => self.stopping.retain(|(instance, _)| !instance.is_live(start)),
+                None if has_exited => self.stopping.retain(|(instance, _)| !instance.is_live(start)),
                 // A late event from an earlier start.
                 _ => {}
             }
@@ -459,18 +463,18 @@ impl Controller {
                 }
             }
         }
-        self.publish_local_node(clock::now());
+        self.publish_local_node();
     }
 
     /// Handles a connector's report about the local node.
     fn on_local_report(&mut self, connector: ConnectorId, report: LocalReport) {
-        let now = clock::now();
         self.ctx.local_node.on_report(connector, report);
-        self.publish_local_node(now);
+        self.publish_local_node();
     }
 
     /// Passes any change of the local node on to the membership, the plugins and the failure detector.
-    fn publish_local_node(&mut self, now: Now) {
+    fn publish_local_node(&mut self) {
+        let now = clock::now();
         let tracker = &self.ctx.local_node;
         self.membership.set_local_state(tracker.state());
         if let Some(checker) = &self.checker {
@@ -520,7 +524,7 @@ impl Controller {
         match id {
             InstanceId::Strategy(topology) => {
                 if matches!(decision, RestartDecision::RestartAt(_)) {
-                    self.ctx.status.record_restarts(topology, instance.restarts());
+                    self.ctx.status.record_restarts(topology, instance.restarts.count);
                 }
                 if matches!(exit, ExitReason::Failed(_)) {
                     self.ctx.status.record_failure(topology);
@@ -529,7 +533,7 @@ impl Controller {
                 self.membership.set_health(topology, health, Some(reason), now);
             }
             InstanceId::Connector(connector) => {
-                self.ctx.meters.connector_restarted(&instance.spec.name);
+                self.ctx.meters.connector_restarted(&instance.spec.plugin.name);
 
                 // If this connector was our view of the local node, we can't vouch for the node any more.
                 let down = LocalReport::Down(reason.clone().context("the node's connector is not running"));
@@ -542,7 +546,7 @@ impl Controller {
     /// Stops an instance for good. The node itself keeps running, so nothing is announced.
     fn stop_instance(&mut self, id: &InstanceId, now: Now) {
         if let Some(mut instance) = self.instances.remove(id) {
-            instance.stop(StopReason::Restart, STOP_MAX);
+            instance.stop(StopReason::Restart);
             if instance.is_running() {
                 self.stopping.push((instance, now.instant + STOP_MAX));
             }
@@ -552,9 +556,9 @@ impl Controller {
     /// Carries out the membership's effects until there are none left, and then publishes its events.
     pub(crate) fn flush_outputs(&mut self) {
         self.update_local_hosts(clock::now());
-        self.ctx.local_node.set_monitored(self.membership.is_monitored());
+        self.ctx.local_node.local.monitored = self.membership.is_monitored();
         if self.published_local != *self.ctx.local_node.local() {
-            self.publish_local_node(clock::now());
+            self.publish_local_node();
         }
 
         // An operation that fails on the spot can lead to further effects.
@@ -593,41 +597,25 @@ impl Controller {
         self.events.publish(events, snapshot);
     }
 
-    /// Stops the selected instances, and waits up to [`STOP_MAX`] for them to exit.
-    async fn stop_instances(&mut self, reason: StopReason, which: impl Fn(&InstanceId) -> bool) {
+    /// Stops the strategies or the connectors, and waits up to [`STOP_MAX`] for them to exit.
+    async fn stop_instances(&mut self, kind: ExportKind, reason: StopReason) {
         let deadline = clock::now().instant + STOP_MAX;
-        for (_, instance) in self.instances.iter_mut().filter(|(id, _)| which(id)) {
-            instance.stop(reason, STOP_MAX);
+        for instance in self.instances.values_mut().filter(|it| it.spec.plugin.kind == kind) {
+            instance.stop(reason);
         }
 
-        let mailbox = Arc::clone(&self.ctx.mailbox);
-        while self.instances.iter().any(|(id, instance)| which(id) && instance.is_running()) {
+        let is_awaited = |it: &SupervisedInstance| it.spec.plugin.kind == kind && it.is_running();
+        while self.instances.values().any(is_awaited) {
             tokio::select! {
-                () = mailbox.notified() => self.drain_on_shutdown(mailbox.drain()),
+                () = self.ctx.mailbox.notified() => self.drain_mailbox(),
                 () = clock::sleep_until(Some(deadline)) => break,
             }
             self.flush_outputs();
         }
 
-        for (_, instance) in self.instances.iter_mut().filter(|(id, _)| which(id)) {
-            if instance.is_running() {
-                warn!(instance = instance.spec.label(), "instance did not stop in time; exiting without it");
-                instance.detach();
-            }
-        }
-    }
-
-    /// Handles the mailbox during shutdown, when an instance that exits must not be restarted.
-    fn drain_on_shutdown(&mut self, mut drained: Drained) {
-        let is_exit = |event: &(EventSource, InstanceEvent)| matches!(event.1, InstanceEvent::Exited(_));
-        let (exits, events) = std::mem::take(&mut drained.events).into_iter().partition(is_exit);
-        drained.events = events;
-        self.drain_mailbox(drained);
-
-        for (EventSource { instance, start }, _) in exits {
-            if let Some(instance) = self.instances.get_mut(&instance).filter(|it| it.is_live(start)) {
-                instance.detach();
-            }
+        for instance in self.instances.values_mut().filter(|it| is_awaited(it)) {
+            warn!(instance = instance.spec.label(), "instance did not stop in time; exiting without it");
+            instance.detach();
         }
     }
 }

@@ -56,8 +56,9 @@ impl Controller {
     /// Erlang node first needs permission from the [guard](cluster_detector::Guard).
     pub(super) fn execute(&mut self, effect: Effect) {
         let guard = self.detector.as_mut().and_then(FailureDetector::guard);
-        let is_stdio =
-            |id| self.instances.get(&InstanceId::Connector(id)).is_some_and(|it| it.spec.name == "stdio");
+        let is_stdio = |id| {
+            self.instances.get(&InstanceId::Connector(id)).is_some_and(|it| it.spec.plugin.name == "stdio")
+        };
         match (guard, &effect) {
             (Some(guard), Effect::Connect { connector, node, .. }) if is_stdio(*connector) => {
                 let snapshot = self.membership.snapshot();
@@ -93,21 +94,19 @@ impl Controller {
             }
         };
 
-        let submitted = permission.and_then(|()| {
-            let is_submitted = running.is_some_and(|(plugin, callbacks)| {
-                if request == Operation::List {
-                    callbacks.expect_list(operation);
-                }
-                plugin.submit(operation.0, &request, deadline).is_ok()
-            });
-            if is_submitted { Ok(()) } else { Err("the connector does not run".into()) }
-        });
+        if let (Ok(()), Some((plugin, callbacks))) = (&permission, running) {
+            if request == Operation::List {
+                callbacks.expect_list(operation);
+            }
+            if plugin.submit(operation.0, &request, deadline).is_ok() {
+                return;
+            }
+        }
 
         // Fail the operation right away, or the membership would wait out its deadline.
-        if let Err(reason) = submitted {
-            let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
-            self.membership.handle_connector(connector, completed, clock::now());
-        }
+        let reason = permission.err().unwrap_or_else(|| "the connector does not run".into());
+        let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
+        self.membership.handle_connector(connector, completed, clock::now());
     }
 }
 

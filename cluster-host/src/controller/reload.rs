@@ -164,7 +164,9 @@ impl ConfigReloader {
 
             // Compare only once the watcher exists, so that no change can slip in between.
             let mut watcher = spawn_blocking(move || FileWatcher::new(paths)).await??;
-            self.reload_if_changed(commands).await;
+            if self.is_outdated().await {
+                let _logged = self.reload(commands).await;
+            }
 
             watcher.changed().await?;
             let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
@@ -176,24 +178,7 @@ impl ConfigReloader {
     pub(crate) async fn reload(&self, commands: &mpsc::Sender<Command>) -> Result<Reloaded, ReloadError> {
         let mut seen = self.seen.lock().await;
         seen.read = Fingerprint::new(&self.config, &seen.registry);
-        self.apply(&mut seen, commands).await
-    }
 
-    /// Reloads if a file has changed since the last reload. The result is only logged.
-    async fn reload_if_changed(&self, commands: &mpsc::Sender<Command>) {
-        let mut seen = self.seen.lock().await;
-        let now = Fingerprint::new(&self.config, &seen.registry);
-        if seen.read != now {
-            seen.read = now;
-            let _logged = self.apply(&mut seen, commands).await;
-        }
-    }
-
-    async fn apply(
-        &self,
-        seen: &mut LastSeen,
-        commands: &mpsc::Sender<Command>,
-    ) -> Result<Reloaded, ReloadError> {
         let applied = async {
             let (registry, checked) = self.check(&seen.registry).await?;
             self.meters.plugins(&registry);

@@ -56,7 +56,8 @@ pub(crate) enum RestartDecision {
 /// Counts the restarts of one instance.
 #[derive(Debug)]
 pub(crate) struct RestartTracker {
-    policy: RestartPolicy,
+    /// A reload may change this. Earlier restarts still count.
+    pub(crate) policy: RestartPolicy,
     started: Instant,
     /// Exits since the last long run. They determine the backoff.
     failures: u32,
@@ -71,11 +72,6 @@ impl RestartTracker {
     #[must_use]
     pub(crate) fn new(policy: RestartPolicy, now: Instant) -> Self {
         Self { policy, started: now, failures: 0, recent: VecDeque::new(), count: 0 }
-    }
-
-    /// Changes the policy. Earlier restarts still count.
-    pub(crate) fn set_policy(&mut self, policy: RestartPolicy) {
-        self.policy = policy;
     }
 
     /// Records a start.

@@ -108,11 +108,11 @@ impl Worker {
         let spec = Arc::clone(&control.borrow().spec);
         let mut resync_reason = None;
         let mut saved = Ok(());
-        let subscription = match checkpoint.load() {
-            ResumeFrom::Cursor(cursor) => ctx.log.subscribe(Start::After(cursor)),
+        let cursor = match checkpoint.load() {
+            ResumeFrom::Cursor(cursor) => cursor,
             ResumeFrom::Now => {
                 saved = checkpoint.create(start);
-                ctx.log.subscribe(Start::After(start))
+                start
             }
             ResumeFrom::Unknown(reason) => {
                 warn!(
@@ -122,9 +122,11 @@ impl Worker {
                 );
                 resync_reason = Some(reason);
                 // No log knows this position, so the subscription starts with a resync.
-                ctx.log.subscribe(Start::After(Cursor { epoch: Epoch(0), revision: 0 }))
+                Cursor { epoch: Epoch(0), revision: 0 }
             }
         };
+
+        let subscription = ctx.log.subscribe(Start::After(cursor));
         let position = subscription.cursor();
         let name = name.to_owned();
         let worker = Self {
@@ -215,7 +217,7 @@ impl Worker {
     /// Waits for the next reason to run. Returns `None` when the hook should stop.
     async fn next_trigger(&mut self) -> Option<Trigger> {
         loop {
-            if matches!(self.stop_request(), Some(StopRequest::Abort(_))) {
+            if self.stop_request().is_some_and(StopRequest::is_abort) {
                 return None;
             }
             if let (Some(_), Some(debounce)) = (self.started, self.spec.debounce) {
@@ -391,12 +393,6 @@ impl StopRequest {
     const fn is_abort(self) -> bool {
         matches!(self, Self::Abort(_))
     }
-
-    const fn deadline(self) -> Instant {
-        match self {
-            Self::Drain(until) | Self::Abort(until) => until,
-        }
-    }
 }
 
 /// Waits until the settings differ from `spec`, or until a matching stop is requested.
@@ -416,9 +412,8 @@ async fn changed(
 /// Waits for the hook's stop deadline. Returns immediately if the host is gone.
 async fn stop_deadline(control: &watch::Receiver<HookControl>) {
     let mut control = control.clone();
-    let Ok(stop) = control.wait_for(|control| control.stop.is_some()).await.map(|control| control.stop)
-    else {
-        return;
-    };
-    clock::sleep_until(stop.map(StopRequest::deadline)).await;
+    let stop = control.wait_for(|control| control.stop.is_some()).await.map(|control| control.stop);
+    if let Ok(Some(StopRequest::Drain(deadline) | StopRequest::Abort(deadline))) = stop {
+        clock::sleep_until(Some(deadline)).await;
+    }
 }

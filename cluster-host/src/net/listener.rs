@@ -3,7 +3,7 @@
 use std::{
     fmt,
     fs::{self, File, TryLockError},
-    io,
+    io::{self, ErrorKind},
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener},
     os::unix::{
         fs::{FileTypeExt, MetadataExt, PermissionsExt},
@@ -221,18 +221,15 @@ impl Listener {
     /// # Errors
     /// [`ListenError`].
     pub fn bind_with_access(address: &ListenAddress, access: &AccessConfig) -> Result<Self, ListenError> {
-        match address {
-            ListenAddress::Tcp(tcp) => {
-                if let Some(why) = access.open_port_error()
-                    && address.is_open()
-                {
-                    return Err(ListenError::Unprotected(*tcp, why));
-                }
-                let access = access.load().map_err(|error| ListenError::Access(address.clone(), error))?;
-                Ok(Self { access, ..bind_tcp(address, *tcp)? })
-            }
-            ListenAddress::Unix(path) => bind_when_free(|| bind_unix(address, path)),
+        let ListenAddress::Tcp(tcp) = address else { return bind_when_free(address) };
+        if let Some(why) = access.open_port_error()
+            && address.is_open()
+        {
+            return Err(ListenError::Unprotected(*tcp, why));
         }
+
+        let access = access.load().map_err(|error| ListenError::Access(address.clone(), error))?;
+        Ok(Self { access, ..bind_when_free(address)? })
     }
 
     /// Listens for probes, on an address that other machines may reach.
@@ -240,10 +237,7 @@ impl Listener {
     /// # Errors
     /// [`ListenError`].
     pub fn bind_probes(address: &ListenAddress) -> Result<Self, ListenError> {
-        match address {
-            ListenAddress::Tcp(tcp) => bind_tcp(address, *tcp),
-            ListenAddress::Unix(_) => Self::bind(address),
-        }
+        bind_when_free(address)
     }
 
     /// Lets the members of a group use a Unix socket. `group` is a name or an ID.
@@ -282,19 +276,27 @@ impl Drop for SocketFileGuard {
     }
 }
 
-fn bind_when_free<T>(bind: impl FnMut() -> Result<T, ListenError>) -> Result<T, ListenError> {
-    retry_while_busy(bind, |error| matches!(error, ListenError::InUse(_)))
-}
+/// Listens without access rules, and waits a moment if the previous daemon still holds the address.
+fn bind_when_free(address: &ListenAddress) -> Result<Listener, ListenError> {
+    let bind = || match address {
+        ListenAddress::Tcp(tcp) => bind_tcp(*tcp),
+        ListenAddress::Unix(path) => bind_unix(path),
+    };
+    let bound = retry_while_busy(bind, |error| error.kind() == ErrorKind::AddrInUse);
 
-fn bind_tcp(address: &ListenAddress, tcp: SocketAddr) -> Result<Listener, ListenError> {
-    let listener = bind_when_free(|| listen_tcp(tcp).map_err(|error| listen_error(address, error)))?;
-    let tcp = listener.local_addr().map_err(|error| listen_error(address, error))?;
-    let file = SocketFileGuard { address: ListenAddress::Tcp(tcp), file: None };
-    Ok(Listener { socket: ListeningSocket::Tcp(listener), file, access: Access::default() })
+    bound.map_err(|source| {
+        let address = address.clone();
+        match (source.kind(), &address) {
+            (ErrorKind::AddrInUse, _) => ListenError::InUse(address),
+            (ErrorKind::AlreadyExists, ListenAddress::Unix(_)) => ListenError::NotSocket(address),
+            (ErrorKind::NotFound, ListenAddress::Unix(_)) => ListenError::NoDirectory(address),
+            _ => ListenError::Io { address, source },
+        }
+    })
 }
 
 /// Listens on a port. `[::]` includes IPv4 regardless of `net.ipv6.bindv6only`, even if the kernel has no IPv6.
-fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
+fn bind_tcp(address: SocketAddr) -> io::Result<Listener> {
     let socket = match bind_socket(address, Type::STREAM) {
         Err(error)
             if address.ip() == Ipv6Addr::UNSPECIFIED
@@ -305,10 +307,13 @@ fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
         socket => socket?,
     };
     socket.listen(BACKLOG)?;
-    Ok(socket.into())
+
+    let listener = TcpListener::from(socket);
+    let file = SocketFileGuard { address: ListenAddress::Tcp(listener.local_addr()?), file: None };
+    Ok(Listener { socket: ListeningSocket::Tcp(listener), file, access: Access::default() })
 }
 
-fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenError> {
+fn bind_unix(path: &Path) -> io::Result<Listener> {
     // Without a lock, two daemons that start at the same time could both replace an earlier one's socket file. If the
     // directory cannot be locked, the daemon starts anyway.
     let directory =
@@ -323,15 +328,15 @@ fn bind_unix(address: &ListenAddress, path: &Path) -> Result<Listener, ListenErr
     }
 
     let listener = match listen(path) {
-        Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            remove_dead(address, path)?;
-            listen(path)
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            remove_dead(path)?;
+            listen(path)?
         }
-        other => other,
+        other => other?,
     };
-    let listener = listener.map_err(|error| listen_error(address, error))?;
-    let metadata = fs::symlink_metadata(path).map_err(|error| listen_error(address, error))?;
-    let file = SocketFileGuard { address: address.clone(), file: Some((metadata.dev(), metadata.ino())) };
+    let metadata = fs::symlink_metadata(path)?;
+    let address = ListenAddress::Unix(path.to_owned());
+    let file = SocketFileGuard { address, file: Some((metadata.dev(), metadata.ino())) };
     Ok(Listener { socket: ListeningSocket::Unix(listener), file, access: Access::default() })
 }
 
@@ -349,30 +354,18 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
     Ok(socket.into())
 }
 
-/// Removes a stale socket file left by a dead process.
-fn remove_dead(address: &ListenAddress, path: &Path) -> Result<(), ListenError> {
-    let is_socket =
-        fs::symlink_metadata(path).map_err(|error| listen_error(address, error))?.file_type().is_socket();
-    if !is_socket {
-        return Err(ListenError::NotSocket(address.clone()));
+/// Removes a stale socket file left by a dead process. Fails with `AddrInUse` if a process still listens there, and
+/// with `AlreadyExists` if the file is not a socket.
+fn remove_dead(path: &Path) -> io::Result<()> {
+    if !fs::symlink_metadata(path)?.file_type().is_socket() {
+        return Err(ErrorKind::AlreadyExists.into());
     }
     match UnixStream::connect(path) {
-        Ok(_answered) => Err(ListenError::InUse(address.clone())),
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
-            fs::remove_file(path).map_err(|error| listen_error(address, error))
-        }
+        Ok(_answered) => Err(ErrorKind::AddrInUse.into()),
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => fs::remove_file(path),
         // Another process removed it.
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(listen_error(address, error)),
-    }
-}
-
-fn listen_error(address: &ListenAddress, source: io::Error) -> ListenError {
-    let address = address.clone();
-    match (source.kind(), &address) {
-        (io::ErrorKind::AddrInUse, _) => ListenError::InUse(address),
-        (io::ErrorKind::NotFound, ListenAddress::Unix(_)) => ListenError::NoDirectory(address),
-        _ => ListenError::Io { address, source },
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(error),
     }
 }
 

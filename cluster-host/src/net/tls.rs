@@ -1,6 +1,6 @@
 //! TLS for the API's port.
 
-use std::{fmt, io, path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 use parking_lot::Mutex;
 use rustls::{
@@ -21,11 +21,13 @@ use super::{
 const HTTP1: &[u8] = b"http/1.1";
 
 /// A TLS server that uses the last valid version of its files.
+#[derive(Debug)]
 pub(crate) struct Tls {
     config: TlsConfig,
     loaded: Mutex<LoadedServer>,
 }
 
+#[derive(Debug)]
 struct LoadedServer {
     files: [Option<FileId>; 3],
     server: Arc<ServerConfig>,
@@ -64,12 +66,6 @@ impl Tls {
             }
         }
         Arc::clone(&loaded.server)
-    }
-}
-
-impl fmt::Debug for Tls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls").field("config", &self.config).finish_non_exhaustive()
     }
 }
 

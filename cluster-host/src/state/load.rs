@@ -15,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_core::{Epoch, Event, Member, Snapshot, TopologyName};
+use cluster_core::{Cursor, Epoch, Event, Snapshot};
 
 use super::{
     Sources, StateError,
@@ -37,7 +37,8 @@ pub(super) struct LoadedState {
     pub(super) is_same_boot: bool,
     /// The highest generation number, or 0 in a new directory.
     pub(super) last_generation: u64,
-    pub(super) damaged: Vec<DamagedFile>,
+    /// The damaged files, each with the first problem found in it.
+    pub(super) damaged: BTreeMap<PathBuf, String>,
     /// Files in a newer format. If there is one, nothing is restored, because the other files are out of date.
     pub(super) newer: Vec<PathBuf>,
 }
@@ -48,8 +49,8 @@ pub(super) struct History {
     pub(super) epoch: Epoch,
     /// The latest events, up to the snapshot's revision.
     pub(super) events: Vec<Event>,
-    /// For each generation in use, the revision before its first event.
-    pub(super) generations: BTreeMap<u64, u64>,
+    /// For each generation in use, the position before its first event.
+    pub(super) generations: BTreeMap<u64, Cursor>,
     pub(super) tail: JournalTail,
 }
 
@@ -64,27 +65,12 @@ pub(super) struct JournalTail {
     pub(super) is_same_boot: bool,
 }
 
-#[derive(Debug)]
-pub(super) struct DamagedFile {
-    pub(super) path: PathBuf,
-    pub(super) reason: String,
-}
-
-struct StoredSnapshot {
-    generation: u64,
-    epoch: Epoch,
-    snapshot: Snapshot,
-    sources: Sources,
-}
-
 struct Journal {
-    epoch: Epoch,
-    /// Revision before the first event.
-    after: u64,
+    /// The position before the first event.
+    after: Cursor,
     events: Vec<Event>,
-    bytes: u64,
+    tail: JournalTail,
     is_damaged: bool,
-    is_same_boot: bool,
 }
 
 /// Reads a state directory's files.
@@ -92,8 +78,8 @@ struct StateReader<'a> {
     directory: &'a StateDirectory,
     key: &'a StoreKey,
     interner: Interner,
-    damaged: Vec<DamagedFile>,
-    newer: Vec<PathBuf>,
+    /// What has been read so far.
+    loaded: LoadedState,
 }
 
 /// Why a file has no readable content.
@@ -114,27 +100,31 @@ pub(super) fn load(
 ) -> Result<LoadedState, StateError> {
     let unusable = |error| StateError::Unusable { path: directory.path().to_owned(), error };
     let generations = directory.generations().map_err(unusable)?;
-    let mut loaded =
+    let loaded =
         LoadedState { last_generation: generations.last().copied().unwrap_or(0), ..LoadedState::default() };
-    let mut reader =
-        StateReader { directory, key, interner: Interner::default(), damaged: Vec::new(), newer: Vec::new() };
+    let mut reader = StateReader { directory, key, interner: Interner::default(), loaded };
     let mut earlier = reader.journals(&generations)?;
 
     // Empty journals don't count. If the first start after a reboot fails, it leaves one behind, next to a
     // snapshot that still describes the local node as it was before the reboot.
     let last_written = earlier.values().flatten().rfind(|journal| !journal.events.is_empty());
-    loaded.is_same_boot = last_written.is_some_and(|journal| journal.is_same_boot);
+    reader.loaded.is_same_boot = last_written.is_some_and(|journal| journal.tail.is_same_boot);
 
-    if let Some(mut base) = reader.newest_snapshot(&generations)?
-        && reader.newer.is_empty()
-    {
-        let later = earlier.split_off(&base.generation);
-        loaded.history =
-            reader.replay(&mut base, later).map(|history| history.extend_back(earlier, events_max));
-        (loaded.snapshot, loaded.sources) = (base.snapshot, base.sources);
+    for generation in generations.into_iter().rev() {
+        let path = directory.snapshot(generation);
+        match reader.snapshot(&path) {
+            Ok(_) if !reader.loaded.newer.is_empty() => break,
+            Ok((header, snapshot)) => {
+                reader.loaded.snapshot = snapshot;
+                reader.loaded.sources = header.sources;
+                let history = reader.replay(header.epoch, generation, earlier.split_off(&generation));
+                reader.loaded.history = history.map(|history| history.extend_back(earlier, events_max));
+                break;
+            }
+            Err(unreadable) => reader.note_unreadable(path, unreadable)?,
+        }
     }
-    (loaded.damaged, loaded.newer) = (reader.damaged, reader.newer);
-    Ok(loaded)
+    Ok(reader.loaded)
 }
 
 impl StateReader<'_> {
@@ -146,12 +136,12 @@ impl StateReader<'_> {
         let mut journals = BTreeMap::new();
         for generation in generations {
             let path = self.directory.journal(*generation);
-            let journal = match self.journal(&path) {
+            let journal = match self.journal(&path, *generation) {
                 Ok(journal) => Some(journal),
                 // The host exited before this generation began: a snapshot is written after its journal.
                 Err(Unreadable::Unfinished) if !self.directory.snapshot(*generation).exists() => continue,
                 Err(unreadable) => {
-                    self.note_unreadable(&path, unreadable)?;
+                    self.note_unreadable(path, unreadable)?;
                     None
                 }
             };
@@ -160,121 +150,108 @@ impl StateReader<'_> {
         Ok(journals)
     }
 
-    fn newest_snapshot(&mut self, generations: &BTreeSet<u64>) -> Result<Option<StoredSnapshot>, StateError> {
-        for generation in generations.iter().rev() {
-            let path = self.directory.snapshot(*generation);
-            match self.snapshot(&path, *generation) {
-                Ok(snapshot) => return Ok(Some(snapshot)),
-                Err(unreadable) => self.note_unreadable(&path, unreadable)?,
-            }
-        }
-        Ok(None)
-    }
-
-    /// Applies the journals to the snapshot. Returns `None` if published events are lost.
+    /// Applies the journals to the loaded snapshot, which is from generation `first`. Returns `None` if published
+    /// events are lost.
     fn replay(
         &mut self,
-        base: &mut StoredSnapshot,
+        epoch: Epoch,
+        first: u64,
         journals: BTreeMap<u64, Option<Journal>>,
     ) -> Option<History> {
-        let (mut events, mut generations, mut tail) = (Vec::new(), BTreeMap::new(), None);
+        let mut events = Vec::new();
+        let mut generations = BTreeMap::new();
+        let mut tail = None;
+
         for (generation, journal) in journals {
             let path = self.directory.journal(generation);
             let Some(journal) = journal else {
-                self.note_damage(&path, "missing");
+                self.note_damage(path, "missing");
                 return None;
             };
-            if (journal.epoch, journal.after) != (base.epoch, base.snapshot.revision) {
-                if journal.events.is_empty() && generation != base.generation {
+            let position = Cursor { epoch, revision: self.loaded.snapshot.revision };
+            if journal.after != position {
+                if journal.events.is_empty() && generation != first {
                     // The host exited before this generation's snapshot was complete.
                     continue;
                 }
-                self.note_damage(&path, "does not continue the previous journal");
+                self.note_damage(path, "does not continue the previous journal");
                 return None;
             }
+
             for event in &journal.events {
-                base.snapshot.apply(event);
+                self.loaded.snapshot.apply(event);
             }
             if journal.is_damaged {
-                self.note_damage(&path, &format!("damaged after revision {}", base.snapshot.revision));
+                self.note_damage(path, &format!("damaged after revision {}", self.loaded.snapshot.revision));
                 return None;
             }
-            tail = Some(JournalTail {
-                generation,
-                bytes: journal.bytes,
-                events: journal.events.len() as u64,
-                is_same_boot: journal.is_same_boot,
-            });
+            tail = Some(journal.tail);
             generations.insert(generation, journal.after);
             events.extend(journal.events);
         }
-        Some(History { epoch: base.epoch, events, generations, tail: tail? })
+        Some(History { epoch, events, generations, tail: tail? })
     }
 
-    fn note_unreadable(&mut self, path: &Path, unreadable: Unreadable) -> Result<(), StateError> {
+    fn note_unreadable(&mut self, path: PathBuf, unreadable: Unreadable) -> Result<(), StateError> {
         match unreadable {
             Unreadable::Missing => {}
             Unreadable::Damaged(reason) => self.note_damage(path, &reason),
             Unreadable::Unfinished => self.note_damage(path, "the first line is incomplete"),
-            Unreadable::NewerFormat => self.newer.push(path.to_owned()),
+            Unreadable::NewerFormat => self.loaded.newer.push(path),
             Unreadable::Rejected(error) => return Err(error),
         }
         Ok(())
     }
 
-    fn note_damage(&mut self, path: &Path, reason: &str) {
-        if !self.damaged.iter().any(|file| file.path == path) {
-            self.damaged.push(DamagedFile { path: path.to_owned(), reason: reason.to_owned() });
-        }
+    fn note_damage(&mut self, path: PathBuf, reason: &str) {
+        self.loaded.damaged.entry(path).or_insert_with(|| reason.to_owned());
     }
 
-    fn snapshot(&mut self, path: &Path, generation: u64) -> Result<StoredSnapshot, Unreadable> {
+    fn snapshot(&mut self, path: &Path) -> Result<(FileHeader, Snapshot), Unreadable> {
         let bytes = read(path)?;
         let mut lines = Lines::new(&bytes);
         let header = self.header(&mut lines, FileKind::Snapshot)?;
+
         let mut snapshot =
             Snapshot { revision: header.revision, is_isolated: header.isolated, ..Snapshot::default() };
         for line in lines.by_ref() {
-            let member: Member = serde_json::from_slice(line).map_err(damaged)?;
-            let member = self.interner.member(member);
-            snapshot.members.insert(member);
+            let member = serde_json::from_slice(line).map_err(damaged)?;
+            snapshot.members.insert(self.interner.member(member));
         }
+
         let members = snapshot.members.len();
         if lines.end != ReadEnd::Complete || members as u64 != header.members {
-            return Err(Unreadable::Damaged(format!("{members} of {} members are readable", header.members)));
+            return Err(damaged(format!("{members} of {} members are readable", header.members)));
         }
-        let mut sources = Sources::new();
-        for (name, source) in &header.sources {
-            sources.insert(TopologyName::try_new(name).map_err(damaged)?, source.clone());
-        }
-        Ok(StoredSnapshot { generation, epoch: header.epoch, snapshot, sources })
+        Ok((header, snapshot))
     }
 
-    fn journal(&mut self, path: &Path) -> Result<Journal, Unreadable> {
+    fn journal(&mut self, path: &Path, generation: u64) -> Result<Journal, Unreadable> {
         let bytes = read(path)?;
         let mut lines = Lines::new(&bytes);
-        let header = self.header(&mut lines, FileKind::Journal)?;
-        let (epoch, after) = (header.epoch, header.revision);
-        let mut events: Vec<Event> = Vec::new();
-        let mut readable = lines.read;
+        let FileHeader { epoch, revision, boot_id, .. } = self.header(&mut lines, FileKind::Journal)?;
+
+        let mut events = Vec::new();
         while let Some(line) = lines.next() {
-            let event: Option<Event> = serde_json::from_slice(line).ok();
-            let event = event.map(|event| self.interner.event(event));
-            let next = after.saturating_add(events.len() as u64).saturating_add(1);
-            let Some(event) = event.filter(|event| event.revision == next) else {
-                lines.end = ReadEnd::Damaged;
-                break;
-            };
-            events.push(event);
-            readable = lines.read;
+            let next = revision.saturating_add(events.len() as u64 + 1);
+            match serde_json::from_slice::<Event>(line) {
+                Ok(event) if event.revision == next => events.push(self.interner.event(event)),
+                _ => {
+                    lines.end = ReadEnd::Damaged;
+                    break;
+                }
+            }
         }
+
+        // Nothing is appended to a damaged journal, so its size doesn't matter.
+        let is_same_boot = boot_id.is_some() && boot_id == self.key.boot_id;
+        let tail =
+            JournalTail { generation, bytes: lines.read as u64, events: events.len() as u64, is_same_boot };
         Ok(Journal {
-            epoch,
-            after,
+            after: Cursor { epoch, revision },
             events,
-            bytes: readable as u64,
+            tail,
             is_damaged: lines.end == ReadEnd::Damaged,
-            is_same_boot: header.boot_id.is_some() && header.boot_id == self.key.boot_id,
         })
     }
 
@@ -286,7 +263,7 @@ impl StateReader<'_> {
         }
         let Some(line) = lines.next() else {
             return Err(match lines.end {
-                ReadEnd::Damaged => Unreadable::Damaged("the first line is damaged".to_owned()),
+                ReadEnd::Damaged => damaged("the first line is damaged"),
                 ReadEnd::Complete | ReadEnd::Incomplete => Unreadable::Unfinished,
             });
         };
@@ -296,7 +273,7 @@ impl StateReader<'_> {
         }
         let header: FileHeader = serde_json::from_slice(line).map_err(damaged)?;
         if header.kind != kind {
-            return Err(Unreadable::Damaged("it is a file of another kind".to_owned()));
+            return Err(damaged("it is a file of another kind"));
         }
         let wrong_key = |key, found: &str, configured: &str| {
             let (found, configured) = (found.to_owned(), configured.to_owned());
@@ -319,14 +296,14 @@ impl StateReader<'_> {
 impl History {
     /// Prepends events from earlier journals as long as there is no gap, keeping at most `events_max` events.
     fn extend_back(mut self, earlier: BTreeMap<u64, Option<Journal>>, events_max: usize) -> Self {
-        let mut first = self.generations.first_key_value().map_or(0, |(_, after)| *after);
+        let mut first = self.generations.first_key_value().map_or(0, |(_, after)| after.revision);
         for (generation, journal) in earlier.into_iter().rev() {
             let Some(mut journal) = journal else { continue };
-            let end = journal.after.saturating_add(journal.events.len() as u64);
-            if journal.epoch != self.epoch || end != first {
+            let end = journal.after.revision.saturating_add(journal.tail.events);
+            if journal.after.epoch != self.epoch || end != first {
                 break;
             }
-            first = journal.after;
+            first = journal.after.revision;
             self.generations.insert(generation, journal.after);
             journal.events.append(&mut self.events);
             self.events = journal.events;
@@ -342,16 +319,15 @@ fn damaged(error: impl ToString) -> Unreadable {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Unreadable> {
-    let content = || -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
-        }
-        Ok(bytes)
-    };
-    content().map_err(|error| match error.kind() {
+    let file = File::open(path).map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Unreadable::Missing,
         _ => damaged(error),
-    })
+    })?;
+
+    let mut bytes = Vec::new();
+    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(damaged)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(damaged(format!("it has more than {FILE_BYTES_MAX} bytes")));
+    }
+    Ok(bytes)
 }

@@ -8,10 +8,12 @@
 //! A line is complete if it ends with a newline and its CRC-32 is correct. If a host exits in the middle of an append,
 //! the file ends with a partial line. Any other error counts as damage.
 
-use std::{collections::BTreeMap, time::SystemTime};
+use std::time::SystemTime;
 
 use cluster_core::{Epoch, NodeName, Rfc3339};
 use serde::{Deserialize, Serialize};
+
+use super::Sources;
 
 /// The format that is written, and the newest one that can be read.
 ///
@@ -51,7 +53,7 @@ pub(super) struct FileHeader {
     pub(super) members: u64,
     /// Fingerprint of each topology's source, only in a snapshot.
     #[serde(default)]
-    pub(super) sources: BTreeMap<String, String>,
+    pub(super) sources: Sources,
     /// Whether the daemon is isolated, only in a snapshot.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) isolated: bool,
@@ -110,25 +112,19 @@ impl<'a> Iterator for Lines<'a> {
     type Item = &'a [u8];
 
     fn next(&mut self) -> Option<&'a [u8]> {
-        if self.rest.is_empty() {
-            return None;
-        }
-        let Some(length) = self.rest.iter().position(|byte| *byte == b'\n') else {
+        let line = self.rest.split_inclusive(|byte| *byte == b'\n').next()?;
+        let (last_byte, content) = line.split_last()?;
+
+        self.end = match (*last_byte == b'\n', verify(content)) {
+            (true, Some(text)) => {
+                self.read += line.len();
+                self.rest = self.rest.get(line.len()..)?;
+                return Some(text);
+            }
+            (false, None) => ReadEnd::Incomplete,
             // If the line is valid without its last byte, that byte is a corrupted newline rather than a partial write.
-            let newline_damaged = self.rest.split_last().is_some_and(|(_, line)| verify(line).is_some());
-            self.end = if newline_damaged { ReadEnd::Damaged } else { ReadEnd::Incomplete };
-            self.rest = &[];
-            return None;
+            (false, Some(_)) | (true, None) => ReadEnd::Damaged,
         };
-        let (line, rest) = self.rest.split_at_checked(length + 1)?;
-        let text = verify(line.strip_suffix(b"\n")?);
-        if text.is_some() {
-            self.read += line.len();
-            self.rest = rest;
-        } else {
-            self.end = ReadEnd::Damaged;
-            self.rest = &[];
-        }
-        text
+        None
     }
 }

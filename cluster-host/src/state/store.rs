@@ -40,21 +40,14 @@ pub(super) struct Store {
     directory: StateDirectory,
     key: StoreKey,
     limits: StateLimits,
-    /// The generations that have files, oldest first.
-    generations: Vec<Generation>,
+    /// For each generation that has files, the position before its journal's first event.
+    generations: BTreeMap<u64, Cursor>,
     /// The highest generation number so far.
     last_generation: u64,
     /// `None` after a failure, until the next generation starts.
     pub(super) journal: Option<File>,
     journal_events: u64,
     journal_bytes: u64,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Generation {
-    number: u64,
-    /// The position before its journal's first event.
-    after: Cursor,
 }
 
 impl RestoredState {
@@ -69,9 +62,9 @@ impl RestoredState {
         let directory = StateDirectory::lock(path)?;
         let LoadedState { snapshot, sources, history, is_same_boot, last_generation, damaged, newer } =
             load::load(&directory, &key, limits.retention_events_max)?;
-        for file in &damaged {
-            let renamed = directory.set_aside(&file.path, DAMAGED);
-            warn!(file = %file.path.display(), err = file.reason, renamed = %renamed.display(), "damaged file in the state directory");
+        for (file, reason) in &damaged {
+            let renamed = directory.set_aside(file, DAMAGED);
+            warn!(file = %file.display(), err = reason.as_str(), renamed = %renamed.display(), "damaged file in the state directory");
         }
         for file in &newer {
             directory.set_aside(file, NEWER);
@@ -90,7 +83,7 @@ impl RestoredState {
             directory,
             key,
             limits,
-            generations: Vec::new(),
+            generations: BTreeMap::new(),
             last_generation,
             journal: None,
             journal_events: 0,
@@ -99,10 +92,7 @@ impl RestoredState {
         let mut events = Vec::new();
         let mut tail = None;
         if let Some(history) = history {
-            let generations = history.generations.into_iter();
-            store.generations = generations
-                .map(|(number, revision)| Generation { number, after: Cursor { epoch, revision } })
-                .collect();
+            store.generations = history.generations;
             events = history.events;
 
             // After a reboot, new events need a journal whose header has the new boot ID.
@@ -181,48 +171,25 @@ impl Store {
         self.journal = None;
         self.last_generation = self.last_generation.saturating_add(1);
         let number = self.last_generation;
-        let generation = Generation { number, after: Cursor { epoch, revision: snapshot.revision } };
-        let written = self.write_generation(generation, snapshot, sources);
+        let after = Cursor { epoch, revision: snapshot.revision };
+        let written = self.write_generation(number, after, snapshot, sources);
         let (journal, bytes) = written.inspect_err(|_| self.directory.remove(number))?;
 
         (self.journal, self.journal_events, self.journal_bytes) = (Some(journal), 0, bytes);
-        self.generations.push(generation);
-        self.remove_old(generation.after);
+        self.generations.insert(number, after);
+        self.remove_old(after);
         Ok(())
     }
 
     /// Writes the journal first, so that each snapshot has one. Returns the journal and its size.
     fn write_generation(
         &self,
-        generation: Generation,
+        number: u64,
+        after: Cursor,
         snapshot: &Snapshot,
         sources: &Sources,
     ) -> io::Result<(File, u64)> {
-        let mut header = self.header(generation.after);
-        let mut text = Vec::new();
-        record::write(&mut text, &header)?;
-        let mut options = OpenOptions::new();
-        let options = options.append(true).create_new(true).mode(FILE_MODE);
-        let mut journal = options.open(self.directory.journal(generation.number))?;
-        journal.write_all(&text)?;
-        journal.sync_all()?;
-        self.directory.sync()?;
-        let journal_bytes = text.len() as u64;
-        text.clear();
-        header.kind = FileKind::Snapshot;
-        (header.members, header.isolated) = (snapshot.members.len() as u64, snapshot.is_isolated);
-        header.sources = sources.iter().map(|(name, source)| (name.to_string(), source.clone())).collect();
-        record::write(&mut text, &header)?;
-        for member in snapshot.members.values() {
-            record::write(&mut text, member)?;
-        }
-        atomic_write(&text, &self.directory.snapshot(generation.number), FILE_MODE)?;
-        Ok((journal, journal_bytes))
-    }
-
-    /// Returns the first line of a journal.
-    fn header(&self, after: Cursor) -> FileHeader {
-        FileHeader {
+        let mut header = FileHeader {
             format: FORMAT,
             kind: FileKind::Journal,
             cluster: self.key.cluster.clone(),
@@ -231,31 +198,55 @@ impl Store {
             epoch: after.epoch,
             revision: after.revision,
             members: 0,
-            sources: BTreeMap::new(),
+            sources: Sources::new(),
             isolated: false,
             at: clock::now().wall,
+        };
+        let mut text = Vec::new();
+        record::write(&mut text, &header)?;
+
+        let mut options = OpenOptions::new();
+        let options = options.append(true).create_new(true).mode(FILE_MODE);
+        let mut journal = options.open(self.directory.journal(number))?;
+        journal.write_all(&text)?;
+        journal.sync_all()?;
+        self.directory.sync()?;
+        let journal_bytes = text.len() as u64;
+
+        text.clear();
+        header.kind = FileKind::Snapshot;
+        (header.members, header.isolated) = (snapshot.members.len() as u64, snapshot.is_isolated);
+        header.sources.clone_from(sources);
+        record::write(&mut text, &header)?;
+        for member in snapshot.members.values() {
+            record::write(&mut text, member)?;
         }
+        atomic_write(&text, &self.directory.snapshot(number), FILE_MODE)?;
+        Ok((journal, journal_bytes))
     }
 
     /// Removes the files of generations that aren't in use.
     fn remove_unused(&self) {
-        let is_used = |number: &u64| self.generations.iter().any(|generation| generation.number == *number);
-        let existing = self.directory.generations().unwrap_or_default();
-        existing.iter().filter(|number| !is_used(number)).for_each(|number| self.directory.remove(*number));
+        for number in self.directory.generations().unwrap_or_default() {
+            if !self.generations.contains_key(&number) {
+                self.directory.remove(number);
+            }
+        }
     }
 
     /// Removes generations older than the retained events. The newest two are always kept, in case a snapshot is
     /// damaged.
     fn remove_old(&mut self, latest: Cursor) {
-        let retention = u64::try_from(self.limits.retention_events_max).unwrap_or(u64::MAX);
-        let oldest = latest.revision.saturating_sub(retention);
-        while let [first, next, _, ..] = self.generations.as_slice()
-            && (next.after.epoch != latest.epoch
-                || next.after.revision <= oldest
+        let oldest = latest.revision.saturating_sub(self.limits.retention_events_max as u64);
+        while self.generations.len() > 2
+            && let Some(&first) = self.generations.keys().next()
+            && let Some(&next) = self.generations.values().nth(1)
+            && (next.epoch != latest.epoch
+                || next.revision <= oldest
                 || self.generations.len() > self.limits.generations_max)
         {
-            self.directory.remove(first.number);
-            self.generations.remove(0);
+            self.directory.remove(first);
+            self.generations.remove(&first);
         }
     }
 }

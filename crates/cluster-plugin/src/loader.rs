@@ -35,7 +35,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     error::LoadError,
-    inspect::{self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason},
+    inspect::{
+        self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason,
+        error::{no_sealed_copy, unreadable},
+    },
     platform::{DESCRIPTORS, LOADS_DESCRIPTORS, RTLD_NODELETE},
     private_copy::PrivateCopy,
     source::Source,
@@ -66,7 +69,9 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     // A plugin that aborts on panic would take the daemon down with it. It can still run in its own process,
     // which doesn't go through this function.
     if !plugin.manifest.unwinds {
-        return Err(RejectReason::PanicAborts.at(&plugin.path).into());
+        let message = "built with panic=abort: a panic of the plugin would end cluster-host";
+        let advice = "build it with panic=unwind, or run it with isolation = \"process\"";
+        return Err(RejectReason::new("panic_aborts", message, advice).at(&plugin.path).into());
     }
 
     // A loaded copy stays valid, even if its file has changed since.
@@ -144,13 +149,12 @@ fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library,
 
 /// Loads a library from a temporary copy, as macOS requires.
 fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    let rejected = |reason: RejectReason| reason.at(&plugin.path);
-    let copy = PrivateCopy::new(file, PLUGIN_BYTES_MAX);
-    let copy = copy.map_err(|error| rejected(RejectReason::NoSealedCopy(error)))?;
-    let path = copy.path().canonicalize().map_err(|error| rejected(RejectReason::Unreadable(error)))?;
+    let copy =
+        PrivateCopy::new(file, PLUGIN_BYTES_MAX).map_err(|error| no_sealed_copy(error).at(&plugin.path))?;
+    let path = copy.path().canonicalize().map_err(|error| unreadable(error).at(&plugin.path))?;
 
     // This also checks the directories above the copy, so that no other user can swap it.
-    inspect::inspect(&path).map_err(|error| rejected(error.reason))?;
+    inspect::inspect(&path).map_err(|error| error.reason.at(&plugin.path))?;
     open_library(&path, plugin)
 }
 
@@ -160,9 +164,9 @@ fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadEr
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
 
     // The user has never heard of the copy, so name the original file instead.
-    library.map_err(|error| LoadError::DynamicLoader {
-        path: plugin.path.clone(),
-        message: cause(&error).replace(&*path.to_string_lossy(), &plugin.path.to_string_lossy()),
+    library.map_err(|error| {
+        let message = cause(&error).replace(&*path.to_string_lossy(), &plugin.path.to_string_lossy());
+        loader_error(plugin, &message)
     })
 }
 
@@ -170,16 +174,17 @@ fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadEr
 fn find_entry(library: Library, plugin: &InspectedPlugin) -> Result<&'static PluginEntry, LoadError> {
     // SAFETY: this only returns the address. The bytes there are checked below.
     let symbol = unsafe { library.get::<*const ()>(plugin.symbol.as_bytes()) };
-    let symbol = symbol
-        .map_err(|error| LoadError::DynamicLoader { path: plugin.path.clone(), message: cause(&error) })?
-        .as_raw_ptr();
+    let symbol = symbol.map_err(|error| loader_error(plugin, &cause(&error)))?.as_raw_ptr();
     let _never_unloaded = library.into_raw();
 
     // SAFETY: the symbol has the name of a plugin entry, its handshake in the file was checked, and the
     // library stays loaded.
     let entry = unsafe { entry_from_symbol(symbol) };
     if handshake_bytes(entry.handshake()) != &plugin.handshake {
-        return Err(LoadError::OtherInMemory(plugin.path.clone()));
+        let path = plugin.path.display();
+        return Err(LoadError::Unusable(format!(
+            "{path}: its handshake in memory differs from the one in the file"
+        )));
     }
     Ok(entry)
 }
@@ -193,6 +198,17 @@ fn handshake_bytes(handshake: &Handshake) -> &[u8; HANDSHAKE_BYTES] {
 /// Returns the dynamic loader's message. `libloading` itself only names the function that failed.
 fn cause(error: &libloading::Error) -> String {
     error.source().map_or_else(|| error.to_string(), ToString::to_string)
+}
+
+/// Adds the fix to the dynamic loader's message. The loader only reports the cause as text.
+fn loader_error(plugin: &InspectedPlugin, message: &str) -> LoadError {
+    let help = if message.contains("static TLS") {
+        "its thread-local storage is too large for a plugin, which usually comes from jemalloc or another allocator; \
+         build it with the system allocator, or with the feature `disable_initial_exec_tls` of tikv-jemallocator"
+    } else {
+        "install the libraries that 'cluster-host plugins inspect' lists in a system directory"
+    };
+    LoadError::Unusable(format!("{}: cannot be loaded: {message}; {help}", plugin.path.display()))
 }
 
 #[cfg(test)]

@@ -73,13 +73,16 @@ pub fn open_plugin(
         IsolationConfig::ByPlugin => {
             // An embedding program may have no way to start plugin processes. Everything then runs
             // in-process.
-            registry.program().is_some() && (is_foreign || !runs_in_process_by_default(source))
+            registry.program.is_some() && (is_foreign || !runs_in_process_by_default(source))
         }
     };
 
-    let program = if is_isolated { registry.program() } else { None };
+    let program = if is_isolated { registry.program.as_deref() } else { None };
     if is_isolated && program.is_none() {
-        return Err(LoadError::NoPluginProcess { plugin: source.to_string() });
+        return Err(LoadError::Unusable(format!(
+            "{source}: isolation = \"process\" is not available in this program, which does not call \
+             PluginRegistry::with_plugin_process; set isolation = \"in-process\""
+        )));
     }
 
     #[cfg(feature = "loader")]
@@ -102,7 +105,10 @@ pub fn open_plugin(
     #[cfg(not(feature = "loader"))]
     match source {
         Source::Builtin(builtin) => Ok(Arc::new(source.check_tables(builtin.entry)?)),
-        Source::File(_) => Err(LoadError::NoLoader { plugin: source.to_string() }),
+        Source::File(_) => Err(LoadError::Unusable(format!(
+            "{source}: this program was built without the Cargo feature `loader`; enable it, or link the plugin into \
+             the program"
+        ))),
     }
 }
 

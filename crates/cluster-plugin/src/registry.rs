@@ -11,8 +11,9 @@ use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
 use crate::{
     config::PluginsConfig,
     inspect::{
-        ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, STATIC_PROGRAM_HELP,
-        TrustLevel, inspect,
+        ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, TrustLevel,
+        error::{STATIC_PROGRAM, STATIC_PROGRAM_HELP, static_program},
+        inspect,
     },
     scan::{self, DirectoryError, PluginFile, is_plugin_file},
     source::{BuiltinPlugin, Source},
@@ -68,7 +69,7 @@ pub struct PluginRegistry {
     /// The sockets of the daemon's API.
     pub(crate) own_sockets: Vec<PathBuf>,
     /// The program that plugin processes execute.
-    program: Option<PathBuf>,
+    pub(crate) program: Option<PathBuf>,
     /// Whether every plugin file runs in a process of its own, whatever its configuration says.
     pub(crate) isolates_all: bool,
     /// Whether this program is statically linked, and so has no dynamic loader.
@@ -238,7 +239,7 @@ impl PluginRegistry {
             None if !config.is_empty() => ("the section has no effect".to_owned(), "remove [plugins]"),
             None => return None,
         };
-        let message = format!("{cause}: {}", RejectReason::StaticProgram);
+        let message = format!("{cause}: {STATIC_PROGRAM}");
         Some(Reason::new(message).with_help(format!("{STATIC_PROGRAM_HELP}, or {fix}")))
     }
 
@@ -266,7 +267,7 @@ impl PluginRegistry {
     /// [`RejectedPlugin`] if it would not be loaded.
     pub fn verify(&self, path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
         if self.is_static {
-            return Err(RejectReason::StaticProgram.at(path));
+            return Err(static_program().at(path));
         }
         inspect(path)
     }
@@ -347,7 +348,8 @@ impl PluginRegistry {
         // We can't see the exports of a pinned plugin that isn't installed, so we have to guess. It must have
         // the name of its pin, and one of our plugins with that name mustn't silently run in its place. It
         // may also have any name that no other plugin has, so such a name isn't reported as unknown.
-        let is_unclaimed = found.is_empty() && !self.files.iter().any(|file| is_unpinned_with(file, name));
+        let is_unclaimed =
+            found.is_empty() && !self.rejected().any(|file| file.reason.is_unpinned_with(name));
         if self.missing_pins.iter().any(|pin| pin == name || is_unclaimed) {
             return Err(LookupError {
                 message: format!("the pinned plugin with the {kind} {name:?} is not installed"),
@@ -368,8 +370,8 @@ impl PluginRegistry {
         }
     }
 
-    pub(crate) fn program(&self) -> Option<&Path> {
-        self.program.as_deref()
+    fn rejected(&self) -> impl Iterator<Item = &RejectedPlugin> {
+        self.files.iter().filter_map(|file| file.result.as_ref().err())
     }
 
     fn exporters(&self, kind: ExportKind, name: &str) -> impl Iterator<Item = Source<'_>> {
@@ -426,11 +428,11 @@ impl PluginRegistry {
             && reasons.is_empty()
             && recipe(name).is_none_or(|recipe| recipe == EC2_RECIPE)
         {
-            reasons.push(RejectReason::StaticProgram.to_string());
+            reasons.push(STATIC_PROGRAM.to_owned());
         }
 
         // One of the rejected files may be the plugin that the user is after.
-        let rejected: Vec<_> = self.files().iter().filter_map(|file| file.result.as_ref().err()).collect();
+        let rejected: Vec<_> = self.rejected().collect();
         for RejectedPlugin { path, reason } in rejected.iter().take(REJECTED_SHOWN_MAX) {
             reasons.push(format!("{} is not loaded: {reason}", path.display()));
         }
@@ -463,14 +465,6 @@ impl PluginRegistry {
         let cause = LookupErrorCause::Unknown { has_similar: similar.is_some() };
         LookupError { message, help, cause }
     }
-}
-
-/// Whether a file has a strategy or connector of this name, and is rejected only because it has no pin.
-fn is_unpinned_with(file: &PluginFile, name: &str) -> bool {
-    let Err(RejectedPlugin { reason: RejectReason::NotPinned(exports), .. }) = &file.result else {
-        return false;
-    };
-    exports.iter().any(|export| export.name == name)
 }
 
 /// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that claim

@@ -69,8 +69,11 @@ impl<'a> Source<'a> {
 
     /// Checks that the plugin's function tables match this program's.
     pub(crate) fn check_tables(&self, entry: &'static PluginEntry) -> Result<LoadedPlugin, LoadError> {
-        LoadedPlugin::from_entry(entry)
-            .map_err(|error| LoadError::Layout { plugin: self.to_string(), message: error.to_string() })
+        LoadedPlugin::from_entry(entry).map_err(|error| {
+            LoadError::Unusable(format!(
+                "{self}: {error}; build it with the cluster-sdk of this cluster-host"
+            ))
+        })
     }
 }
 

@@ -21,6 +21,6 @@ mod testing;
 pub use exec::{Exec, ExecConfig};
 pub use file::{File, FileConfig};
 pub use http::{Http, HttpConfig, NextPage, TokenConfig};
-pub use parser::{Field, FieldTemplate, PathError, Port, ReadyValues, Selection};
+pub use parser::{Field, FieldTemplate, Port, ReadyValues, Selection};
 
 cluster_sdk::export_plugin!(discover: [Exec, Http], strategies: [File]);

@@ -1,6 +1,9 @@
 //! Options shared by all strategies in this crate.
 
-use std::time::Duration;
+use std::{
+    fmt::{Debug, Display},
+    time::Duration,
+};
 
 use cluster_sdk::{ConfigDuration, ConfigError};
 
@@ -75,7 +78,16 @@ pub(crate) fn command_errors(command: &[String]) -> Vec<ConfigError> {
 
 /// Returns an error if `interval` is too short or too long.
 pub(crate) fn interval_error(interval: ConfigDuration) -> Option<ConfigError> {
-    let is_valid = (INTERVAL_MIN..=INTERVAL_MAX).contains(&interval.get());
-    let message = || format!("{interval} is not between {INTERVAL_MIN:?} and {INTERVAL_MAX:?}");
-    (!is_valid).then(|| ConfigError::new("interval", message()))
+    range_error("interval", interval, INTERVAL_MIN, INTERVAL_MAX)
+}
+
+/// Returns an error if the option at `path` is out of range.
+pub(crate) fn range_error<T: PartialOrd + Debug + Copy>(
+    path: &str,
+    value: impl Into<T> + Display + Copy,
+    min: T,
+    max: T,
+) -> Option<ConfigError> {
+    let is_valid = (min..=max).contains::<T>(&value.into());
+    (!is_valid).then(|| ConfigError::new(path, format!("{value} is not between {min:?} and {max:?}")))
 }

@@ -2,16 +2,11 @@
 
 use std::str::FromStr;
 
-use cluster_sdk::NodeName;
+use cluster_sdk::{NodeName, Reason};
 
 /// Part of all node names before the `@`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Basename(String);
-
-/// The string can't be used as the first part of a node name.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} cannot be the first part of a node name; write the part before the @, for example \"app\"")]
-pub struct BasenameError(String);
 
 impl Basename {
     pub(crate) fn as_str(&self) -> &str {
@@ -20,13 +15,16 @@ impl Basename {
 }
 
 impl FromStr for Basename {
-    type Err = BasenameError;
+    type Err = Reason;
 
-    fn from_str(text: &str) -> Result<Self, BasenameError> {
-        match NodeName::check(&format!("{text}@127.0.0.1")) {
-            Ok(()) => Ok(Self(text.to_owned())),
-            Err(_) => Err(BasenameError(text.chars().take(300).collect())),
+    fn from_str(text: &str) -> Result<Self, Reason> {
+        if NodeName::check(&format!("{text}@127.0.0.1")).is_ok() {
+            return Ok(Self(text.to_owned()));
         }
+        let shown: String = text.chars().take(300).collect();
+        Err(Reason::new(format!(
+            "{shown:?} cannot be the first part of a node name; write the part before the @, for example \"app\""
+        )))
     }
 }
 

@@ -32,13 +32,6 @@ pub(crate) struct DiscoveryResult {
     pub(crate) ttl: Option<Duration>,
 }
 
-impl DiscoveryResult {
-    /// Returns the result of a round in which no name was looked up.
-    pub(crate) fn failed(reason: Reason) -> Self {
-        Self { views: Vec::new(), reason: Some(reason), note: None, ttl: None }
-    }
-}
-
 impl Discovery {
     /// Adds the lookup for one name. If there are several queries, `part` says which one this is.
     pub(crate) fn add_lookup(
@@ -55,9 +48,13 @@ impl Discovery {
         let mut nodes: Vec<Node> = Vec::new();
         for records in lookup.found.values() {
             self.ttl = Some(self.ttl.map_or(records.ttl, |least| least.min(records.ttl)));
-            let (found, wrong) = naming.nodes(basename, records);
-            nodes.extend(found);
-            self.reasons.extend(wrong.into_iter().map(Reason::from));
+            for data in &records.data {
+                match naming.node(basename, data, &records.glue) {
+                    Some(Ok(node)) => nodes.push(node),
+                    Some(Err(error)) => self.reasons.push(error.to_string().into()),
+                    None => {}
+                }
+            }
         }
         // Several records can lead to the same node: a pod has an SRV record for each of its ports.
         nodes.sort_by(|a, b| a.name().cmp(b.name()));

@@ -2,19 +2,12 @@
 
 use std::{fmt, net::IpAddr, str::FromStr};
 
+use cluster_sdk::Reason;
 use hickory_resolver::proto::rr::Name;
 
 /// DNS name. With a trailing dot it is absolute. Otherwise the search list applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Domain(Name);
-
-/// The string isn't a valid DNS name. The message suggests a fix.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} {reason}")]
-pub struct DomainError {
-    text: String,
-    reason: &'static str,
-}
 
 impl Domain {
     pub(crate) fn name(&self) -> &Name {
@@ -23,10 +16,11 @@ impl Domain {
 }
 
 impl FromStr for Domain {
-    type Err = DomainError;
+    type Err = Reason;
 
-    fn from_str(text: &str) -> Result<Self, DomainError> {
-        let invalid = |reason| DomainError { text: text.chars().take(300).collect(), reason };
+    fn from_str(text: &str) -> Result<Self, Reason> {
+        let shown: String = text.chars().take(300).collect();
+        let invalid = |problem: &str| Reason::new(format!("{shown:?} {problem}"));
         if text.trim_end_matches('.').is_empty() {
             return Err(invalid("is not a valid DNS name; write a name such as app.example.com"));
         }
@@ -39,13 +33,12 @@ impl FromStr for Domain {
         if !text.is_ascii() {
             return Err(invalid("is not ASCII; write the form that begins with xn--"));
         }
-        let malformed =
-            "is not a valid DNS name; labels have 1 to 63 characters, and the name has at most 253";
-        let name = Name::from_ascii(text).map_err(|_error| invalid(malformed))?;
-        if name.is_root() || text.contains("..") || name.len() > 255 {
-            return Err(invalid(malformed));
+        match Name::from_ascii(text) {
+            Ok(name) if !name.is_root() && !text.contains("..") && name.len() <= 255 => Ok(Self(name)),
+            _ => Err(invalid(
+                "is not a valid DNS name; labels have 1 to 63 characters, and the name has at most 253",
+            )),
         }
-        Ok(Self(name))
     }
 }
 

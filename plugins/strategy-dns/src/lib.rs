@@ -36,9 +36,9 @@ mod selection;
 mod strategies;
 mod wildcard;
 
-pub use basename::{Basename, BasenameError};
-pub use domain::{Domain, DomainError};
-pub use nameserver::{Nameserver, NameserverError};
+pub use basename::Basename;
+pub use domain::Domain;
+pub use nameserver::Nameserver;
 pub use naming::{IpFamily, ResourceType};
 pub use query::Query;
 pub use strategies::{

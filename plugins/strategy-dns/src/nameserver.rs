@@ -1,35 +1,31 @@
 //! Name server addresses, as written in a config or in `resolv.conf`.
 
-use std::{fmt, net::SocketAddr, str::FromStr};
+use std::{net::SocketAddr, str::FromStr};
+
+use cluster_sdk::Reason;
 
 /// The default DNS port.
 const PORT: u16 = 53;
 
 /// Address of a name server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Nameserver(SocketAddr);
-
-/// The string isn't a valid name server address.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid name server address; write 10.0.0.10, 10.0.0.10:53, fd00::10 or [fd00::10]:53")]
-pub struct NameserverError(String);
-
-impl Nameserver {
-    pub(crate) fn address(self) -> SocketAddr {
-        self.0
-    }
-}
+pub struct Nameserver(pub(crate) SocketAddr);
 
 impl FromStr for Nameserver {
-    type Err = NameserverError;
+    type Err = Reason;
 
-    fn from_str(text: &str) -> Result<Self, NameserverError> {
+    fn from_str(text: &str) -> Result<Self, Reason> {
         // Once we add the default port, std can also parse a link-local address with a scope: `fe80::1%2`.
         let forms = [text.to_owned(), format!("{text}:{PORT}"), format!("[{text}]:{PORT}")];
         let address = forms.iter().find_map(|form| form.parse().ok()).or_else(|| bracketed(text));
         match address {
             Some(address) if address.port() != 0 && !address.ip().is_unspecified() => Ok(Self(address)),
-            _ => Err(NameserverError(text.chars().take(80).collect())),
+            _ => {
+                let shown: String = text.chars().take(80).collect();
+                Err(Reason::new(format!(
+                    "{shown:?} is not a valid name server address; write 10.0.0.10, 10.0.0.10:53, fd00::10 or [fd00::10]:53"
+                )))
+            }
         }
     }
 }
@@ -42,12 +38,6 @@ fn bracketed(text: &str) -> Option<SocketAddr> {
         rest => rest.strip_prefix(':')?.parse().ok()?,
     };
     Some(SocketAddr::new(ip.parse().ok()?, port))
-}
-
-impl fmt::Display for Nameserver {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
-    }
 }
 
 cluster_sdk::string_option!(Nameserver, "description": "an IP address, with or without a port");
@@ -67,7 +57,7 @@ mod tests {
             ("[10.0.0.10]:5353", "10.0.0.10:5353"),
             ("fe80::1%2", "[fe80::1%2]:53"),
         ] {
-            assert_eq!(text.parse::<Nameserver>().unwrap().to_string(), address);
+            assert_eq!(text.parse::<Nameserver>().unwrap().0.to_string(), address);
         }
         for bad in [
             "",

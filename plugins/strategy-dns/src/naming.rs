@@ -5,10 +5,10 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use cluster_sdk::{Node, schemars::JsonSchema, serde::Deserialize};
+use cluster_sdk::{NameError, Node, schemars::JsonSchema, serde::Deserialize};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 
-use crate::{basename::Basename, response::Records};
+use crate::basename::Basename;
 
 /// IP families to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -74,25 +74,13 @@ impl Naming {
         }
     }
 
-    /// Returns the nodes for these records, possibly with duplicates, and an error for each invalid name.
-    pub(crate) fn nodes(&self, basename: &Basename, records: &Records) -> (Vec<Node>, Vec<String>) {
-        let (mut nodes, mut errors) = (Vec::new(), Vec::new());
-        for data in &records.data {
-            match self.node(basename, data, &records.glue) {
-                Some(Ok(node)) => nodes.push(node),
-                Some(Err(reason)) => errors.push(reason),
-                None => {}
-            }
-        }
-        (nodes, errors)
-    }
-
-    fn node(
+    /// Returns the node for a record, or `None` if the record doesn't stand for one.
+    pub(crate) fn node(
         &self,
         basename: &Basename,
         data: &RData,
         glue: &[(Name, IpAddr)],
-    ) -> Option<Result<Node, String>> {
+    ) -> Option<Result<Node, NameError>> {
         let (host, addresses) = match (self, data) {
             (Self::Addresses { .. }, _) => {
                 let address = data.ip_addr()?;
@@ -111,7 +99,7 @@ impl Naming {
         };
         let add = |node: Node, address: &IpAddr| node.address(&address.to_string());
         let node = Node::try_new(&format!("{}@{host}", basename.as_str()));
-        Some(node.map(|node| addresses.iter().fold(node, add)).map_err(|err| err.to_string()))
+        Some(node.map(|node| addresses.iter().fold(node, add)))
     }
 }
 
@@ -133,10 +121,15 @@ mod tests {
 
     use super::*;
 
-    fn names(naming: &Naming, data: Vec<RData>) -> (Vec<String>, usize) {
-        let (nodes, errors) =
-            naming.nodes(&"app".parse().unwrap(), &Records { data, ttl: 1, ..Records::default() });
-        (nodes.iter().map(|node| node.name().to_string()).collect(), errors.len())
+    fn nodes(naming: &Naming, data: &[RData], glue: &[(Name, IpAddr)]) -> Vec<Result<Node, NameError>> {
+        let basename = "app".parse().unwrap();
+        data.iter().filter_map(|data| naming.node(&basename, data, glue)).collect()
+    }
+
+    fn names(naming: &Naming, data: &[RData]) -> (Vec<String>, usize) {
+        let nodes = nodes(naming, data, &[]);
+        let errors = nodes.iter().filter(|node| node.is_err()).count();
+        (nodes.iter().flatten().map(|node| node.name().to_string()).collect(), errors)
     }
 
     fn srv(port: u16, target: &str) -> RData {
@@ -167,11 +160,13 @@ mod tests {
     #[test]
     fn each_address_is_a_node() {
         let naming = Naming::addresses(&[], IpFamily::Both);
-        let data = vec![RData::A(A::new(10, 0, 0, 1)), RData::AAAA(AAAA::new(0xfd00, 0, 0, 0, 0, 0, 0, 1))];
-        let records = Records { data, ttl: 1, ..Records::default() };
-        let (nodes, _) = naming.nodes(&"app".parse().unwrap(), &records);
-        let shown: Vec<_> =
-            nodes.iter().map(|node| (node.name().as_str(), node.addresses().next().unwrap())).collect();
+        let data = [RData::A(A::new(10, 0, 0, 1)), RData::AAAA(AAAA::new(0xfd00, 0, 0, 0, 0, 0, 0, 1))];
+        let nodes = nodes(&naming, &data, &[]);
+        let shown: Vec<_> = nodes
+            .iter()
+            .flatten()
+            .map(|node| (node.name().as_str(), node.addresses().next().unwrap()))
+            .collect();
         assert_eq!(shown, [("app@10.0.0.1", "10.0.0.1"), ("app@fd00::1", "fd00::1")]);
     }
 
@@ -182,7 +177,7 @@ mod tests {
         let at = Name::from_labels([b"a@b".as_slice()]).unwrap();
         let pod = "app-0.app.prod.svc.cluster.local.";
         let found =
-            names(&naming, vec![srv(1, pod), srv(2, pod), srv(1, "."), RData::SRV(SRV::new(0, 1, 1, at))]);
+            names(&naming, &[srv(1, pod), srv(2, pod), srv(1, "."), RData::SRV(SRV::new(0, 1, 1, at))]);
         assert_eq!(found, (vec!["app@app-0.app.prod.svc.cluster.local".to_owned(); 2], 1));
     }
 
@@ -190,12 +185,8 @@ mod tests {
     fn uses_addresses_that_the_server_added() {
         let naming = Naming::Targets;
         let owner = |text| Name::from_ascii(text).unwrap();
-        let glue =
-            vec![(owner("A."), IpAddr::from([10, 0, 0, 1])), (owner("b."), IpAddr::from([10, 0, 0, 2]))];
-        let (nodes, _) = naming.nodes(
-            &"app".parse().unwrap(),
-            &Records { data: vec![srv(1, "a.")], glue, ..Records::default() },
-        );
-        assert_eq!(nodes[0].addresses().collect::<Vec<_>>(), ["10.0.0.1"]);
+        let glue = [(owner("A."), IpAddr::from([10, 0, 0, 1])), (owner("b."), IpAddr::from([10, 0, 0, 2]))];
+        let nodes = nodes(&naming, &[srv(1, "a.")], &glue);
+        assert_eq!(nodes[0].as_ref().unwrap().addresses().collect::<Vec<_>>(), ["10.0.0.1"]);
     }
 }

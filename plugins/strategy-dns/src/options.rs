@@ -4,11 +4,7 @@ use std::{num::NonZeroU32, path::PathBuf, time::Duration};
 
 use cluster_sdk::{ConfigDuration, ConfigError};
 
-use crate::{
-    nameserver::Nameserver,
-    resolver_config::{ResolverConfig, ServerSource},
-    schedule::Schedule,
-};
+use crate::nameserver::Nameserver;
 
 /// The shortest allowed interval.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -96,60 +92,39 @@ impl CommonOptions<'_> {
     /// Returns the errors that the types don't rule out.
     pub(crate) fn errors(self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
-        let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
+        let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
         if self.polling_interval.get() < INTERVAL_MIN {
             let interval = self.polling_interval;
-            error("polling_interval", format!("{interval} is too short; write at least {INTERVAL_MIN:?}"));
+            error("polling_interval", &format!("{interval} is too short; write at least {INTERVAL_MIN:?}"));
         }
         match self.nameservers {
             Some([]) => error(
                 "nameservers",
-                "is empty; write a server, for example [\"10.0.0.10\"], or remove the option".to_owned(),
+                "is empty; write a server, for example [\"10.0.0.10\"], or remove the option",
             ),
             Some(servers) if servers.len() > SERVERS_MAX => {
                 error(
                     "nameservers",
-                    format!("contains {} servers; write at most {SERVERS_MAX}", servers.len()),
+                    &format!("contains {} servers; write at most {SERVERS_MAX}", servers.len()),
                 );
             }
             Some(_) if self.resolv_conf.is_some() => {
-                error(
-                    "resolv_conf",
-                    "has no effect together with nameservers; remove one of them".to_owned(),
-                );
+                error("resolv_conf", "has no effect together with nameservers; remove one of them");
             }
             Some(_) | None => {}
         }
         if let Some(timeout) = self.timeout
             && !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&timeout.get())
         {
-            error("timeout", format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
+            error("timeout", &format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
         }
         if let Some(attempts) = self.attempts.filter(|attempts| attempts.get() > ATTEMPTS_MAX) {
-            error("attempts", format!("{attempts} is too large; write at most {ATTEMPTS_MAX}"));
+            error("attempts", &format!("{attempts} is too large; write at most {ATTEMPTS_MAX}"));
         }
         if self.has_resolver {
             let message = "is not supported, because it is a function in libcluster; set nameservers or resolv_conf instead";
-            error("resolver", message.to_owned());
+            error("resolver", message);
         }
         errors
-    }
-
-    pub(crate) fn schedule(self) -> Schedule {
-        Schedule::new(self.polling_interval.get(), self.max_ttl.get())
-    }
-
-    pub(crate) fn resolver_config(self) -> ResolverConfig {
-        let source = match self.nameservers {
-            Some(servers) => ServerSource::Addresses(servers.iter().map(|server| server.address()).collect()),
-            None => {
-                ServerSource::File(self.resolv_conf.cloned().unwrap_or_else(|| "/etc/resolv.conf".into()))
-            }
-        };
-        ResolverConfig {
-            source,
-            timeout: self.timeout.map(ConfigDuration::get),
-            attempts: self.attempts.map(NonZeroU32::get),
-        }
     }
 }

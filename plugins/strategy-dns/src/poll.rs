@@ -15,7 +15,7 @@ use crate::{
     options::CommonOptions,
     query::Query,
     resolver::{CONCURRENT_LOOKUPS_MAX, InUse, Lookup, Resolver},
-    resolver_config::ResolverConfig,
+    resolver_config::create_resolver,
     schedule::Schedule,
     selection::Selection,
 };
@@ -26,7 +26,6 @@ pub(crate) struct Poller {
     queries: Vec<Query>,
     naming: Naming,
     coverage: Coverage,
-    resolver_config: ResolverConfig,
     schedule: Schedule,
     /// One per query.
     histories: Vec<History>,
@@ -66,8 +65,7 @@ impl Poller {
             queries,
             naming,
             coverage,
-            resolver_config: options.resolver_config(),
-            schedule: options.schedule(),
+            schedule: Schedule::new(options.polling_interval.get(), options.max_ttl.get()),
             ttl: Duration::ZERO,
             is_empty: false,
         }
@@ -75,11 +73,8 @@ impl Poller {
 
     /// Looks up all names. Each name is a part with its own view: the last view is returned, and the others are
     /// reported. If any name fails, all views are reported and this returns an error.
-    pub(crate) async fn discover(&mut self, ctx: &Context) -> Result<View> {
-        let mut histories = mem::take(&mut self.histories);
-        let result = self.look_up_all(local_basename(ctx).as_ref(), &mut histories).await;
-        self.histories = histories;
-        let DiscoveryResult { mut views, reason, note, ttl } = result?;
+    pub(crate) async fn discover(&mut self, options: CommonOptions<'_>, ctx: &Context) -> Result<View> {
+        let DiscoveryResult { mut views, reason, note, ttl } = self.look_up_all(options, ctx).await?;
         self.ttl = ttl.unwrap_or_default();
         self.log_change(&views);
         // A node that has moved to another name, or was restored, must not go missing before its name is reported.
@@ -108,28 +103,26 @@ impl Poller {
         }
     }
 
-    async fn look_up_all(
-        &self,
-        local: Option<&Basename>,
-        histories: &mut [History],
-    ) -> Result<DiscoveryResult> {
-        let basenames = self.queries.iter().map(|query| query.basename.as_ref().or(local));
+    async fn look_up_all(&mut self, options: CommonOptions<'_>, ctx: &Context) -> Result<DiscoveryResult> {
+        let local = local_basename(ctx);
+        let basenames = self.queries.iter().map(|query| query.basename.as_ref().or(local.as_ref()));
         let Some(basenames) = basenames.collect::<Option<Vec<_>>>() else {
             let reason = Reason::new(
                 "cannot name the nodes: node_basename is not set, and the local node has no name",
             );
-            return Ok(DiscoveryResult::failed(reason.with_help("set node_basename, or [node].name")));
+            return Err(reason.with_help("set node_basename, or [node].name").into());
         };
-        let resolver = match self.resolver_config.resolver().await? {
-            Ok(resolver) => resolver,
-            Err(reason) => return Ok(DiscoveryResult::failed(reason)),
-        };
-        let lookups = self
+        let resolver = create_resolver(options).await?;
+
+        let mut histories = mem::take(&mut self.histories);
+        let pending = self
             .queries
             .iter()
-            .zip(histories)
+            .zip(&mut histories)
             .map(|(query, history)| self.look_up(&resolver, query, history));
-        let lookups: Vec<_> = stream::iter(lookups).buffered(CONCURRENT_LOOKUPS_MAX).collect().await;
+        let lookups: Vec<_> = stream::iter(pending).buffered(CONCURRENT_LOOKUPS_MAX).collect().await;
+        self.histories = histories;
+
         let mut discovery = Discovery::default();
         for ((query, basename), lookup) in self.queries.iter().zip(basenames).zip(lookups) {
             let part = (self.queries.len() > 1).then(|| query.to_string());

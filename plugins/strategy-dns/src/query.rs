@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr};
 
-use cluster_sdk::anyhow;
+use cluster_sdk::Reason;
 
 use crate::{basename::Basename, domain::Domain};
 
@@ -39,9 +39,9 @@ pub(crate) fn count_error(queries: &[Query]) -> Option<String> {
 }
 
 impl FromStr for Query {
-    type Err = anyhow::Error;
+    type Err = Reason;
 
-    fn from_str(text: &str) -> anyhow::Result<Self> {
+    fn from_str(text: &str) -> Result<Self, Reason> {
         Ok(match text.split_once('@') {
             Some((basename, domain)) => Self { basename: Some(basename.parse()?), domain: domain.parse()? },
             None => Self { basename: None, domain: text.parse()? },

@@ -2,12 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
+use cluster_sdk::Reason;
 use hickory_resolver::proto::rr::Name;
 
-use crate::{
-    nameserver::{Nameserver, NameserverError},
-    search_list::SearchList,
-};
+use crate::{nameserver::Nameserver, search_list::SearchList};
 
 /// The maximum number of servers; any others are ignored. resolv.conf(5) only allows three.
 const SERVERS_MAX: usize = 8;
@@ -31,22 +29,6 @@ pub(crate) struct ResolvConf {
     pub(crate) attempts: u32,
 }
 
-/// The file has no valid name server.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ResolvConfError {
-    /// No line begins with `nameserver`.
-    #[error("no line begins with \"nameserver\"")]
-    NoServer,
-    /// The lines that begin with `nameserver` contain no valid address.
-    #[error("line {line}: {source}")]
-    InvalidServer {
-        /// The first such line's number, starting at 1.
-        line: usize,
-        #[source]
-        source: NameserverError,
-    },
-}
-
 impl ResolvConf {
     /// Creates the settings for these servers, without a search list.
     pub(crate) fn new(servers: Vec<SocketAddr>) -> Self {
@@ -55,7 +37,7 @@ impl ResolvConf {
     }
 
     /// Parses the file's text. Like every resolver, this ignores invalid lines, unless that leaves no server.
-    pub(crate) fn parse(text: &str) -> Result<Self, ResolvConfError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Reason> {
         // Prepend a line that replaces glibc's defaults with ours.
         let defaults = format!("options timeout:{TIMEOUT_SECS_DEFAULT} attempts:{ATTEMPTS_DEFAULT}\n");
         let (conf, _invalid) = resolv_conf::Config::parse_with_errors((defaults + text).as_bytes());
@@ -71,21 +53,24 @@ impl ResolvConf {
 }
 
 /// Returns the name servers. We parse them ourselves, because the `resolv-conf` crate rejects those with a port.
-fn servers(text: &str) -> Result<Vec<SocketAddr>, ResolvConfError> {
-    let (mut servers, mut first_error) = (Vec::new(), None);
+fn servers(text: &str) -> Result<Vec<SocketAddr>, Reason> {
+    let mut servers = Vec::new();
+    let mut errors = Vec::new();
     for (line, text) in (1..).zip(text.lines()) {
         let mut words = text.split(['#', ';']).next().unwrap_or_default().split_ascii_whitespace();
         if words.next() == Some("nameserver") {
             match words.next().unwrap_or_default().parse::<Nameserver>() {
-                Ok(server) => servers.push(server.address()),
-                Err(source) => {
-                    first_error = first_error.or(Some(ResolvConfError::InvalidServer { line, source }));
-                }
+                Ok(Nameserver(address)) => servers.push(address),
+                Err(reason) => errors.push(reason.context(format_args!("line {line}"))),
             }
         }
     }
+    if servers.is_empty() {
+        let first_error = errors.into_iter().next();
+        return Err(first_error.unwrap_or_else(|| "no line begins with \"nameserver\"".into()));
+    }
     servers.truncate(SERVERS_MAX);
-    if servers.is_empty() { Err(first_error.unwrap_or(ResolvConfError::NoServer)) } else { Ok(servers) }
+    Ok(servers)
 }
 
 /// Parses a search list entry, skipping the root domain because it has no effect.

@@ -55,13 +55,6 @@ pub(crate) struct InUse {
     wildcard: Wildcard,
 }
 
-/// The final result of querying one absolute name for one type.
-enum QueryResult {
-    Records(Records),
-    /// The name does not exist, according to this server.
-    NoSuchName(SocketAddr),
-}
-
 impl Resolver {
     /// Looks up the records of the first candidate that has any. A wildcard only counts for the name as `written`, and
     /// only until a name has had records of its own.
@@ -178,9 +171,7 @@ impl Resolver {
         let is_virtual = match lookup.found.get(&RecordType::SRV) {
             Some(records) => is_target(records),
             None if lookup.found.values().any(|records| records.data.len() > 1) => false,
-            None => {
-                matches!(self.query(name, RecordType::SRV).await, Ok(QueryResult::Records(it)) if is_target(&it))
-            }
+            None => self.query(name, RecordType::SRV).await.is_ok_and(|records| is_target(&records)),
         };
         if is_virtual { Err(LookupError::NotHeadless(name.clone())) } else { Ok(()) }
     }
@@ -208,11 +199,28 @@ impl Resolver {
 
     async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
         let results = join_all(kinds.iter().map(|kind| self.query(name, *kind))).await;
-        Lookup::new(name, kinds.iter().copied().zip(results).collect())
+        let mut lookup = Lookup::default();
+        for (kind, result) in kinds.iter().zip(results) {
+            match result {
+                Ok(records) => drop(lookup.found.insert(*kind, records)),
+                Err(failure) => lookup.fail(failure),
+            }
+        }
+
+        if let Some((kind, _)) = lookup.found.iter().find(|(_, records)| !records.data.is_empty()) {
+            lookup.name = Some(name.clone());
+            // These records contradict an NXDOMAIN for another type.
+            for failure in &mut lookup.failures {
+                if let LookupError::NoSuchName { found, .. } = failure {
+                    *found = Some(*kind);
+                }
+            }
+        }
+        lookup
     }
 
     /// Queries one absolute name, and follows its aliases.
-    async fn query(&self, name: &Name, kind: RecordType) -> Result<QueryResult, LookupError> {
+    async fn query(&self, name: &Name, kind: RecordType) -> Result<Records, LookupError> {
         let mut alias = Alias { target: name.clone(), ttl: u32::MAX, count: 0 };
         let failed = |errors| LookupError::Servers { name: name.clone(), kinds: vec![kind], errors };
         loop {
@@ -222,13 +230,15 @@ impl Resolver {
                     records.ttl = records.ttl.min(alias.ttl);
                     records.canonical =
                         records.canonical.or_else(|| (alias.count > 0).then_some(alias.target));
-                    return Ok(QueryResult::Records(records));
+                    return Ok(records);
                 }
-                Response::NoData => return Ok(QueryResult::Records(Records::default())),
+                Response::NoData => return Ok(Records::default()),
                 Response::NoSuchName if alias.count > 0 => {
                     return Err(failed(vec![(server, ServerError::DanglingAlias(alias.target))]));
                 }
-                Response::NoSuchName => return Ok(QueryResult::NoSuchName(server)),
+                Response::NoSuchName => {
+                    return Err(LookupError::NoSuchName { tried: vec![name.clone()], server, found: None });
+                }
                 Response::Alias(next) => {
                     alias = Alias { ttl: alias.ttl.min(next.ttl), count: alias.count + next.count, ..next };
                     if alias.count > ALIASES_MAX {
@@ -263,25 +273,6 @@ impl Resolver {
 }
 
 impl Lookup {
-    fn new(name: &Name, results: Vec<(RecordType, Result<QueryResult, LookupError>)>) -> Self {
-        let has_records = |(kind, result): &(RecordType, Result<QueryResult, LookupError>)| {
-            matches!(result, Ok(QueryResult::Records(records)) if !records.data.is_empty()).then_some(*kind)
-        };
-        let found = results.iter().find_map(has_records);
-        let mut lookup = Self { name: found.map(|_| name.clone()), ..Self::default() };
-        for (kind, result) in results {
-            match result {
-                Ok(QueryResult::Records(records)) => drop(lookup.found.insert(kind, records)),
-                Ok(QueryResult::NoSuchName(server)) => {
-                    let tried = vec![name.clone()];
-                    lookup.fail(LookupError::NoSuchName { tried, server, found });
-                }
-                Err(failure) => lookup.fail(failure),
-            }
-        }
-        lookup
-    }
-
     fn records(&self) -> impl Iterator<Item = &RData> {
         self.found.values().flat_map(|records| &records.data)
     }

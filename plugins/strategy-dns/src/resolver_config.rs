@@ -1,67 +1,37 @@
-//! Resolver settings, with the name servers from either the config or `resolv.conf`.
+//! Sets up the resolver, with the name servers from either the config or `resolv.conf`.
 
-use std::{
-    fs::File,
-    io::Read as _,
-    net::SocketAddr,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{fs::File, io::Read as _, num::NonZeroU32, path::Path};
 
-use cluster_sdk::{Reason, Result, anyhow::Context as _};
+use cluster_sdk::{ConfigDuration, Reason, Result, anyhow::Context as _};
 use tokio::task::spawn_blocking;
 
-use crate::{client::DnsClient, resolv_conf::ResolvConf, resolver::Resolver};
+use crate::{client::DnsClient, options::CommonOptions, resolv_conf::ResolvConf, resolver::Resolver};
 
 /// The maximum size of `resolv.conf`, in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// Where the name servers come from.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum ServerSource {
-    /// Addresses from the config. All names are then absolute.
-    Addresses(Vec<SocketAddr>),
-    /// A file, which is reread before each lookup.
-    File(PathBuf),
-}
-
-/// The resolver settings from the config.
-#[derive(Debug, Clone)]
-pub(crate) struct ResolverConfig {
-    pub(crate) source: ServerSource,
-    pub(crate) timeout: Option<Duration>,
-    pub(crate) attempts: Option<u32>,
-}
-
-impl ResolverConfig {
-    /// Creates the resolver, reading the file if there is one.
-    pub(crate) async fn resolver(&self) -> Result<Result<Resolver, Reason>> {
-        let path = match &self.source {
-            ServerSource::Addresses(servers) => return Ok(Ok(self.build(ResolvConf::new(servers.clone())))),
-            ServerSource::File(path) => path.clone(),
-        };
+/// Creates the resolver for one round. With `nameservers`, all names are absolute. Otherwise, this rereads the file.
+pub(crate) async fn create_resolver(options: CommonOptions<'_>) -> Result<Resolver> {
+    let conf = if let Some(servers) = options.nameservers {
+        ResolvConf::new(servers.iter().map(|server| server.0).collect())
+    } else {
+        let path = options.resolv_conf.cloned().unwrap_or_else(|| "/etc/resolv.conf".into());
         // The file may be on a slow disk.
-        let conf = spawn_blocking(move || read(&path)).await.context("reading resolv.conf")?;
-        Ok(conf
-            .map(|conf| self.build(conf))
-            .map_err(|message| Reason::new(message).with_help("correct the file, or set nameservers")))
-    }
-
-    fn build(&self, conf: ResolvConf) -> Resolver {
-        Resolver {
-            client: DnsClient::new(self.timeout.unwrap_or(conf.timeout)),
-            servers: conf.servers,
-            search: conf.search,
-            attempts: self.attempts.unwrap_or(conf.attempts),
-        }
-    }
+        let result = spawn_blocking(move || read(&path)).await.context("reading resolv.conf")?;
+        result.map_err(|reason| reason.with_help("correct the file, or set nameservers"))?
+    };
+    Ok(Resolver {
+        client: DnsClient::new(options.timeout.map_or(conf.timeout, ConfigDuration::get)),
+        servers: conf.servers,
+        search: conf.search,
+        attempts: options.attempts.map_or(conf.attempts, NonZeroU32::get),
+    })
 }
 
-fn read(path: &Path) -> Result<ResolvConf, String> {
+fn read(path: &Path) -> Result<ResolvConf, Reason> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    ResolvConf::parse(&String::from_utf8_lossy(&bytes))
-        .map_err(|error| format!("{}: {error}", path.display()))
+    ResolvConf::parse(&String::from_utf8_lossy(&bytes)).map_err(|reason| reason.context(path.display()))
 }

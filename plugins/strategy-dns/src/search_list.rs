@@ -21,12 +21,14 @@ impl SearchList {
     /// Kubernetes names end in `svc`, optionally followed by the cluster domain. If `is_service` is set, shorter names
     /// are Services too.
     pub(crate) fn candidates(&self, name: &Name, is_service: bool) -> Vec<Name> {
-        let (mut candidates, mut absolute) = (self.all_candidates(name), name.clone());
+        let mut absolute = name.clone();
         absolute.set_fqdn(true);
         let is_complete = self.is_in_cluster(&absolute) || (is_service && is_service_name(name));
         if is_complete || name.is_fqdn() {
             return vec![absolute];
         }
+
+        let mut candidates = self.all_candidates(name, absolute.clone());
         let ends_with_svc = name.iter().next_back().is_some_and(is_svc);
         if (is_service || ends_with_svc) && self.service_zones().next().is_some() {
             // `SERVICE.NAMESPACE` may also exist in public DNS. A longer name can't be a Service's.
@@ -52,19 +54,12 @@ impl SearchList {
     ///
     /// A name with a dot is first tried as written, regardless of `ndots`. Erlang's `inet_res` does the same, so
     /// libcluster finds the same nodes.
-    fn all_candidates(&self, name: &Name) -> Vec<Name> {
-        let mut absolute = name.clone();
-        absolute.set_fqdn(true);
+    fn all_candidates(&self, name: &Name, absolute: Name) -> Vec<Name> {
         // A name that gets too long once the domain is appended can't exist.
         let appended = self.domains.iter().filter_map(|domain| name.clone().append_domain(domain).ok());
-        let mut candidates: Vec<Name> = appended
-            .map(|mut name| {
-                name.set_fqdn(true);
-                name
-            })
-            .collect();
-        let dots = name.iter().count().saturating_sub(1);
-        let index = if dots > 0 || self.ndots == 0 { 0 } else { candidates.len() };
+        let mut candidates: Vec<Name> = appended.collect();
+        let has_dot = name.iter().count() > 1;
+        let index = if has_dot || self.ndots == 0 { 0 } else { candidates.len() };
         candidates.insert(index, absolute);
         let mut tried: Vec<Name> = Vec::new();
         candidates.retain(|name| {

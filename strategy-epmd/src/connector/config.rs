@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::cookie::CookieSource;
 use crate::{
-    dist::{dial::Dialer, tls::TlsConfig},
+    distribution::{dial::Dialer, tls::TlsConfig},
     epmd,
 };
 

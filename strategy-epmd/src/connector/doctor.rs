@@ -6,17 +6,17 @@
 
 use std::{fmt, time::Duration};
 
-use cluster_sdk::{Check, LocalNode, NodeName};
+use cluster_sdk::{Check, LocalNode, NodeName, Reason};
 use tokio::time::sleep;
 
 use super::{
     config::ErlangConfig,
-    cookie::{Cookie, CookieError, CookieWithSource},
+    cookie::Cookie,
     probe::{list, mismatch, probe_name},
 };
 use crate::{
-    dist::{
-        dial::{DialError, Dialer, Stage, alive},
+    distribution::{
+        dial::{DialError, Stage, alive},
         handshake::{HandshakeError, Hello},
         tls::TlsConfig,
     },
@@ -36,11 +36,8 @@ const EPMD_PORT: u16 = 4369;
 
 /// Checks the connection to one node, step by step.
 struct NodeCheck<'a> {
-    dialer: Dialer,
+    config: &'a ErlangConfig,
     own: &'a NodeName,
-    cookie: Cookie,
-    /// Where the cookie came from, for messages.
-    source: String,
     node: &'a NodeName,
 }
 
@@ -53,8 +50,8 @@ pub(super) async fn check_common(config: &ErlangConfig, local: &LocalNode) -> Ve
     }
 
     match (&local.name, cookie) {
-        (Some(own), Ok(CookieWithSource { cookie, .. })) => {
-            checks.extend(node_check(config, own, own, cookie).run().await);
+        (Some(own), Ok(cookie)) => {
+            checks.extend(NodeCheck { config, own, node: own }.run(&cookie).await);
         }
         // There can be no handshake, but epmd can still show which nodes are running.
         _ => checks.push(check_epmd(config).await),
@@ -73,32 +70,20 @@ pub(super) async fn check_node(config: &ErlangConfig, node: &NodeName, local: &L
         return vec![Check::fail("name", mismatch, help)];
     }
     match config.cookie().read() {
-        Ok(CookieWithSource { cookie, .. }) => node_check(config, own, node, cookie).run().await,
+        Ok(cookie) => NodeCheck { config, own, node }.run(&cookie).await,
         Err(_) => vec![Check::skipped("handshake", "there is no cookie")],
     }
 }
 
-fn node_check<'a>(
-    config: &ErlangConfig,
-    own: &'a NodeName,
-    node: &'a NodeName,
-    cookie: Cookie,
-) -> NodeCheck<'a> {
-    let source = config.cookie().to_string();
-    NodeCheck { dialer: config.dialer(), own, cookie, source, node }
-}
-
-fn check_cookie(config: &ErlangConfig, cookie: &Result<CookieWithSource, CookieError>) -> Check {
+fn check_cookie(config: &ErlangConfig, cookie: &Result<Cookie, Reason>) -> Check {
     match cookie {
-        Ok(CookieWithSource { exposed: None, .. }) => {
-            Check::pass("cookie", format!("read from {}", config.cookie()))
-        }
-        Ok(CookieWithSource { exposed: Some(path), .. }) => {
+        Ok(Cookie { exposed: None, .. }) => Check::pass("cookie", format!("read from {}", config.cookie())),
+        Ok(Cookie { exposed: Some(path), .. }) => {
             let message = format!("{} can be read by every user of this machine", path.display());
             let help = format!("run chmod 0400 {0}, or chmod 0440 {0} for a group", path.display());
             Check::warn("cookie", message, help)
         }
-        Err(error) => Check::fail("cookie", error.to_string(), error.help()),
+        Err(error) => Check::fail("cookie", error.message(), error.help().unwrap_or_default()),
     }
 }
 
@@ -140,10 +125,12 @@ fn epmd_check(error: &EpmdError, node: &dyn fmt::Display, epmd: &EpmdClient) -> 
 }
 
 impl NodeCheck<'_> {
-    async fn run(&self) -> Vec<Check> {
+    async fn run(&self, cookie: &Cookie) -> Vec<Check> {
+        let node = self.node;
+        let dialer = self.config.dialer();
         let mut checks = Vec::new();
-        if self.dialer.port.is_none() {
-            let check = self.registration().await;
+        if dialer.port.is_none() {
+            let check = self.registration(&dialer.epmd(node)).await;
             // Only a check that didn't pass suggests a fix.
             let is_found = check.help.is_none();
             checks.push(check);
@@ -153,35 +140,41 @@ impl NodeCheck<'_> {
         }
 
         let name = probe_name(self.own);
-        let hello = Hello { name: &name, cookie: self.cookie.reveal() };
-        let mut dialed = self.dialer.dial(self.node, hello, CONNECT_TIMEOUT).await;
+        let hello = Hello { name: &name, cookie: cookie.reveal() };
+        let mut dialed = dialer.dial(node, hello, CONNECT_TIMEOUT).await;
         for _ in 0..RETRIES_MAX {
             // Someone else, such as another topology, is connecting under the same name right now.
             if !matches!(dialed, Err(DialError::Handshake { source: HandshakeError::Nok, .. })) {
                 break;
             }
             sleep(RETRY_AFTER).await;
-            dialed = self.dialer.dial(self.node, hello, CONNECT_TIMEOUT).await;
+            dialed = dialer.dial(node, hello, CONNECT_TIMEOUT).await;
         }
 
-        let node = self.node;
+        if dialed.as_ref().err().is_none_or(has_reached_node) {
+            checks.push(Check::pass("tcp", format!("{node} accepts connections")));
+        }
         match dialed {
             Ok(_connection) => {
-                checks.push(Check::pass("tcp", format!("{node} accepts connections")));
-                let by = if self.dialer.tls.is_some() { " over TLS" } else { "" };
+                let by = if dialer.tls.is_some() { " over TLS" } else { "" };
+                let source = self.config.cookie();
                 checks.push(Check::pass("handshake", format!("{node} answers{by}")));
-                checks.push(Check::pass("same cookie", format!("{node} has the cookie in {}", self.source)));
+                checks.push(Check::pass("same cookie", format!("{node} has the cookie in {source}")));
             }
-            Err(error) => checks.extend(self.failed(&error)),
+            Err(error) => {
+                if has_answered(&error) {
+                    checks.push(Check::pass("handshake", format!("{node} answers")));
+                }
+                checks.push(self.failed(&error, &dialer.epmd(node)));
+            }
         }
         checks
     }
 
     /// Checks that the node is registered at epmd.
-    async fn registration(&self) -> Check {
+    async fn registration(&self, epmd: &EpmdClient) -> Check {
         let node = self.node;
         let alive = alive(node);
-        let epmd = self.dialer.epmd(node);
         let error = match epmd.lookup(alive, EPMD_TIMEOUT).await {
             Ok(found) => {
                 let message =
@@ -202,7 +195,7 @@ impl NodeCheck<'_> {
         }
 
         if !matches!(error, EpmdError::NotRegistered { .. }) {
-            return epmd_check(&error, node, &epmd);
+            return epmd_check(&error, node, epmd);
         }
         // epmd is running but doesn't know the name. Showing what it does know exposes a typo.
         let names = epmd.alive_names(EPMD_TIMEOUT).await.unwrap_or_default();
@@ -215,104 +208,100 @@ impl NodeCheck<'_> {
         Check::fail("epmd", message, format!("start {node} with this name (-name {node}){alternative}"))
     }
 
-    /// Turns an error into the checks that passed, followed by the one that failed.
-    fn failed(&self, error: &DialError) -> Vec<Check> {
+    /// Returns the check at which an attempt failed.
+    fn failed(&self, error: &DialError, epmd: &EpmdClient) -> Check {
         let node = self.node;
         let text = error.to_string();
-        let tcp = || Check::pass("tcp", format!("{node} accepts connections"));
         match error {
-            DialError::Epmd(error) => vec![epmd_check(error, node, &self.dialer.epmd(node))],
+            DialError::Epmd(error) => epmd_check(error, node, epmd),
             DialError::Unresolvable { host, .. } => {
-                vec![Check::fail("resolution", text, format!("add {host} to DNS or /etc/hosts"))]
+                Check::fail("resolution", text, format!("add {host} to DNS or /etc/hosts"))
             }
             DialError::Refused { .. } => {
                 let help = format!(
                     "restart {node}; it does not listen at its registered port, or only at another address \
                      (inet_dist_use_interface)"
                 );
-                vec![Check::fail("tcp", text, help)]
+                Check::fail("tcp", text, help)
             }
             DialError::Timeout { at, stage: Stage::Connect } => {
                 let help = format!(
                     "allow TCP to {at} in the firewall; to give a node a fixed port, set -kernel inet_dist_listen_min and \
                      inet_dist_listen_max"
                 );
-                vec![Check::fail(
-                    "tcp",
-                    format!("no response from {at}; a firewall may drop the connection"),
-                    help,
-                )]
+                Check::fail("tcp", format!("no response from {at}; a firewall may drop the connection"), help)
             }
             DialError::Timeout { stage: Stage::Tls, .. } => {
                 let help = format!("remove the tls options, or start {node} with -proto_dist inet_tls");
-                vec![tcp(), Check::fail("tls", text, help)]
+                Check::fail("tls", text, help)
             }
             DialError::Timeout { .. } => {
                 let help = format!("check {node}: it may be stopped, swapping, or writing a crash dump");
-                vec![tcp(), Check::fail("handshake", text, help)]
+                Check::fail("handshake", text, help)
             }
-            DialError::Tls { source, .. } => {
+            DialError::Tls { at, source } => {
                 let help = "compare connect.erlang.tls with the ssl_dist_optfile of the node; see TLS in docs/guides/erlang.md";
                 // A TLS error keeps its details, such as why a file is unreadable, in its sources.
-                let mut message = text;
-                let mut cause = std::error::Error::source(&**source);
-                while let Some(error) = cause {
-                    message = format!("{message}: {error}");
-                    cause = error.source();
-                }
-                vec![tcp(), Check::fail("tls", message, help)]
+                Check::fail("tls", format!("{at}: {source:#}"), help)
             }
-            DialError::Handshake { source, at } => {
-                let mut checks = vec![tcp()];
-                checks.extend(self.refused(source, at));
-                checks
-            }
+            DialError::Handshake { source, at } => self.refused(source, at),
         }
     }
 
     /// Like [`Self::failed`], for errors during the handshake.
-    fn refused(&self, error: &HandshakeError, at: &dyn fmt::Display) -> Vec<Check> {
+    fn refused(&self, error: &HandshakeError, at: &dyn fmt::Display) -> Check {
         let node = self.node;
-        let failed = |check, help: String| vec![Check::fail(check, error.to_string(), help)];
-        match error {
+        let help = match error {
             HandshakeError::CookieRejected | HandshakeError::PeerCookieMismatch => {
-                let answered = Check::pass("handshake", format!("{node} answers"));
-                let message = format!("{node} has another cookie than the one in {}", self.source);
+                let source = self.config.cookie();
+                let message = format!("{node} has another cookie than the one in {source}");
                 let help = format!(
-                    "write the result of erlang:get_cookie() on {node} to {}, or start {node} with the cookie there",
-                    self.source
+                    "write the result of erlang:get_cookie() on {node} to {source}, or start {node} with the cookie there"
                 );
-                vec![answered, Check::fail("same cookie", message, help)]
+                return Check::fail("same cookie", message, help);
             }
-            // The node answers, but still remembers an earlier attempt.
-            HandshakeError::Nok => vec![
-                Check::pass("handshake", format!("{node} answers")),
-                Check::skipped("same cookie", "the node still handles an earlier attempt; run doctor again"),
-            ],
+            HandshakeError::Nok => {
+                return Check::skipped(
+                    "same cookie",
+                    "the node still handles an earlier attempt; run doctor again",
+                );
+            }
             HandshakeError::OtherNode { found } => {
                 let message = format!("{found} answers at {at} instead of {node}");
                 let help = format!("replace {node} with {found} in the config, or start the node as {node}");
-                vec![Check::fail("name", message, help)]
+                return Check::fail("name", message, help);
             }
-            HandshakeError::TlsRequired => failed(
-                "tls",
-                "set its options: connect = { erlang = { tls = { cacertfile = \"…\", certfile = \"…\" } } }"
-                    .to_owned(),
-            ),
-            HandshakeError::NotAllowed => failed(
-                "handshake",
-                format!("read the log of {node}; net_kernel:allow/1 may exclude this node"),
-            ),
-            HandshakeError::Closed => failed(
-                "handshake",
-                format!("read the log of {node}; if it runs with -proto_dist inet_tls, set the tls options"),
-            ),
-            HandshakeError::Flags(_)
-            | HandshakeError::Message(_)
-            | HandshakeError::TooLong(_)
-            | HandshakeError::Io(_) => {
-                failed("handshake", format!("check that an Erlang node of OTP 23 or newer listens at {at}"))
+            HandshakeError::TlsRequired => {
+                let help = "set its options: connect = { erlang = { tls = { cacertfile = \"…\", certfile = \"…\" } } }";
+                return Check::fail("tls", error.to_string(), help);
             }
-        }
+            HandshakeError::NotAllowed => {
+                format!("read the log of {node}; net_kernel:allow/1 may exclude this node")
+            }
+            HandshakeError::Closed => {
+                format!("read the log of {node}; if it runs with -proto_dist inet_tls, set the tls options")
+            }
+            _ => format!("check that an Erlang node of OTP 23 or newer listens at {at}"),
+        };
+        Check::fail("handshake", error.to_string(), help)
     }
+}
+
+/// Whether an attempt failed after the TCP connection was open.
+fn has_reached_node(error: &DialError) -> bool {
+    match error {
+        DialError::Timeout { stage, .. } => *stage != Stage::Connect,
+        _ => matches!(error, DialError::Tls { .. } | DialError::Handshake { .. }),
+    }
+}
+
+/// Whether the right node has answered the handshake, although that failed.
+fn has_answered(error: &DialError) -> bool {
+    matches!(
+        error,
+        DialError::Handshake {
+            source: HandshakeError::CookieRejected | HandshakeError::PeerCookieMismatch | HandshakeError::Nok,
+            ..
+        }
+    )
 }

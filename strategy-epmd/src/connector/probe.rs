@@ -7,7 +7,7 @@ use cluster_sdk::NodeName;
 
 use super::cookie::Cookie;
 use crate::{
-    dist::{
+    distribution::{
         dial::{DialError, Dialer, is_long},
         handshake::{HandshakeError, Hello},
     },

@@ -20,8 +20,8 @@ use std::{
 };
 
 use cluster_sdk::{
-    Backoff, Check, ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Reason,
-    Result,
+    Backoff, Check, ConfigError, Connector, ConnectorContext, LocalIdentity, LocalNode, Node, NodeName,
+    Outcome, Reason, Result,
 };
 use tokio::{
     sync::watch,
@@ -117,7 +117,7 @@ impl Connector for Erlang {
         let reason_to_keep = match self.shared.config.disconnect_live {
             DisconnectLive::Always => None,
             DisconnectLive::Never => Some("disconnect_live = \"never\""),
-            DisconnectLive::Auto => session.disconnect_risk(),
+            DisconnectLive::Auto => session.info.settings.disconnect_risk(),
         };
         match reason_to_keep {
             Some(reason) => session.keep(node, reason),
@@ -129,7 +129,7 @@ impl Connector for Erlang {
         if self.shared.config.disconnect_live != DisconnectLive::Never
             && let Ok(session) = self.shared.session().await
         {
-            session.disconnect_if_dead(node).await;
+            machine::disconnect_if_dead(&session.rpc, &session.info.dialer, node).await;
         }
     }
 
@@ -169,7 +169,7 @@ impl SidecarState {
 
     /// Makes a new session the one that requests go to and reports come from.
     fn handle_session(&self, session: &Rc<BeamSession>) {
-        let creation = session.creation();
+        let creation = session.info.creation;
         match self.creation.replace(Some(creation)) {
             // The node hasn't restarted, so a pause may be what ended the last session. If so, it mustn't
             // reconnect to the others right away: see `pauses.rs`.
@@ -185,10 +185,10 @@ impl SidecarState {
         }
 
         tracing::debug!(node = %session.name(), creation, "attached to the BEAM node");
-        session.begin(self.ctx());
+        self.ctx().set_connections(&session.nodes.borrow().reported());
         self.attachment.send_replace(Attachment::Attached(Rc::clone(session)));
 
-        let warning = session.warning();
+        let warning = session.info.warning.clone();
         if warning != *self.logged.borrow()
             && let Some(warning) = &warning
         {
@@ -202,7 +202,9 @@ impl SidecarState {
     }
 
     fn report_identity(&self, session: &BeamSession, is_frozen: bool) {
-        let mut identity = session.identity();
+        // The BEAM node keeps running, and stays connected, when the daemon stops.
+        let mut identity =
+            LocalIdentity::new(session.name().clone(), session.info.creation.into()).outliving_host();
         identity.is_frozen = is_frozen;
         self.ctx().local_up(&identity);
     }
@@ -214,7 +216,7 @@ impl SidecarState {
         tracing::debug!(%reason, "cannot attach to the BEAM node");
 
         if let Some(last) = last {
-            last.end();
+            last.end(&ctx);
         }
         // This also clears connections that an earlier instance of the connector reported.
         ctx.set_connections(&[]);
@@ -245,9 +247,10 @@ async fn run(shared: Rc<SidecarState>) {
                 let session = Rc::new(session);
                 shared.handle_session(&session);
 
+                let ctx = shared.ctx();
                 let report = |is_frozen| shared.report_identity(&session, is_frozen);
                 let reason = tokio::select! {
-                    reason = session.run(events) => reason,
+                    reason = session.run(events, &ctx) => reason,
                     never = session.watch(report) => match never {},
                 };
 

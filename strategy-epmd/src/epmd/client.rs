@@ -118,15 +118,8 @@ pub(crate) enum EpmdError {
     },
 }
 
-/// A request, and how to parse its response.
-struct Request<'a, T> {
-    /// Complete message.
-    message: &'a [u8],
-    /// Maximum size of the response in bytes.
-    response_bytes_max: usize,
-    /// Parses everything received so far. The second argument says whether the stream has ended.
-    parse: fn(&[u8], bool) -> Result<Option<T>, EpmdMessageError>,
-}
+/// Parses all of a response that has arrived so far. The second argument says whether the stream has ended.
+type Parser<T> = fn(&[u8], bool) -> Result<Option<T>, EpmdMessageError>;
 
 /// Returns the port in `ERL_EPMD_PORT`, as for BEAM nodes, or 4369.
 pub(crate) fn default_port() -> u16 {
@@ -166,21 +159,21 @@ impl EpmdClient {
             at: self.at(),
             what,
         })?;
-        let request = Request {
-            message: &message,
-            response_bytes_max: RESPONSE_BYTES_MAX,
-            parse: |bytes, _is_end| parse_port_response(bytes),
-        };
-        let accept = |response, address| match response {
+        let parse: Parser<_> = |bytes, _is_end| parse_port_response(bytes);
+
+        let query = async |address: SocketAddr| match self
+            .request(address, &message, RESPONSE_BYTES_MAX, parse)
+            .await?
+        {
             PortResponse::Registered(node) if node.alive == alive.as_bytes() => {
-                Ok(NodeAddress { address, port: node.port, kind: node.kind })
+                Ok(NodeAddress { address: address.ip(), port: node.port, kind: node.kind })
             }
             PortResponse::Registered(_) => Err(self.malformed(EpmdMessageError::OtherName)),
             PortResponse::NotRegistered => {
                 Err(EpmdError::NotRegistered { alive: alive.to_owned(), at: self.at() })
             }
         };
-        self.request(&request, within, accept).await
+        self.try_addresses(within, query).await
     }
 
     /// Lists the names of all registered nodes, without their host.
@@ -195,23 +188,24 @@ impl EpmdClient {
         &self,
         within: Duration,
     ) -> Result<(Vec<NodeEntry>, IpAddr), EpmdError> {
-        let request = Request {
-            message: &encode_names_request(),
-            response_bytes_max: NAMES_BYTES_MAX,
-            parse: |bytes, is_end| if is_end { parse_names_response(bytes).map(Some) } else { Ok(None) },
+        let message = encode_names_request();
+        let parse: Parser<_> = |bytes, is_end| is_end.then(|| parse_names_response(bytes)).transpose();
+
+        let query = async |address: SocketAddr| {
+            let entries = self.request(address, &message, NAMES_BYTES_MAX, parse).await?;
+            Ok((entries, address.ip()))
         };
-        self.request(&request, within, |entries, address| Ok((entries, address))).await
+        self.try_addresses(within, query).await
     }
 
-    /// Tries the host's addresses in turn, until `accept` succeeds on a response and the address that sent it.
+    /// Tries the host's addresses in turn, until the query succeeds.
     ///
     /// If all of them fail, the most specific error wins, so the result doesn't depend on their order.
-    async fn request<T, U>(
+    async fn try_addresses<T>(
         &self,
-        request: &Request<'_, T>,
         within: Duration,
-        accept: impl Fn(T, IpAddr) -> Result<U, EpmdError>,
-    ) -> Result<U, EpmdError> {
+        query: impl AsyncFn(SocketAddr) -> Result<T, EpmdError>,
+    ) -> Result<T, EpmdError> {
         let deadline = Instant::now() + within;
         let addresses = self.resolve(deadline).await?;
 
@@ -220,13 +214,12 @@ impl EpmdClient {
             // Each address gets an equal share of the remaining time, so one that hangs can't use it all.
             let now = Instant::now();
             let left = u32::try_from(addresses.len() - index).unwrap_or(u32::MAX);
-            let share = now + deadline.saturating_duration_since(now) / left.max(1);
+            let share = now + deadline.saturating_duration_since(now) / left;
 
-            let response = timeout_at(share, self.request_at(*address, request)).await;
-            let response = response.unwrap_or_else(|_elapsed| Err(EpmdError::Timeout { at: self.at() }));
-            let err = match response.and_then(|response| accept(response, address.ip())) {
-                Ok(accepted) => return Ok(accepted),
-                Err(err) => err,
+            let err = match timeout_at(share, query(*address)).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(err)) => err,
+                Err(_elapsed) => EpmdError::Timeout { at: self.at() },
             };
             if failure.as_ref().is_none_or(|earlier| earlier.specificity() < err.specificity()) {
                 failure = Some(err);
@@ -249,12 +242,18 @@ impl EpmdClient {
         Ok(addresses)
     }
 
-    async fn request_at<T>(&self, address: SocketAddr, request: &Request<'_, T>) -> Result<T, EpmdError> {
+    async fn request<T>(
+        &self,
+        address: SocketAddr,
+        message: &[u8],
+        response_bytes_max: usize,
+        parse: Parser<T>,
+    ) -> Result<T, EpmdError> {
         let down = |err: io::Error| EpmdError::Unreachable { at: self.at(), reason: reason(&err) };
         let mut stream = TcpStream::connect(address).await.map_err(down)?;
         let broken = |err: io::Error| EpmdError::Io { at: self.at(), reason: reason(&err) };
         stream.set_nodelay(true).map_err(broken)?;
-        stream.write_all(request.message).await.map_err(broken)?;
+        stream.write_all(message).await.map_err(broken)?;
 
         // Responses have no length prefix, so try parsing again after every read.
         let mut bytes = Vec::new();
@@ -263,10 +262,10 @@ impl EpmdClient {
             if is_end && bytes.is_empty() {
                 return Err(EpmdError::Closed { at: self.at() });
             }
-            if bytes.len() > request.response_bytes_max {
-                return Err(self.malformed(EpmdMessageError::TooLong(request.response_bytes_max)));
+            if bytes.len() > response_bytes_max {
+                return Err(self.malformed(EpmdMessageError::TooLong(response_bytes_max)));
             }
-            match (request.parse)(&bytes, is_end) {
+            match parse(&bytes, is_end) {
                 Ok(Some(response)) => return Ok(response),
                 Ok(None) if is_end => return Err(self.malformed(EpmdMessageError::Truncated)),
                 Ok(None) => {}

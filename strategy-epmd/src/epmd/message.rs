@@ -120,10 +120,8 @@ fn registered(bytes: &mut ByteReader<'_>) -> Result<Registered, Truncated> {
     let port = bytes.u16()?;
     let kind = if bytes.u8()? == b'H' { NodeKind::Hidden } else { NodeKind::Visible };
     let _protocol_and_versions = bytes.take(5)?;
-    let length = bytes.u16()?.into();
-    let alive = bytes.take(length)?.to_vec();
-    let length = bytes.u16()?.into();
-    let _extra = bytes.take(length)?;
+    let alive = bytes.prefixed()?.to_vec();
+    let _extra = bytes.prefixed()?;
     Ok(Registered { port, kind, alive })
 }
 
@@ -148,10 +146,8 @@ fn name_in(line: &[u8]) -> Option<NodeEntry> {
 
 fn shorten(line: &[u8]) -> String {
     let text = String::from_utf8_lossy(line);
-    match text.char_indices().nth(LINE_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", text.get(..end).unwrap_or_default()),
-        None => text.into_owned(),
-    }
+    let ellipsis = if text.chars().count() > LINE_CHARS_MAX { "…" } else { "" };
+    format!("{text:.LINE_CHARS_MAX$}{ellipsis}")
 }
 
 fn with_length(body: &[u8]) -> Vec<u8> {

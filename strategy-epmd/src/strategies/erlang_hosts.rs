@@ -1,11 +1,6 @@
 //! Strategy `erlang_hosts`: all nodes on the hosts in the file `.hosts.erlang`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    num::NonZeroU16,
-    path::PathBuf,
-    time::Duration,
-};
+use std::{collections::BTreeMap, num::NonZeroU16, path::PathBuf, time::Duration};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, Node, Result, View, anyhow::Context as _,
@@ -16,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use super::{
     hidden_nodes::query_name,
-    hosts_file::{ErlangEnvironment, HostsFilePaths},
+    hosts_file::{self, ErlangEnvironment},
     ignored_timeout::IgnoredTimeout,
     local_epmd::interval_error,
     node_lister::NodeLister,
@@ -79,17 +74,6 @@ impl Default for ErlangHostsConfig {
     }
 }
 
-impl ErlangHostsConfig {
-    /// Returns where to look for the file. This is redone every round, because the current directory can
-    /// change.
-    fn paths(&self) -> HostsFilePaths {
-        match &self.file {
-            Some(file) => HostsFilePaths::only(file),
-            None => HostsFilePaths::of_otp(&ErlangEnvironment::read()),
-        }
-    }
-}
-
 impl Discover for ErlangHosts {
     const NAME: &'static str = "erlang_hosts";
     type Config = ErlangHostsConfig;
@@ -113,7 +97,7 @@ impl Discover for ErlangHosts {
     }
 
     async fn discover(&mut self, config: &ErlangHostsConfig, ctx: &Context) -> Result<View> {
-        let hosts = read(config).await?;
+        let hosts = read(config.file.clone()).await?;
         let port = config.epmd_port.map_or_else(default_port, NonZeroU16::get);
         self.lister.query_name = query_name(ctx);
         let responses = query_hosts(hosts, port, &self.lister).await;
@@ -132,10 +116,14 @@ impl Discover for ErlangHosts {
 }
 
 /// Reads the file on a blocking thread, since the disk may be slow.
-async fn read(config: &ErlangHostsConfig) -> Result<Vec<String>> {
-    let config = config.clone();
-    let hosts = spawn_blocking(move || config.paths().read()).await.context("reading the file of hosts")?;
-    Ok(hosts.map_err(|err| err.reason())?)
+async fn read(file: Option<PathBuf>) -> Result<Vec<String>> {
+    let reading = spawn_blocking(move || match file {
+        Some(file) => hosts_file::read(&[file]),
+        // Search again every round, because the current directory can change.
+        None => hosts_file::read(&ErlangEnvironment::read().search_path()),
+    });
+    let hosts = reading.await.context("reading the file of hosts")?;
+    Ok(hosts?)
 }
 
 /// Queries the epmd of each host.
@@ -151,8 +139,8 @@ async fn query_hosts(hosts: Vec<String>, port: u16, lister: &NodeLister) -> Resp
 impl HostTable {
     /// Records one round's responses. Returns the view, unless no host has ever answered, and the errors.
     fn handle_responses(&mut self, responses: Responses) -> (Option<View>, Option<String>) {
-        let hosts: BTreeSet<_> = responses.keys().cloned().collect();
-        self.known.retain(|host, _| hosts.contains(host));
+        let host_count = responses.len();
+        self.known.retain(|host, _| responses.contains_key(host));
 
         let mut reasons = Vec::new();
         for (host, answer) in responses {
@@ -167,7 +155,7 @@ impl HostTable {
             return (None, errors);
         }
 
-        let is_partial = self.known.len() < hosts.len();
+        let is_partial = self.known.len() < host_count;
         self.partial_rounds = if is_partial { self.partial_rounds.saturating_add(1) } else { 0 };
         let nodes = self.known.values().flatten().cloned();
         let is_complete = !is_partial || self.partial_rounds > PARTIAL_ROUNDS_MAX;

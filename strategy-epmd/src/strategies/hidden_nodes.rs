@@ -20,7 +20,7 @@ use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, time::Duration}
 use cluster_sdk::Context;
 use tokio::{net::TcpStream, time::timeout};
 
-use crate::dist::{
+use crate::distribution::{
     flags::Flags,
     handshake::{HandshakeError, request_flags},
 };
@@ -37,17 +37,6 @@ pub(super) struct HiddenNodes(RefCell<BTreeMap<NodeKey, bool>>);
 /// Address and name of a node.
 type NodeKey = (SocketAddr, String);
 
-/// Result of a query.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum QueryResult {
-    Visible,
-    Hidden,
-    /// The node will never answer: it uses TLS, predates OTP 23, or refuses us.
-    Unsupported,
-    /// There was no answer this time, so it's worth asking again.
-    Unavailable,
-}
-
 impl HiddenNodes {
     /// Whether a node is hidden. One that doesn't answer counts as visible, so that no member goes missing.
     pub(super) async fn is_hidden(&self, at: SocketAddr, alive: &str, query_name: &str) -> bool {
@@ -56,12 +45,11 @@ impl HiddenNodes {
             return *known;
         }
 
-        let answer = timeout(ANSWER_TIMEOUT, query(at, query_name)).await.unwrap_or(QueryResult::Unavailable);
-        let is_hidden = answer == QueryResult::Hidden;
-        if answer != QueryResult::Unavailable {
-            tracing::debug!(%at, alive, ?answer, "asked a node whether it is hidden");
-            self.0.borrow_mut().insert(key, is_hidden);
-        }
+        let Ok(Some(is_hidden)) = timeout(ANSWER_TIMEOUT, query(at, query_name)).await else {
+            return false;
+        };
+        tracing::debug!(%at, alive, is_hidden, "asked a node whether it is hidden");
+        self.0.borrow_mut().insert(key, is_hidden);
         is_hidden
     }
 
@@ -80,14 +68,14 @@ pub(super) fn query_name(ctx: &Context) -> String {
         .unwrap_or_else(|| "listing-strategy@127.0.0.1".to_owned())
 }
 
-async fn query(at: SocketAddr, query_name: &str) -> QueryResult {
-    let Ok(mut stream) = TcpStream::connect(at).await else { return QueryResult::Unavailable };
+/// Asks a node whether it is hidden. Returns `None` if there was no answer this time, so it's worth asking again.
+async fn query(at: SocketAddr, query_name: &str) -> Option<bool> {
+    let mut stream = TcpStream::connect(at).await.ok()?;
     match request_flags(&mut stream, query_name).await {
-        Ok(flags) if flags.has(Flags::PUBLISHED) => QueryResult::Visible,
-        Ok(_hidden) => QueryResult::Hidden,
-        Err(HandshakeError::Nok) => QueryResult::Unavailable,
-        // The node hung up or sent something else, so it doesn't speak plain distribution.
-        Err(_) => QueryResult::Unsupported,
+        Ok(flags) => Some(!flags.has(Flags::PUBLISHED)),
+        Err(HandshakeError::Nok) => None,
+        // The node will never answer: it uses TLS, predates OTP 23, or refuses us.
+        Err(_) => Some(false),
     }
 }
 

@@ -8,12 +8,7 @@
 //! As in `net_adm:host_file/0`, the first of three directories that has the file wins. Unlike OTP, we reject
 //! terms other than atoms, escape sequences, and a dot on a later line than its atom.
 
-use std::{
-    env,
-    ffi::OsString,
-    fs, io,
-    path::{Path, PathBuf},
-};
+use std::{env, ffi::OsString, fs, io, path::PathBuf};
 
 use cluster_sdk::Reason;
 
@@ -25,12 +20,6 @@ const NAME: &str = ".hosts.erlang";
 /// Maximum number of hosts.
 const HOSTS_MAX: usize = 1_024;
 
-/// Possible paths of the file. The first one that exists is used.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct HostsFilePaths {
-    files: Vec<PathBuf>,
-}
-
 /// The parts of the environment that decide where to look for the file.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ErlangEnvironment {
@@ -38,64 +27,6 @@ pub(super) struct ErlangEnvironment {
     pub(super) home: Option<OsString>,
     pub(super) root: Option<OsString>,
     pub(super) path: Option<OsString>,
-}
-
-/// Why the file is unusable. The known nodes are kept.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum HostsFileError {
-    /// None of the files exists.
-    #[error("no {NAME} found: tried {tried}")]
-    Missing {
-        /// Paths that were tried.
-        tried: String,
-    },
-    /// The file cannot be read.
-    #[error("cannot read {}: {err}", file.display())]
-    Unreadable {
-        /// Path of the file.
-        file: PathBuf,
-        /// Error of the system.
-        err: io::Error,
-    },
-    /// The file is invalid.
-    #[error("{}:{line}: {reason}", file.display())]
-    Syntax {
-        /// Path of the file.
-        file: PathBuf,
-        /// Number of the line, starting at 1.
-        line: usize,
-        /// What is wrong with the line.
-        reason: String,
-    },
-    /// The file lists no hosts, perhaps because it is still being written.
-    #[error("{} contains no hosts", file.display())]
-    Empty {
-        /// Path of the file.
-        file: PathBuf,
-    },
-}
-
-impl HostsFileError {
-    /// Returns the error with a suggested fix.
-    pub(super) fn reason(&self) -> Reason {
-        let reason = Reason::from(self.to_string());
-        match self {
-            Self::Missing { .. } => {
-                reason.with_help("create the file, with a line 'host.name'. for each host")
-            }
-            Self::Syntax { .. } => {
-                reason.with_help("write each host in single quotes and end it with a dot: 'host.name'.")
-            }
-            Self::Unreadable { .. } | Self::Empty { .. } => reason,
-        }
-    }
-}
-
-/// Syntax error in a line.
-#[derive(Debug, PartialEq, Eq)]
-struct SyntaxError {
-    line: usize,
-    reason: String,
 }
 
 impl ErlangEnvironment {
@@ -106,6 +37,13 @@ impl ErlangEnvironment {
             root: env::var_os("ROOTDIR"),
             path: env::var_os("PATH"),
         }
+    }
+
+    /// Returns where OTP looks for the file: in the current directory, the home directory, and its own.
+    pub(super) fn search_path(&self) -> Vec<PathBuf> {
+        let home = self.home.as_ref().filter(|home| !home.is_empty());
+        let directories = [self.directory.clone(), home.map(PathBuf::from), self.otp_root()];
+        directories.into_iter().flatten().map(|directory| directory.join(NAME)).collect()
     }
 
     /// Returns OTP's root directory: `ROOTDIR`, which releases set, or else the installation that `erl`
@@ -123,44 +61,35 @@ impl ErlangEnvironment {
     }
 }
 
-impl HostsFilePaths {
-    /// Uses only this file.
-    pub(super) fn only(file: &Path) -> Self {
-        Self { files: vec![file.to_owned()] }
+/// Reads the first of the files that exists, and returns its hosts in order, without duplicates. This blocks.
+pub(super) fn read(files: &[PathBuf]) -> Result<Vec<String>, Reason> {
+    let mut tried = Vec::new();
+    for file in files {
+        let path = file.display().to_string();
+        let text = match small_file::read(file).and_then(|bytes| io::read_to_string(bytes.as_slice())) {
+            Ok(text) => text,
+            Err(err) if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
+                tried.push(path);
+                continue;
+            }
+            Err(err) => return Err(Reason::new(format!("cannot read {path}: {err}"))),
+        };
+
+        return match parse(&text) {
+            // The file may still be being written, so this is no reason to remove the nodes.
+            Ok(hosts) if hosts.is_empty() => Err(Reason::new(format!("{path} contains no hosts"))),
+            Ok(hosts) => Ok(hosts),
+            Err(err) => Err(Reason::new(format!("{path}:{err}"))
+                .with_help("write each host in single quotes and end it with a dot: 'host.name'.")),
+        };
     }
 
-    /// Uses the search path of OTP: the current directory, the home directory, and the directory of OTP.
-    pub(super) fn of_otp(environment: &ErlangEnvironment) -> Self {
-        let home = environment.home.as_ref().filter(|home| !home.is_empty());
-        let directories = [environment.directory.clone(), home.map(PathBuf::from), environment.otp_root()];
-        Self { files: directories.into_iter().flatten().map(|directory| directory.join(NAME)).collect() }
-    }
-
-    /// Reads the first file that exists, and returns its hosts in order, without duplicates. This blocks.
-    pub(super) fn read(&self) -> Result<Vec<String>, HostsFileError> {
-        for file in &self.files {
-            let text = match small_file::read(file).and_then(|bytes| io::read_to_string(bytes.as_slice())) {
-                Ok(text) => text,
-                Err(err) if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-                    continue;
-                }
-                Err(err) => return Err(HostsFileError::Unreadable { file: file.clone(), err }),
-            };
-            let invalid =
-                |SyntaxError { line, reason }| HostsFileError::Syntax { file: file.clone(), line, reason };
-            let hosts = parse(&text).map_err(invalid)?;
-            return if hosts.is_empty() {
-                Err(HostsFileError::Empty { file: file.clone() })
-            } else {
-                Ok(hosts)
-            };
-        }
-        let tried: Vec<_> = self.files.iter().map(|file| file.display().to_string()).collect();
-        Err(HostsFileError::Missing { tried: tried.join(", ") })
-    }
+    Err(Reason::new(format!("no {NAME} found: tried {}", tried.join(", ")))
+        .with_help("create the file, with a line 'host.name'. for each host"))
 }
 
-fn parse(text: &str) -> Result<Vec<String>, SyntaxError> {
+/// Returns the hosts in a file's text. An error begins with the number of its line.
+fn parse(text: &str) -> Result<Vec<String>, String> {
     let mut hosts = Vec::new();
     for (line, content) in (1..).zip(text.lines()) {
         let mut rest = content.trim();
@@ -168,20 +97,17 @@ fn parse(text: &str) -> Result<Vec<String>, SyntaxError> {
         while !rest.is_empty() && !rest.starts_with('%') {
             let Some((host, after)) = split_host(rest) else {
                 let shown: String = rest.chars().take(80).collect();
-                return Err(SyntaxError {
-                    line,
-                    reason: format!("expected a host followed by a dot, found {shown:?}"),
-                });
+                return Err(format!("{line}: expected a host followed by a dot, found {shown:?}"));
             };
             if let Some(reason) = host_error(host) {
-                return Err(SyntaxError { line, reason });
+                return Err(format!("{line}: {reason}"));
             }
 
             if !hosts.iter().any(|known| known == host) {
                 hosts.push(host.to_owned());
             }
             if hosts.len() > HOSTS_MAX {
-                return Err(SyntaxError { line, reason: format!("more than {HOSTS_MAX} hosts") });
+                return Err(format!("{line}: more than {HOSTS_MAX} hosts"));
             }
             rest = after.trim_start();
         }

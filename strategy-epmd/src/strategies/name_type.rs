@@ -2,7 +2,7 @@
 
 use cluster_sdk::{LocalNode, NodeName};
 
-use crate::dist::dial::is_long;
+use crate::distribution::dial::is_long;
 
 /// Returns why a node with this host can never connect to the local node.
 pub(super) fn mismatch(host: &str, local: &LocalNode) -> Option<String> {

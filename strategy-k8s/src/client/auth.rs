@@ -2,20 +2,18 @@
 //! reports each outcome.
 
 use std::{
-    future::Future,
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use http::{
     Request, Response, StatusCode,
     header::{AUTHORIZATION, RETRY_AFTER},
     request::Parts,
 };
 use kube::client::Body;
-use parking_lot::Mutex;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep_until, timeout},
@@ -36,7 +34,8 @@ pub(crate) struct AuthService<S> {
     inner: S,
     token: Option<Arc<TokenFile>>,
     outcomes: OutcomeSender,
-    last_watch: Arc<Mutex<Option<Instant>>>,
+    /// When the next watch may start. kube's client sends all requests through one instance of its service.
+    next_watch_at: Instant,
 }
 
 /// Channel for the outcome of each request.
@@ -46,20 +45,15 @@ pub(crate) type OutcomeSender = mpsc::UnboundedSender<RequestOutcome>;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RequestOutcome {
     pub(crate) is_watch: bool,
-    /// HTTP status. `None` without a response.
-    pub(crate) status: Option<StatusCode>,
+    /// Whether the request was a watch, and the server accepted it.
+    pub(crate) is_watching: bool,
     /// The server's `Retry-After`.
     pub(crate) retry_after: Option<Duration>,
 }
 
-/// The API server accepted the request, but sent no response.
-#[derive(Debug, thiserror::Error)]
-#[error("no response within {RESPONSE_TIMEOUT:?}")]
-pub(crate) struct ResponseTimeout;
-
 impl<S> AuthService<S> {
     pub(crate) fn new(inner: S, token: Option<TokenFile>, outcomes: OutcomeSender) -> Self {
-        Self { inner, token: token.map(Arc::new), outcomes, last_watch: Arc::default() }
+        Self { inner, token: token.map(Arc::new), outcomes, next_watch_at: Instant::now() }
     }
 }
 
@@ -72,7 +66,7 @@ where
 {
     type Response = Response<B>;
     type Error = BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<B>, BoxError>> + Send>>;
+    type Future = BoxFuture<'static, Result<Response<B>, BoxError>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
         // `send_once` waits for the inner service to be ready.
@@ -83,10 +77,15 @@ where
         let (parts, _body) = request.into_parts();
         let is_watch =
             parts.uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "watch=true"));
+        let watch_at = self.next_watch_at.max(Instant::now());
+        if is_watch {
+            self.next_watch_at = watch_at + WATCH_INTERVAL_MIN;
+        }
+
         let service = self.clone();
         Box::pin(async move {
             if is_watch {
-                limit_rate(&service.last_watch).await;
+                sleep_until(watch_at).await;
             }
             let outcomes = service.outcomes.clone();
             let response = service.send(parts).await;
@@ -96,7 +95,7 @@ where
                 headers.and_then(|headers| headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok());
             let outcome = RequestOutcome {
                 is_watch,
-                status: response.as_ref().ok().map(Response::status),
+                is_watching: is_watch && response.as_ref().is_ok_and(|it| it.status() == StatusCode::OK),
                 retry_after: retry_after.map(Duration::from_secs),
             };
             // The receiver is closed when the strategy ends.
@@ -116,43 +115,27 @@ where
     /// once with the new one.
     async fn send(self, mut parts: Parts) -> Result<Response<B>, BoxError> {
         let Some(token) = self.token else {
-            return send_once(self.inner, parts).await;
+            return Self::send_once(self.inner, parts).await;
         };
         let first = token.header()?;
         parts.headers.insert(AUTHORIZATION, first.clone());
-        let response = send_once(self.inner.clone(), parts.clone()).await?;
+        let response = Self::send_once(self.inner.clone(), parts.clone()).await?;
 
         if response.status() == StatusCode::UNAUTHORIZED {
             let second = token.header()?;
             if second != first {
                 parts.headers.insert(AUTHORIZATION, second);
-                return send_once(self.inner, parts).await;
+                return Self::send_once(self.inner, parts).await;
             }
         }
         Ok(response)
     }
-}
 
-async fn send_once<S, B>(service: S, parts: Parts) -> Result<Response<B>, BoxError>
-where
-    S: Service<Request<Body>, Response = Response<B>>,
-    S::Error: Into<BoxError>,
-{
-    let request = Request::from_parts(parts, Body::empty());
-    match timeout(RESPONSE_TIMEOUT, service.oneshot(request)).await {
-        Ok(outcome) => outcome.map_err(Into::into),
-        Err(_elapsed) => Err(ResponseTimeout.into()),
+    async fn send_once(service: S, parts: Parts) -> Result<Response<B>, BoxError> {
+        let request = Request::from_parts(parts, Body::empty());
+        match timeout(RESPONSE_TIMEOUT, service.oneshot(request)).await {
+            Ok(outcome) => outcome.map_err(Into::into),
+            Err(_elapsed) => Err(format!("no response within {RESPONSE_TIMEOUT:?}").into()),
+        }
     }
-}
-
-async fn limit_rate(last_watch: &Mutex<Option<Instant>>) {
-    // Reserve a slot under the lock, but sleep outside it.
-    let earliest = {
-        let mut last = last_watch.lock();
-        let now = Instant::now();
-        let earliest = last.map_or(now, |last| now.max(last + WATCH_INTERVAL_MIN));
-        *last = Some(earliest);
-        earliest
-    };
-    sleep_until(earliest).await;
 }

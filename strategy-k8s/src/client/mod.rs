@@ -5,6 +5,7 @@ mod pinned;
 mod token;
 
 use std::{
+    fmt::Display,
     io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -26,7 +27,10 @@ use kube::{
     config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
 };
 use tokio::net::TcpStream;
-use tower::{BoxError, Layer as _, ServiceExt as _, service_fn, util::BoxCloneSyncService};
+use tower::{
+    BoxError, Layer as _, ServiceExt as _, service_fn,
+    util::{BoxCloneSyncService, MapErr, option_layer},
+};
 
 use self::pinned::PinnedVerifier;
 pub(crate) use self::{
@@ -36,7 +40,8 @@ pub(crate) use self::{
 use crate::{
     config::{KubernetesConfig, Namespaces},
     environment::PodEnvironment,
-    url::{self, UrlError},
+    error::chain,
+    url,
 };
 
 /// Timeout for a connection attempt.
@@ -60,59 +65,12 @@ pub(crate) struct ClientConfig {
     pub(crate) namespace: Option<String>,
 }
 
-/// Why the client can't be set up. The strategy retries, because missing files may appear later.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ClientConfigError {
-    /// A file of the service account is missing.
-    #[error("cannot read the service account file {path:?}: {source}")]
-    ServiceAccount { path: PathBuf, source: io::Error },
-    /// Without CA certificates, any server could pretend to be the API server.
-    #[error("cannot read the CA certificates of the API server from {path:?}: {source}")]
-    CaCertificates { path: PathBuf, source: io::Error },
-    /// The file of the option is missing or invalid.
-    #[error("cannot read kubernetes_trusted_peer_cert_file {path:?}: {source}")]
-    PinnedCertificates { path: PathBuf, source: io::Error },
-    /// The kubeconfig is missing or invalid. We drop the original error, because it may quote credentials.
-    #[error("kubeconfig {path:?}: {message}")]
-    Kubeconfig { path: PathBuf, message: String },
-    /// The token would be sent without encryption.
-    #[error("{0} does not use TLS: others could read the token")]
-    NoTls(String),
-    /// Neither the config nor the service account contains a namespace.
-    #[error("no namespace: {0:?} does not exist")]
-    NoNamespace(PathBuf),
-    /// An address is invalid.
-    #[error(transparent)]
-    Url(#[from] UrlError),
-    /// The certificates, keys or credentials of the kubeconfig are not usable.
-    #[error("{}", crate::error::chain(.0))]
-    Client(Box<kube::Error>),
-}
-
-impl ClientConfigError {
-    /// Returns the error with a suggested fix.
-    pub(crate) fn reason(&self) -> Reason {
-        let reason = Reason::from(self.to_string());
-        match self {
-            Self::ServiceAccount { .. } => reason.with_help(
-                "in a pod, remove automountServiceAccountToken = false; elsewhere, set kubeconfig",
-            ),
-            Self::CaCertificates { .. } => reason.with_help("mount the service account, or set ca_file"),
-            Self::NoTls(_) => reason.with_help("write https://, or set insecure_skip_tls_verify = true"),
-            Self::NoNamespace(_) => reason.with_help("set kubernetes_namespace"),
-            Self::PinnedCertificates { .. } | Self::Kubeconfig { .. } | Self::Url(_) | Self::Client(_) => {
-                reason
-            }
-        }
-    }
-}
-
 impl ClientConfig {
-    /// Resolves the settings. Reads files.
+    /// Resolves the settings. Reads files, so a later attempt may succeed once they have appeared.
     pub(crate) async fn resolve(
         config: &KubernetesConfig,
         environment: &PodEnvironment,
-    ) -> Result<Self, ClientConfigError> {
+    ) -> Result<Self, Reason> {
         let mut resolved = match &config.kubeconfig {
             Some(path) => Self::of_kubeconfig(path, config.context.as_deref()).await?,
             None => Self::of_service_account(config, environment)?,
@@ -130,21 +88,18 @@ impl ClientConfig {
         // by accident.
         resolved.config.accept_invalid_certs = config.insecure_skip_tls_verify;
         if resolved.config.cluster_url.scheme_str() == Some("http") && !config.insecure_skip_tls_verify {
-            return Err(ClientConfigError::NoTls(resolved.server()));
+            let message = format!("{} does not use TLS: others could read the token", resolved.server());
+            return Err(
+                Reason::new(message).with_help("write https://, or set insecure_skip_tls_verify = true")
+            );
         }
         Ok(resolved)
     }
 
-    fn of_service_account(
-        config: &KubernetesConfig,
-        environment: &PodEnvironment,
-    ) -> Result<Self, ClientConfigError> {
+    fn of_service_account(config: &KubernetesConfig, environment: &PodEnvironment) -> Result<Self, Reason> {
         let domain = config.domain(environment.cluster_domain.as_deref());
-        let url = match (&config.kubernetes_master, &environment.api_server) {
-            (Some(master), _) => url::api_server_url(master, &domain)?,
-            (None, Some(in_pod)) => url::api_server_url(in_pod, &domain)?,
-            (None, None) => url::api_server_url("kubernetes.default.svc", &domain)?,
-        };
+        let master = config.kubernetes_master.as_deref().or(environment.api_server.as_deref());
+        let url = url::api_server_url(master.unwrap_or("kubernetes.default.svc"), &domain)?;
 
         let mut kube = Config::new(url);
         let pinned = config.kubernetes_trusted_peer_cert_file.clone();
@@ -160,15 +115,16 @@ impl ClientConfig {
         let namespace = std::fs::read_to_string(config.service_account("namespace")).ok();
         let namespace = namespace.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
         let token = config.service_account("token");
-        if let Err(source) = std::fs::metadata(&token) {
-            return Err(ClientConfigError::ServiceAccount { path: token, source });
+        if let Err(err) = std::fs::metadata(&token) {
+            let message = format!("cannot read the service account file {token:?}: {err}");
+            let help = "in a pod, remove automountServiceAccountToken = false; elsewhere, set kubeconfig";
+            return Err(Reason::new(message).with_help(help));
         }
         Ok(Self { config: kube, token: Some(token), pinned, namespace })
     }
 
-    async fn of_kubeconfig(path: &Path, context: Option<&str>) -> Result<Self, ClientConfigError> {
-        let invalid =
-            |err| ClientConfigError::Kubeconfig { path: path.to_owned(), message: kubeconfig_error(&err) };
+    async fn of_kubeconfig(path: &Path, context: Option<&str>) -> Result<Self, Reason> {
+        let invalid = |err| Reason::new(format!("kubeconfig {path:?}: {}", kubeconfig_error(&err)));
         let kubeconfig = Kubeconfig::read_from(path).map_err(invalid)?;
         let options =
             KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
@@ -188,15 +144,16 @@ impl ClientConfig {
     }
 
     /// Returns the namespaces to follow. `None` stands for all namespaces.
-    pub(crate) fn namespaces(
-        &self,
-        config: &KubernetesConfig,
-    ) -> Result<Vec<Option<String>>, ClientConfigError> {
+    pub(crate) fn namespaces(&self, config: &KubernetesConfig) -> Result<Vec<Option<String>>, Reason> {
         match (&config.kubernetes_namespace, &self.namespace) {
             (Some(Namespaces::All), _) => Ok(vec![None]),
             (Some(Namespaces::Names(names)), _) => Ok(names.iter().cloned().map(Some).collect()),
             (None, Some(own)) => Ok(vec![Some(own.clone())]),
-            (None, None) => Err(ClientConfigError::NoNamespace(config.service_account("namespace"))),
+            (None, None) => {
+                let message =
+                    format!("no namespace: {:?} does not exist", config.service_account("namespace"));
+                Err(Reason::new(message).with_help("set kubernetes_namespace"))
+            }
         }
     }
 
@@ -210,7 +167,7 @@ impl ClientConfig {
     fn with_tls(
         &self,
         connector: TcpConnector,
-    ) -> Result<impl Connect + Clone + Send + Sync + 'static, ClientConfigError> {
+    ) -> Result<impl Connect + Clone + Send + Sync + 'static, Reason> {
         let config = self.clone();
         // Building one now reports bad certificates at the start rather than on the first request.
         let first = config.https_connector(connector.clone())?;
@@ -225,32 +182,27 @@ impl ClientConfig {
         }))
     }
 
-    fn https_connector(
-        &self,
-        connector: TcpConnector,
-    ) -> Result<HttpsConnector<TcpConnector>, ClientConfigError> {
+    fn https_connector(&self, connector: TcpConnector) -> Result<HttpsConnector<TcpConnector>, Reason> {
         let kube = &self.config;
         let failed = |err| match (&kube.root_cert_file, err) {
-            (Some(path), kube::Error::RustlsTls(source)) => {
-                ClientConfigError::CaCertificates { path: path.clone(), source: io::Error::other(source) }
-            }
-            (_, err) => ClientConfigError::Client(Box::new(err)),
+            (Some(path), kube::Error::RustlsTls(err)) => ca_error(path, &err),
+            (_, err) => Reason::new(chain(&err)),
         };
         let Some(path) = &self.pinned else {
             return kube.rustls_https_connector_with_connector(connector).map_err(failed);
         };
         let mut tls = kube.rustls_client_config().map_err(failed)?;
         let verifier = PinnedVerifier::read(path, Arc::clone(tls.crypto_provider()))
-            .map_err(|source| ClientConfigError::PinnedCertificates { path: path.clone(), source })?;
+            .map_err(|err| format!("cannot read kubernetes_trusted_peer_cert_file {path:?}: {err}"))?;
         tls.dangerous().set_certificate_verifier(Arc::new(verifier));
         let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1();
         Ok(https.wrap_connector(connector))
     }
 
     /// Creates a client with its own connection, which sends each request's outcome to `outcomes`.
-    pub(crate) fn build(&self, outcomes: OutcomeSender) -> Result<Client, ClientConfigError> {
+    pub(crate) fn build(&self, outcomes: OutcomeSender) -> Result<Client, Reason> {
         let kube = &self.config;
-        let failed = |err| ClientConfigError::Client(Box::new(err));
+        let failed = |err: kube::Error| chain(&err);
         let mut direct = HttpConnector::new();
         direct.enforce_http(false);
         direct.set_connect_timeout(Some(CONNECT_TIMEOUT));
@@ -272,15 +224,9 @@ impl ClientConfig {
 
         let http = builder.build::<_, Body>(self.with_tls(connector)?);
         let http = kube.base_uri_layer().layer(kube.extra_headers_layer().map_err(failed)?.layer(http));
+        let http = option_layer(kube.auth_layer().map_err(failed)?).layer(MapErr::new(http, BoxError::from));
         let token = self.token.clone().map(TokenFile::new);
-        let namespace = kube.default_namespace.clone();
-        Ok(match kube.auth_layer().map_err(failed)? {
-            Some(auth) => Client::new(
-                AuthService::new(auth.layer(tower::util::MapErr::new(http, BoxError::from)), token, outcomes),
-                namespace,
-            ),
-            None => Client::new(AuthService::new(http, token, outcomes), namespace),
-        })
+        Ok(Client::new(AuthService::new(http, token, outcomes), &kube.default_namespace))
     }
 }
 
@@ -300,11 +246,17 @@ fn kubeconfig_error(err: &KubeconfigError) -> String {
 }
 
 /// Returns the path if the file can be read.
-fn readable(path: &Path) -> Result<PathBuf, ClientConfigError> {
+fn readable(path: &Path) -> Result<PathBuf, Reason> {
     match std::fs::read(path) {
         Ok(_) => Ok(path.to_owned()),
-        Err(source) => Err(ClientConfigError::CaCertificates { path: path.to_owned(), source }),
+        Err(err) => Err(ca_error(path, &err)),
     }
+}
+
+/// Unusable CA certificates are an error, because without them any server could pretend to be the API server.
+fn ca_error(path: &Path, err: &impl Display) -> Reason {
+    Reason::new(format!("cannot read the CA certificates of the API server from {path:?}: {err}"))
+        .with_help("mount the service account, or set ca_file")
 }
 
 #[cfg(test)]

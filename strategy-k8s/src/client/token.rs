@@ -1,7 +1,8 @@
 //! The service account's token, which the kubelet rotates before it expires.
 
-use std::{io, path::PathBuf};
+use std::path::PathBuf;
 
+use cluster_sdk::Reason;
 use http::HeaderValue;
 use parking_lot::Mutex;
 
@@ -16,22 +17,13 @@ pub(crate) struct TokenFile {
     last: Mutex<Option<HeaderValue>>,
 }
 
-/// Why a token file has never yielded a valid token.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum TokenError {
-    #[error("cannot read the token file {path:?}: {source}")]
-    Unreadable { path: PathBuf, source: io::Error },
-    #[error("the token file {0:?} is empty or invalid")]
-    Invalid(PathBuf),
-}
-
 impl TokenFile {
     pub(crate) fn new(path: PathBuf) -> Self {
         Self { path, last: Mutex::new(None) }
     }
 
-    /// Returns the value of the `Authorization` header.
-    pub(crate) fn header(&self) -> Result<HeaderValue, TokenError> {
+    /// Returns the value of the `Authorization` header. Fails only if the file has never had a valid token.
+    pub(crate) fn header(&self) -> Result<HeaderValue, Reason> {
         let mut last = self.last.lock();
         match self.read() {
             Ok(header) => Ok(last.insert(header).clone()),
@@ -40,13 +32,14 @@ impl TokenFile {
         }
     }
 
-    fn read(&self) -> Result<HeaderValue, TokenError> {
-        let text = std::fs::read_to_string(&self.path)
-            .map_err(|source| TokenError::Unreadable { path: self.path.clone(), source })?;
+    fn read(&self) -> Result<HeaderValue, Reason> {
+        let path = &self.path;
+        let text = std::fs::read_to_string(path)
+            .map_err(|err| format!("cannot read the token file {path:?}: {err}"))?;
 
         // A hand-written file ends with a newline, which isn't part of the token.
         let token = text.trim();
-        let invalid = || TokenError::Invalid(self.path.clone());
+        let invalid = || Reason::new(format!("the token file {path:?} is empty or invalid"));
         if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
             return Err(invalid());
         }
@@ -67,11 +60,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         let file = TokenFile::new(path.clone());
-        assert!(matches!(file.header(), Err(TokenError::Unreadable { .. })));
+        assert!(file.header().unwrap_err().message().starts_with("cannot read the token file"));
         for wrong in ["", " \n", "s3cret\nof two lines"] {
             std::fs::write(&path, wrong).unwrap();
             let err = file.header().unwrap_err();
-            assert!(matches!(err, TokenError::Invalid(_)) && !err.to_string().contains("s3cret"), "{err}");
+            assert!(
+                err.message().ends_with("is empty or invalid") && !err.to_string().contains("s3cret"),
+                "{err}"
+            );
         }
         std::fs::write(&path, "  s3cret-1\n").unwrap();
         assert_eq!(file.header().unwrap(), "Bearer s3cret-1");

@@ -40,10 +40,10 @@ struct Address {
     node_name: Option<String>,
 }
 
-resource!(Endpoints, "Endpoints", "", "endpoints");
+resource!(Endpoints);
 
 impl Object for Endpoints {
-    const KIND: ObjectKind = ObjectKind::Endpoints;
+    const KIND: ObjectKind = ObjectKind { group: "", plural: "endpoints" };
     /// Each object has up to 1,000 addresses.
     const PAGE: u32 = 10;
 
@@ -80,7 +80,7 @@ impl Address {
         Endpoint {
             address: self.ip,
             condition: Some(Condition::new(Some(is_ready), None, None)),
-            hostname: self.hostname.filter(|hostname| !hostname.is_empty()),
+            hostname: self.hostname,
             namespace,
             pod,
             machine: self.node_name,

@@ -18,25 +18,14 @@ pub(crate) use self::{
     pod::Pod,
     slice::{EndpointSlice, SERVICE_NAME},
 };
-use crate::{config::IpFamily, endpoint::Endpoint, rbac::RbacResource};
+use crate::{config::IpFamily, endpoint::Endpoint};
 
-/// Kind of object that contains endpoints.
+/// Kind of object that contains endpoints, as API paths and Roles refer to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ObjectKind {
-    EndpointSlices,
-    Endpoints,
-    Pods,
-}
-
-impl ObjectKind {
-    /// Returns how a Role refers to this kind.
-    pub(crate) fn resource(self) -> RbacResource {
-        match self {
-            Self::EndpointSlices => RbacResource { group: "discovery.k8s.io", plural: "endpointslices" },
-            Self::Endpoints => RbacResource { group: "", plural: "endpoints" },
-            Self::Pods => RbacResource { group: "", plural: "pods" },
-        }
-    }
+pub(crate) struct ObjectKind {
+    /// API group. It is empty for the core group.
+    pub(crate) group: &'static str,
+    pub(crate) plural: &'static str,
 }
 
 /// Object that contains endpoints.
@@ -81,24 +70,31 @@ pub(crate) struct ObjectKey {
     pub(crate) name: Arc<str>,
 }
 
-/// Implements `kube::Resource`, which defines the API path.
+impl ObjectKey {
+    /// Whether the object is in this namespace. `None` stands for all namespaces.
+    pub(crate) fn is_in(&self, namespace: Option<&str>) -> bool {
+        namespace.is_none_or(|namespace| *namespace == *self.namespace)
+    }
+}
+
+/// Implements `kube::Resource`, which defines the API path, for an [`Object`] that is named as in the API.
 macro_rules! resource {
-    ($object:ty, $kind:literal, $group:literal, $plural:literal) => {
+    ($object:ident) => {
         impl kube::Resource for $object {
             type DynamicType = ();
             type Scope = kube::core::NamespaceResourceScope;
 
             fn kind((): &()) -> std::borrow::Cow<'_, str> {
-                $kind.into()
+                stringify!($object).into()
             }
             fn group((): &()) -> std::borrow::Cow<'_, str> {
-                $group.into()
+                Self::KIND.group.into()
             }
             fn version((): &()) -> std::borrow::Cow<'_, str> {
                 "v1".into()
             }
             fn plural((): &()) -> std::borrow::Cow<'_, str> {
-                $plural.into()
+                Self::KIND.plural.into()
             }
             fn meta(&self) -> &kube::core::ObjectMeta {
                 &self.metadata.object

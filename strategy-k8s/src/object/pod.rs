@@ -56,35 +56,16 @@ struct PodCondition {
     status: String,
 }
 
-resource!(Pod, "Pod", "", "pods");
+resource!(Pod);
 
 impl Object for Pod {
-    const KIND: ObjectKind = ObjectKind::Pods;
+    const KIND: ObjectKind = ObjectKind { group: "", plural: "pods" };
     /// Page size of other clients.
     const PAGE: u32 = 500;
 
     fn into_endpoints(self, prefer: Option<IpFamily>) -> Vec<Endpoint> {
-        let address = self.address(prefer).map(str::to_owned);
-        address.map(|address| self.into_endpoint(address)).into_iter().collect()
-    }
-}
-
-impl Pod {
-    fn address(&self, prefer: Option<IpFamily>) -> Option<&str> {
-        let mut addresses =
-            self.status.pod_ips.iter().filter_map(|ip| ip.ip.as_deref()).filter(|ip| !ip.is_empty());
-        if prefer.is_some()
-            && let Some(preferred) = addresses.clone().find(|address| IpFamily::of(address) == prefer)
-        {
-            return Some(preferred);
-        }
-
-        let primary = self.status.pod_ip.as_deref().filter(|ip| !ip.is_empty());
-        primary.or_else(|| addresses.next())
-    }
-
-    fn into_endpoint(self, address: String) -> Endpoint {
         let Self { metadata, spec, status } = self;
+        let Some(address) = status.address(prefer).cloned() else { return Vec::new() };
         let is_ready =
             status.conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True");
         let condition = match status.phase.as_str() {
@@ -95,15 +76,25 @@ impl Pod {
 
         let labels = metadata.object.labels.unwrap_or_default();
         let uid = metadata.object.uid.unwrap_or_default();
-        Endpoint {
+        vec![Endpoint {
             address,
             condition,
-            hostname: spec.hostname.filter(|hostname| !hostname.is_empty()),
+            hostname: spec.hostname,
             namespace: metadata.object.namespace.unwrap_or_default().into(),
             pod: metadata.object.name.map(|name| PodRef { name, uid }),
             machine: spec.node_name,
             zone: labels.get(ZONE).cloned(),
             labels: labels.into_iter().collect(),
-        }
+        }]
+    }
+}
+
+impl Status {
+    /// Returns the address of the preferred family, or else the primary one.
+    fn address(&self, prefer: Option<IpFamily>) -> Option<&String> {
+        let all = self.pod_ip.iter().chain(self.pod_ips.iter().flat_map(|pod_ip| &pod_ip.ip));
+        let mut addresses = all.filter(|address| !address.is_empty());
+        let preferred = addresses.clone().find(|address| prefer.is_some() && IpFamily::of(address) == prefer);
+        preferred.or_else(|| addresses.next())
     }
 }

@@ -54,10 +54,10 @@ pub(super) struct TargetRef {
     uid: String,
 }
 
-resource!(EndpointSlice, "EndpointSlice", "discovery.k8s.io", "endpointslices");
+resource!(EndpointSlice);
 
 impl Object for EndpointSlice {
-    const KIND: ObjectKind = ObjectKind::EndpointSlices;
+    const KIND: ObjectKind = ObjectKind { group: "discovery.k8s.io", plural: "endpointslices" };
     /// Each object has up to 100 endpoints by default.
     const PAGE: u32 = 20;
 
@@ -89,7 +89,7 @@ impl SliceEndpoint {
         Some(Endpoint {
             address: self.addresses.into_iter().next()?,
             condition: Some(Condition::new(conditions.ready, conditions.serving, conditions.terminating)),
-            hostname: self.hostname.filter(|hostname| !hostname.is_empty()),
+            hostname: self.hostname,
             namespace,
             pod,
             machine: self.node_name,

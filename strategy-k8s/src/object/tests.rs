@@ -30,7 +30,7 @@ fn table<O: Object>(objects: &[O], prefer: IpFamily) -> String {
             );
             let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
             let pod = or_none(pod.map(|pod| pod.name));
-            let (host, zone) = (or_none(hostname), or_none(zone));
+            let (host, zone) = (or_none(hostname.filter(|host| !host.is_empty())), or_none(zone));
             writeln!(lines, "  {flags} {address} pod={pod} host={host} zone={zone}").unwrap();
         }
     }

@@ -49,11 +49,15 @@ impl PodKey {
 }
 
 impl PodState {
-    pub(super) fn name(&self) -> Option<&NodeName> {
+    pub(super) fn node(&self) -> Option<&Node> {
         match self {
-            Self::Node(node) => Some(node.name()),
-            Self::Excluded | Self::Unlisted | Self::NamingError(_) | Self::OwnPod(_) => None,
+            Self::Node(node) => Some(node),
+            _ => None,
         }
+    }
+
+    pub(super) fn name(&self) -> Option<&NodeName> {
+        self.node().map(Node::name)
     }
 
     /// Whether a pod that moves to `next` has really left: its objects say so, or said so before they dropped

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use cluster_sdk::Backoff;
-use http::StatusCode;
 use tokio::time::Instant;
 
 use crate::client::RequestOutcome;
@@ -40,18 +39,15 @@ pub(crate) struct RetryState {
     /// Start of the last watch, and number of interrupted watches in a row.
     last_watch: Option<Instant>,
     short_watches: u32,
-    healthy_at: Option<Instant>,
+    /// After a failure, when the new watch will have lasted long enough to be reported as healthy. The
+    /// watcher clears this if that watch fails too.
+    pub(super) healthy_at: Option<Instant>,
 }
 
 impl RetryState {
     /// Whether a request has failed since the last success.
     pub(crate) fn is_failing(&self) -> bool {
         self.failures > 0
-    }
-
-    /// After a failure, returns when the new watch will have lasted long enough to be reported as healthy.
-    pub(crate) fn healthy_at(&self) -> Option<Instant> {
-        self.healthy_at
     }
 
     /// Whether the API server has accepted a watch since we last fell back to polling.
@@ -82,7 +78,7 @@ impl RetryState {
     /// Handles the outcome of a request.
     pub(crate) fn handle_outcome(&mut self, outcome: RequestOutcome, now: Instant) {
         self.retry_after = outcome.retry_after;
-        if outcome.is_watch && outcome.status == Some(StatusCode::OK) {
+        if outcome.is_watching {
             let is_short =
                 self.last_watch.is_some_and(|last| now.saturating_duration_since(last) < SHORT_WATCH_MAX);
             self.short_watches = if is_short { self.short_watches.saturating_add(1) } else { 0 };
@@ -108,11 +104,6 @@ impl RetryState {
     pub(crate) fn give_up_watching(&mut self) {
         self.last_watch = None;
         self.short_watches = 0;
-        self.healthy_at = None;
-    }
-
-    /// Records that the current watch has failed, so that it isn't reported as healthy after all.
-    pub(crate) fn reset_healthy_at(&mut self) {
         self.healthy_at = None;
     }
 

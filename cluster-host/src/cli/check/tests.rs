@@ -376,7 +376,7 @@ fn json_contains_syntax_errors_and_missing_files() {
 
 #[test]
 fn snippets_mark_the_key_and_show_no_secret() {
-    let snippets = |text| run_as(text, Format::Snippets(Colour::Never)).1;
+    let snippets = |text| run_as(text, Format::Snippets).1;
     let text = "[topologies.one]\nstrategy = 'picky'\nconnect = 'none'\n\
                 config = { hosts = ['hunter2.ä'], secrt = \"hunter2\" } # was hunter1\n";
     expect![[r#"

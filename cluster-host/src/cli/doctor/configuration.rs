@@ -30,16 +30,18 @@ pub(super) fn check(
         }
     };
     let mut errors = config::pin_and_validate(&mut loaded, registry);
-    for table in loaded.config.services.iter().filter(|_| service.is_none()) {
-        errors.extend(
-            config::load_service(path, Some(table), &platform::variable, None).err().into_iter().flatten(),
-        );
+    if service.is_none() {
+        for table in &loaded.config.services {
+            if let Err(found) = config::load_service(path, Some(table), &platform::variable, None) {
+                errors.extend(found);
+            }
+        }
     }
     add_all(report, &errors);
     add_all(report, &config::warnings(&loaded));
     if errors.iter().all(|error| error.origin == DiagnosticOrigin::Plugin) {
         let details = format!("{}: {}", path.display(), count(loaded.config.topologies.len(), "topology"));
-        report.add_general(Phase::Config, Check::pass("config", details));
+        report.add(Phase::Config, Check::pass("config", details));
     }
     loaded.config.topologies.retain(|name, _| {
         let table = key_path("topologies", name.as_str());
@@ -63,6 +65,6 @@ fn add_all(report: &mut Report, diagnostics: &[Diagnostic]) {
             config::Severity::Error => Check::fail(name, details, fix),
             config::Severity::Warning => Check::warn(name, details, fix),
         };
-        report.add_general(phase, check);
+        report.add(phase, check);
     }
 }

@@ -1,123 +1,155 @@
 //! Checks the daemon: whether it is running, with which configuration, and what it reports.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, os::unix::net::UnixStream, sync::Arc};
 
-use cluster_client::{Client, Error as ClientError, Members, Reload, SecretHolder, StatusCheck, Verdict};
+use cluster_client::{Address, Client, Error as ClientError, Instance, SecretHolder, StatusCheck, Verdict};
 use cluster_core::{Explanation, Member, NodeName, Reason, TopologyName};
 use cluster_sdk::Check;
 
 use super::{
-    failure_detector,
+    DoctorArgs, failure_detector,
     machine::is_own,
-    report::{Phase, Report, Subject},
+    report::{Entry, Phase, Report},
 };
 use crate::{
-    cli::output::few,
-    config::{FailureDetectorConfig, LoadedConfig},
+    config::LoadedConfig,
     net::{host_and_port, neighbor_table_warning},
-    text::{joined, prefixed},
+    text::{few, joined, prefixed},
 };
 
 /// The maximum number of members to fetch details for.
 const EXPLAINED_MAX: usize = 256;
 
-#[derive(Debug)]
-pub(super) enum Daemon {
-    /// `--without-daemon` was passed.
-    Skipped,
-    Unreachable(Reason),
-    /// The daemon's local node isn't the one in the config file, so its state is irrelevant.
-    OtherNode {
-        address: String,
-        node: NodeName,
-        configured: NodeName,
-    },
-    Running(Box<DaemonState>),
-}
-
-/// What the daemon told us.
-#[derive(Debug)]
-pub(super) struct DaemonState {
-    address: String,
-    members: Members,
-    /// The daemon's own checks.
-    checks: Vec<StatusCheck>,
+/// What the daemon knows about the members. It's empty if the daemon is skipped, unreachable, or that of another node.
+#[derive(Default)]
+pub(super) struct Daemon {
+    members: Vec<Arc<Member>>,
     /// Details about members. Those that aren't up are fetched first.
-    explanations: BTreeMap<NodeName, Explanation>,
-    /// The result of a dry-run reload.
-    reload: Result<Reload, ClientError>,
-    secrets: Vec<SecretHolder>,
+    pub(super) explanations: BTreeMap<NodeName, Explanation>,
 }
 
 impl Daemon {
-    /// Reads the state of the daemon whose local node is `configured`.
-    pub(super) async fn read(client: &Client, configured: Option<&NodeName>) -> Self {
-        let read = Self::try_read(client, configured).await;
-        read.unwrap_or_else(|error| Self::Unreachable(reason(&error)))
+    /// Finds the daemon, and adds the checks about it.
+    pub(super) async fn check(
+        args: &DoctorArgs,
+        instance: Option<&Instance>,
+        loaded: Option<&LoadedConfig>,
+        report: &mut Report,
+    ) -> Self {
+        if args.without_daemon {
+            report.add(Phase::Daemon, Check::skipped("daemon", "--without-daemon is set"));
+            return Self::default();
+        }
+
+        // A daemon that listens on a port still has its socket, which needs no token.
+        let has_socket = matches!(Client::local(instance).address(), Address::Unix(path) if UnixStream::connect(path).is_ok());
+        let configured = loaded.and_then(|it| it.config.api.listen.clone()).map(Address::from);
+        let configured = configured.filter(|it| matches!(it, Address::Unix(_)) || !has_socket);
+        let reason = match args.api.client_or(configured).await {
+            Ok(client) => match Self::examine(&client, args, loaded, report).await {
+                Ok(daemon) => return daemon,
+                Err(error) => reason(&error),
+            },
+            Err(error) => Reason::new(error.to_string()),
+        };
+
+        let fix: &str = match (loaded, reason.help()) {
+            (None, _) => "set --api to the address of a running daemon",
+            (_, Some(help)) => help,
+            (Some(loaded), None) => &format!(
+                "run 'cluster-host run --config {}', or set --api to the address of the daemon",
+                loaded.file().display()
+            ),
+        };
+        report.add(Phase::Daemon, Check::fail("daemon", reason.message(), fix));
+        Self::default()
     }
 
-    async fn try_read(client: &Client, configured: Option<&NodeName>) -> Result<Self, ClientError> {
-        let members = client.members().await?;
-        if let (Some(configured), Some(node)) = (configured, &members.local_node)
-            && configured != node
+    async fn examine(
+        client: &Client,
+        args: &DoctorArgs,
+        loaded: Option<&LoadedConfig>,
+        report: &mut Report,
+    ) -> Result<Self, ClientError> {
+        let address = client.address();
+        let list = client.members().await?;
+        let local = list.local_node.as_ref();
+        if let Some(node) = local
+            && let Some(configured) = loaded.and_then(|it| it.config.node.as_ref())
+            && configured.name != *node
         {
-            let (address, node) = (client.address().to_string(), node.clone());
-            return Ok(Self::OtherNode { address, node, configured: configured.clone() });
+            let details =
+                format!("the local node of the daemon at {address} is {node}, not {}", configured.name);
+            let fix = "set --instance or --api to the daemon of this configuration, or --config to the file of that daemon; if the file uses environment variables, set them as they are for the daemon";
+            report.add(Phase::Daemon, Check::fail("daemon", details, fix));
+            return Ok(Self::default());
         }
-        Ok(Self::Running(Box::new(DaemonState::read(client, members).await?)))
+
+        let daemon = Self { explanations: explain(client, &list.members).await, members: list.members };
+        let secrets = client.secrets().await?;
+        let mut status = client.status().await?.checks;
+
+        let check = match loaded {
+            Some(loaded) => check_config(client, loaded, &status).await,
+            None => Check::pass("daemon", format!("it responds at {address}")),
+        };
+        report.add(Phase::Daemon, check);
+        if daemon.local_node().is_none() {
+            report.add(Phase::Daemon, Check::skipped("local node", "the daemon has no local node"));
+        }
+
+        if let Some(loaded) = loaded {
+            let is_selected =
+                |name: &TopologyName| loaded.config.topologies.contains_key(name) && args.selects(name);
+            status.retain(|check| check.topology.as_ref().is_none_or(is_selected));
+        }
+        report.entries.extend(status.into_iter().filter_map(status_entry));
+        check_secrets(&secrets, report);
+
+        if let Some(loaded) = loaded
+            && let Some(detector) = &loaded.config.failure_detector
+        {
+            daemon.check_neighbor_table(report);
+            failure_detector::check(detector, &loaded.config.cluster, local, &daemon.explanations, report)
+                .await;
+        }
+        Ok(daemon)
     }
 
-    fn state(&self) -> Option<&DaemonState> {
-        match self {
-            Self::Running(state) => Some(state),
-            Self::Skipped | Self::Unreachable(_) | Self::OtherNode { .. } => None,
+    fn check_neighbor_table(&self, report: &mut Report) {
+        // Only some members of a large cluster have an explanation, so take the addresses from the member list.
+        let addresses = self.members.iter().filter_map(|member| {
+            member.addresses_or_host().find_map(|address| host_and_port(address).0.parse().ok())
+        });
+        if let Some(reason) = neighbor_table_warning(&addresses.collect()) {
+            let help = reason.help().unwrap_or_default();
+            report.add(Phase::Daemon, Check::warn("neighbor table", reason.message(), help));
         }
     }
 
-    /// Returns the local node's incarnation.
-    pub(super) fn incarnation(&self) -> Option<u64> {
-        self.state()?.local_node()?.incarnation
+    pub(super) fn local_node(&self) -> Option<&Arc<Member>> {
+        self.members.iter().find(|member| member.is_self)
     }
 
     /// Returns the members that a topology reports, excluding the local node.
-    pub(super) fn members_of(&self, topology: &str) -> impl Iterator<Item = &Arc<Member>> {
-        let members = self.state().into_iter().flat_map(|state| &state.members.members);
-        members.filter(move |member| {
-            !member.is_self && member.topologies.iter().any(|reported| reported.name.as_str() == topology)
+    pub(super) fn members_of(&self, topology: &TopologyName) -> impl Iterator<Item = &Arc<Member>> {
+        self.members.iter().filter(move |member| {
+            !member.is_self && member.topologies.iter().any(|reported| reported.name == *topology)
         })
     }
 
     /// Returns the IP addresses at which the failure detector reaches the members.
     pub(super) fn detector_hosts(&self) -> impl Iterator<Item = String> {
-        let explanations = self.state().into_iter().flat_map(|state| state.explanations.values());
-        explanations
-            .filter_map(|it| Some(it.failure_detector_address?.ip()))
-            .filter(|ip| !is_own(*ip))
-            .map(|ip| ip.to_string())
-    }
-
-    /// Returns whether a topology reports a node.
-    pub(super) fn has_member(&self, subject: &Subject) -> bool {
-        self.member(subject).is_some()
-    }
-
-    /// Returns whether a topology's member is up.
-    pub(super) fn is_up(&self, subject: &Subject) -> bool {
-        self.member(subject).is_some_and(|member| member.is_up())
-    }
-
-    fn member(&self, subject: &Subject) -> Option<&Arc<Member>> {
-        let (topology, node) = (subject.topology.as_deref()?, subject.node.as_deref()?);
-        self.members_of(topology).find(|member| member.name.as_str() == node)
+        let addresses = self.explanations.values().filter_map(|it| Some(it.failure_detector_address?.ip()));
+        addresses.filter(|ip| !is_own(*ip)).map(|ip| ip.to_string())
     }
 
     /// Returns a failed check if the connection to a node is down.
     pub(super) fn check_connection(&self, node: &NodeName) -> Option<Check> {
-        let explanation = self.state()?.explanations.get(node)?;
+        let explanation = self.explanations.get(node)?;
         explanation.member.as_ref().filter(|member| !member.is_up())?;
         let connection = explanation.connections.iter().find(|connection| !connection.state.is_certain())?;
-        let attempt = connection.attempts.iter().rev().find(|attempt| attempt.failure.is_some());
-        let reason = attempt.and_then(|attempt| attempt.failure.as_ref());
+        let reason = connection.attempts.iter().rev().find_map(|attempt| attempt.failure.as_ref());
         let failure = reason.map_or("no attempt has failed yet", Reason::message);
         let failures = match connection.failures {
             0 => String::new(),
@@ -129,193 +161,80 @@ impl Daemon {
         let fix = fix.unwrap_or("fix the failed checks above; the daemon reconnects automatically");
         Some(Check::fail("connection", details, fix))
     }
-
-    /// Adds the checks that work without a config file. The Elixir package's daemon doesn't have one.
-    pub(super) fn check_without_config(&self, report: &mut Report) {
-        if let Self::Unreachable(reason) = self {
-            let check =
-                Check::fail("daemon", reason.message(), "set --api to the address of a running daemon");
-            report.add_general(Phase::Daemon, check);
-        }
-        let Some(state) = self.state() else { return };
-
-        let responds = Check::pass("daemon", format!("it responds at {}", state.address));
-        report.add_general(Phase::Daemon, responds);
-        state.add_status(|_| true, report);
-
-        for node in state.explanations.keys() {
-            if let Some(check) = self.check_connection(node) {
-                report.add(
-                    Phase::Topologies,
-                    &Subject { topology: None, node: Some(node.to_string()) },
-                    check,
-                );
-            }
-        }
-    }
-
-    /// Adds the daemon checks, and the health that the daemon reports for `topologies`.
-    pub(super) async fn check(
-        &self,
-        loaded: &LoadedConfig,
-        topologies: &[TopologyName],
-        report: &mut Report,
-    ) {
-        let mut add = |check| report.add_general(Phase::Daemon, check);
-        match self {
-            Self::Skipped => add(Check::skipped("daemon", "--without-daemon is set")),
-            Self::Unreachable(reason) => {
-                let file = loaded.file().display();
-                let start = format!(
-                    "run 'cluster-host run --config {file}', or set --api to the address of the daemon"
-                );
-                add(Check::fail("daemon", reason.message(), reason.help().map_or(start, str::to_owned)));
-            }
-            Self::OtherNode { address, node, configured } => {
-                let details =
-                    format!("the local node of the daemon at {address} is {node}, not {configured}");
-                let fix = "set --instance or --api to the daemon of this configuration, or --config to the file of that daemon; if the file uses environment variables, set them as they are for the daemon";
-                add(Check::fail("daemon", details, fix));
-            }
-            Self::Running(state) => {
-                add(state.check_config(loaded));
-                state.add_status(|name| topologies.contains(name), report);
-
-                if let Some(config) = &loaded.config.failure_detector {
-                    for check in state.check_failure_detector(config, &loaded.config.cluster).await {
-                        report.add_general(Phase::Daemon, check);
-                    }
-                }
-            }
-        }
-    }
 }
 
-impl DaemonState {
-    async fn read(client: &Client, members: Members) -> Result<Self, ClientError> {
-        let mut explanations = BTreeMap::new();
-        let mut others: Vec<_> = members.members.iter().filter(|member| !member.is_self).collect();
-        others.sort_by_key(|member| member.is_up());
-        for member in others.into_iter().take(EXPLAINED_MAX) {
-            // The member may have been removed in the meantime.
-            if let Ok(explanation) = client.explain(&member.name).await {
-                explanations.insert(member.name.clone(), explanation);
-            }
-        }
+async fn explain(client: &Client, members: &[Arc<Member>]) -> BTreeMap<NodeName, Explanation> {
+    let mut others: Vec<_> = members.iter().filter(|member| !member.is_self).collect();
+    others.sort_by_key(|member| member.is_up());
 
-        Ok(Self {
-            address: client.address().to_string(),
-            members,
-            secrets: client.secrets().await?,
-            checks: client.status().await?.checks,
-            explanations,
-            reload: client.reload_dry_run().await,
-        })
-    }
-
-    /// Adds the daemon's own checks, leaving out those about topologies that aren't selected.
-    fn add_status(&self, is_selected: impl Fn(&TopologyName) -> bool, report: &mut Report) {
-        if self.local_node().is_none() {
-            let skipped = Check::skipped("local node", "the daemon has no local node");
-            report.add_general(Phase::Daemon, skipped);
-        }
-
-        for StatusCheck { name, topology, result, message, help, .. } in &self.checks {
-            let phase = match name.as_str() {
-                // `doctor` examines these itself, in more detail.
-                "config" | "plugin" | "members" | "readiness" => continue,
-                "health" => Phase::Topologies,
-                "service" => Phase::Services,
-                _ => Phase::Daemon,
-            };
-            let help = help.clone().unwrap_or_default();
-            let check = match result {
-                Verdict::Pass => Check::pass(name, message),
-                Verdict::Warn => Check::warn(name, message, help),
-                Verdict::Fail => Check::fail(name, message, help),
-            };
-
-            if topology.as_ref().is_none_or(&is_selected) {
-                report.add(
-                    phase,
-                    &Subject { topology: topology.as_ref().map(ToString::to_string), node: None },
-                    check,
-                );
-            }
-        }
-
-        if let Some(check) = self.check_secrets() {
-            report.add_general(Phase::Daemon, check);
+    let mut explanations = BTreeMap::new();
+    for member in others.into_iter().take(EXPLAINED_MAX) {
+        // The member may have been removed in the meantime.
+        if let Ok(explanation) = client.explain(&member.name).await {
+            explanations.insert(member.name.clone(), explanation);
         }
     }
+    explanations
+}
 
-    fn local_node(&self) -> Option<&Arc<Member>> {
-        self.members.members.iter().find(|member| member.is_self)
-    }
-
-    /// Checks that the daemon is running the current configuration.
-    fn check_config(&self, loaded: &LoadedConfig) -> Check {
-        let address = &self.address;
-        let reload = match &self.reload {
-            Ok(reload) => reload,
-            Err(error) => {
-                let reason = reason(error);
-                let details = format!("the daemon at {address} cannot reload its configuration: {reason}");
-                let fix = reason.help().unwrap_or("fix the configuration, or restart the daemon");
-                return Check::warn("daemon", details, fix);
-            }
-        };
-        let changed =
-            reload.topologies.iter().filter(|(key, names)| *key != "unchanged" && !names.is_empty());
-        let changed: Vec<String> =
-            changed.map(|(key, names)| format!("{key}: {}", joined(names, ", "))).collect();
-        if !changed.is_empty() {
-            let changed = changed.join("; ");
-            let details = format!(
-                "the configuration file has changed since the daemon at {address} read it ({changed})"
-            );
-            return Check::fail("daemon", details, "run 'cluster-host reload'");
+/// Checks that the daemon is running the current configuration.
+async fn check_config(client: &Client, loaded: &LoadedConfig, status: &[StatusCheck]) -> Check {
+    let address = client.address();
+    let reload = match client.reload_dry_run().await {
+        Ok(reload) => reload,
+        Err(error) => {
+            let reason = reason(&error);
+            let details = format!("the daemon at {address} cannot reload its configuration: {reason}");
+            let fix = reason.help().unwrap_or("fix the configuration, or restart the daemon");
+            return Check::warn("daemon", details, fix);
         }
-        let configured = loaded.config.topologies.keys();
-        let missing =
-            configured.filter(|name| self.checks.iter().all(|it| it.topology.as_ref() != Some(name)));
-        let missing = joined(missing, ", ");
-        if !missing.is_empty() {
-            let details = format!("the daemon at {address} has no topology {missing}");
-            let fix =
-                format!("if it runs another file, restart it with --config {}", loaded.file().display());
-            return Check::fail("daemon", details, fix);
-        }
-        Check::pass("daemon", format!("it responds at {address} and runs the current configuration"))
+    };
+
+    let changes = reload.topologies.iter().filter(|(key, names)| *key != "unchanged" && !names.is_empty());
+    let changed = joined(changes.map(|(key, names)| format!("{key}: {}", joined(names, ", "))), "; ");
+    if !changed.is_empty() {
+        let details =
+            format!("the configuration file has changed since the daemon at {address} read it ({changed})");
+        return Check::fail("daemon", details, "run 'cluster-host reload'");
     }
 
-    async fn check_failure_detector(&self, config: &FailureDetectorConfig, cluster: &str) -> Vec<Check> {
-        let local = self.members.local_node.as_ref();
-        let checks = failure_detector::check((config, cluster), local, &self.explanations).await;
-
-        // Only some members of a large cluster have an explanation, so take the addresses from the member list.
-        let addresses = self.members.members.iter().filter_map(|member| {
-            member.addresses_or_host().find_map(|address| host_and_port(address).0.parse().ok())
-        });
-        let crowded = neighbor_table_warning(&addresses.collect())
-            .map(|reason| Check::warn("neighbor table", reason.message(), reason.help().unwrap_or_default()));
-
-        crowded.into_iter().chain(checks).collect()
+    let configured = loaded.config.topologies.keys();
+    let missing =
+        joined(configured.filter(|name| status.iter().all(|it| it.topology.as_ref() != Some(name))), ", ");
+    if !missing.is_empty() {
+        let details = format!("the daemon at {address} has no topology {missing}");
+        let fix = format!("if it runs another file, restart it with --config {}", loaded.file().display());
+        return Check::fail("daemon", details, fix);
     }
+    Check::pass("daemon", format!("it responds at {address} and runs the current configuration"))
+}
 
-    /// Detects an unfinished secret rotation. Daemons that don't answer are covered by other checks.
-    fn check_secrets(&self) -> Option<Check> {
-        let own = &self.secrets.first()?.secrets;
-        let differing = self.secrets.iter().filter(|it| !it.secrets.is_empty() && it.secrets != *own);
-        let names = Vec::from_iter(differing.map(|holder| holder.daemon.as_str()));
-        (!names.is_empty()).then(|| {
-            let details = format!("these daemons hold different secrets from this one: {}", few(&names));
-            Check::warn(
-                "secrets",
-                details,
-                "run 'cluster-host secrets', and finish this step of the rotation",
-            )
-        })
+/// Converts one of the daemon's own checks, unless `doctor` examines the same thing in more detail.
+fn status_entry(StatusCheck { name, topology, result, message, help, .. }: StatusCheck) -> Option<Entry> {
+    let phase = match name.as_str() {
+        "config" | "plugin" | "members" | "readiness" => return None,
+        "health" => Phase::Topologies,
+        "service" => Phase::Services,
+        _ => Phase::Daemon,
+    };
+    let help = help.unwrap_or_default();
+    let check = match result {
+        Verdict::Pass => Check::pass(&name, message),
+        Verdict::Warn => Check::warn(&name, message, help),
+        Verdict::Fail => Check::fail(&name, message, help),
+    };
+    Some(Entry { topology, node: None, phase, check })
+}
+
+/// Detects an unfinished secret rotation. Daemons that don't answer are covered by other checks.
+fn check_secrets(holders: &[SecretHolder], report: &mut Report) {
+    let Some(own) = holders.first() else { return };
+    let differing = holders.iter().filter(|it| !it.secrets.is_empty() && it.secrets != own.secrets);
+    let names = few(differing.map(|holder| &holder.daemon));
+    if !names.is_empty() {
+        let details = format!("these daemons hold different secrets from this one: {names}");
+        let fix = "run 'cluster-host secrets', and finish this step of the rotation";
+        report.add(Phase::Daemon, Check::warn("secrets", details, fix));
     }
 }
 

@@ -7,7 +7,10 @@ use cluster_detector::{Paths, Transport};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
 
-use super::resolve::resolve;
+use super::{
+    report::{Phase, Report},
+    resolve::resolve,
+};
 use crate::{
     cli::output::few,
     config::{Config, FailureDetectorConfig, advertised_address},
@@ -58,10 +61,12 @@ enum Direction {
 
 /// Tests the members that the failure detector watches. Members with the same cause share a check.
 pub(super) async fn check(
-    (config, cluster): (&FailureDetectorConfig, &str),
+    config: &FailureDetectorConfig,
+    cluster: &str,
     local: Option<&NodeName>,
     explanations: &BTreeMap<NodeName, Explanation>,
-) -> Vec<Check> {
+    report: &mut Report,
+) {
     // The daemon may be using a NAT mapping instead of the advertised address, but that address has to work too.
     let address = |known: &Explanation| {
         let advertised = known.member.as_deref().and_then(advertised_address);
@@ -72,7 +77,8 @@ pub(super) async fn check(
         Ok(results) => results,
         Err(reason) => {
             let help = reason.help().unwrap_or("run the command as the user of the daemon");
-            return vec![Check::warn(NAME, format!("cannot test UDP and TCP: {reason}"), help)];
+            report.add(Phase::Daemon, Check::warn(NAME, format!("cannot test UDP and TCP: {reason}"), help));
+            return;
         }
     };
     let mut groups: BTreeMap<Group, Vec<String>> = BTreeMap::new();
@@ -106,21 +112,29 @@ pub(super) async fn check(
         let shown = format!("{name}{}", prefixed(" at ", address.filter(|it| !is_in_name(it))));
         groups.entry(Group { cause, is_warning, port }).or_default().push(shown);
     }
-    let check = |(Group { cause, is_warning, port }, names): (Group, Vec<String>)| {
+
+    for (Group { cause, is_warning, port }, names) in groups {
         let Some(cause) = cause else {
-            let details = format!("{} of {} members answer", names.len(), explanations.len());
-            return Check::pass(NAME, format!("{details} by UDP and TCP, in both directions"));
+            let details = format!(
+                "{} of {} members answer by UDP and TCP, in both directions",
+                names.len(),
+                explanations.len()
+            );
+            report.add(Phase::Daemon, Check::pass(NAME, details));
+            continue;
         };
         let reason = cause.reason(config, port);
-        let (details, fix) = (format!("{}: {reason}", few(&names)), reason.help().unwrap_or_default());
-        if is_warning { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) }
-    };
-    groups.into_iter().map(check).collect()
+        let details = format!("{}: {reason}", few(&names));
+        let fix = reason.help().unwrap_or_default();
+        let check =
+            if is_warning { Check::warn(NAME, details, fix) } else { Check::fail(NAME, details, fix) };
+        report.add(Phase::Daemon, check);
+    }
 }
 
 /// Pings the seeds, which needs no running daemon. Those that fail for the same reason share a check.
-pub(super) async fn check_seeds(config: &Config, seeds: &[String]) -> Vec<Check> {
-    let Some(detector) = &config.failure_detector else { return Vec::new() };
+pub(super) async fn check_seeds(config: &Config, seeds: &[String], report: &mut Report) {
+    let Some(detector) = &config.failure_detector else { return };
     let first_port = detector.port.get();
     let seeds = Vec::from_iter(seeds.iter().take(SEEDS_MAX).map(|seed| host_and_port(seed)));
     let lookups = join_all(seeds.iter().map(|(host, _)| resolve(host))).await;
@@ -151,14 +165,15 @@ pub(super) async fn check_seeds(config: &Config, seeds: &[String]) -> Vec<Check>
         }
     }
 
+    if !answering.is_empty() {
+        report.add(Phase::Discovery, Check::pass("seeds", format!("a daemon answers at {}", few(answering))));
+    }
+
     // A silent seed is only a warning, because one seed is enough, and the first daemon to start has none.
     let fix = "start the seed or stop listing it; if it's running, compare `secret` and `cluster`, and allow its port for UDP and TCP";
-    let warn = |(reason, seeds): (String, Vec<&str>)| {
-        Check::warn("seeds", format!("{}: {reason}", few(&seeds)), fix)
-    };
-    let pass = (!answering.is_empty())
-        .then(|| Check::pass("seeds", format!("a daemon answers at {}", few(&answering))));
-    pass.into_iter().chain(failures.into_iter().map(warn)).collect()
+    for (reason, seeds) in failures {
+        report.add(Phase::Discovery, Check::warn("seeds", format!("{}: {reason}", few(seeds)), fix));
+    }
 }
 
 fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> Option<Cause> {
@@ -242,7 +257,12 @@ impl Cause {
             ),
             Self::Blocked(transport, direction) => {
                 let protocol = if *transport == Transport::Udp { "UDP" } else { "TCP" };
-                (&format!("{protocol} does not pass {}", direction.describe()), &allow(protocol))
+                let path = match direction {
+                    Direction::Both => "between the node and this machine",
+                    Direction::Inbound => "from the node to this machine",
+                    Direction::Outbound => "from this machine to the node",
+                };
+                (&format!("{protocol} does not pass {path}"), &allow(protocol))
             }
             Self::OtherResult(liveness) => (
                 &format!("the node answers `doctor`, but the local daemon shows it as `{liveness}`"),
@@ -250,15 +270,5 @@ impl Cause {
             ),
         };
         Reason::new(message).with_help(help)
-    }
-}
-
-impl Direction {
-    fn describe(self) -> &'static str {
-        match self {
-            Self::Both => "between the node and this machine",
-            Self::Inbound => "from the node to this machine",
-            Self::Outbound => "from this machine to the node",
-        }
     }
 }

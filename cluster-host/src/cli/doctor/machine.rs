@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{IpAddr, UdpSocket},
 };
 
 use cluster_sdk::Check;
@@ -32,12 +32,12 @@ struct Interface {
 pub(super) async fn check(loaded: &LoadedConfig, other_hosts: &[String], report: &mut Report) {
     let interfaces = interfaces();
     let addresses: Vec<IpAddr> = interfaces.values().flat_map(|it| it.addresses.iter().copied()).collect();
-    report.add_general(Phase::NodeName, check_name(loaded, &addresses, other_hosts).await);
-    report.add_general(Phase::Interfaces, check_interfaces(&interfaces));
+    report.add(Phase::NodeName, check_name(loaded, &addresses, other_hosts).await);
+    report.add(Phase::Interfaces, check_interfaces(&interfaces));
     let remote = other_hosts.iter().find(|host| host.parse().is_ok_and(|address| !is_own(address)));
     for address in loaded.config.node.iter().flat_map(|node| &node.addresses) {
         if let Some(check) = application::check(address, remote).await {
-            report.add_general(Phase::Interfaces, check);
+            report.add(Phase::Interfaces, check);
         }
     }
 }
@@ -47,6 +47,7 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
         return Check::skipped("name", "without [node], the daemon has no local node");
     };
     let (name, host) = (&node.name, node.name.host());
+    let connects = loaded.config.topologies.values().any(|it| it.connect != ConnectConfig::None);
     let rename = || {
         let reachable =
             own_addresses.iter().find(|address| !address.is_loopback()).or_else(|| own_addresses.first());
@@ -61,7 +62,6 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
             let details = format!("{host}, the host in {name}, has no address on this machine: {error}");
             let fix = format!("{}, or add the host to DNS or /etc/hosts", rename());
             // The failure detector can fall back on the heartbeats' source address, but a connector can't.
-            let connects = loaded.config.topologies.values().any(|it| it.connect != ConnectConfig::None);
             return if connects {
                 Check::fail("name", details, fix)
             } else {
@@ -78,17 +78,13 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
             joined(&addresses, ", "),
             joined(own_addresses, ", ")
         );
-        let nat = loaded
-            .config
-            .failure_detector
-            .as_ref()
-            .map(|_| "; behind NAT, set `advertise` in [failure_detector]");
-        return Check::fail("name", details, rename() + nat.unwrap_or_default());
+        let has_detector = loaded.config.failure_detector.is_some();
+        let nat = if has_detector { "; behind NAT, set `advertise` in [failure_detector]" } else { "" };
+        return Check::fail("name", details, rename() + nat);
     };
     // Debian resolves its own hostname to loopback. That's harmless without a connector, because then only the
     // announced addresses matter.
-    let is_unused = !node.addresses.is_empty()
-        && loaded.config.topologies.values().all(|it| it.connect == ConnectConfig::None);
+    let is_unused = !node.addresses.is_empty() && !connects;
     let is_remote = |host: &&String| host.parse::<IpAddr>().is_ok_and(|address| !address.is_loopback());
     if address.is_loopback()
         && !is_unused
@@ -103,7 +99,7 @@ async fn check_name(loaded: &LoadedConfig, own_addresses: &[IpAddr], other_hosts
 
 /// Returns whether an address belongs to this machine, by trying to bind it.
 pub(super) fn is_own(address: IpAddr) -> bool {
-    UdpSocket::bind(SocketAddr::new(address, 0)).is_ok()
+    UdpSocket::bind((address, 0)).is_ok()
 }
 
 fn check_interfaces(interfaces: &BTreeMap<String, Interface>) -> Check {

@@ -20,16 +20,16 @@ use std::{
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use cluster_core::NodeName;
+use cluster_core::{NodeName, TopologyName};
 use cluster_sdk::{CheckResult, ConfigDuration};
-use serde::Serialize;
+use serde_json::json;
 
 use self::report::{Entry, Report};
 use super::{
     ApiArgs, Exit,
     daemon_files::Files,
     logging::{self, LogLevel},
-    output::{Cell, Colour, Table, plain, print_json},
+    output::{Table, bold, plain, plain_lines, print_json},
     plugins::{self, DaemonArgs, DirectoryArgs},
     user,
 };
@@ -61,7 +61,7 @@ pub(super) struct DoctorArgs {
     #[arg(long, value_name = "TOPOLOGY")]
     topology: Option<String>,
     /// Check only this node: name@host
-    #[arg(long, value_name = "NODE", value_parser = |name: &str| NodeName::try_new(name))]
+    #[arg(long, value_name = "NODE")]
     node: Option<NodeName>,
     /// Skip the checks of the daemon, for example before its first start
     #[arg(long, conflicts_with = "address")]
@@ -79,35 +79,10 @@ pub(super) struct DoctorArgs {
     api: ApiArgs,
 }
 
-#[derive(Serialize)]
-struct ReportJson<'a> {
-    /// True if no check failed.
-    healthy: bool,
-    /// The last line of the text output.
-    summary: String,
-    checks: Vec<CheckJson<'a>>,
-}
-
-#[derive(Serialize)]
-struct CheckJson<'a> {
-    topology: Option<&'a str>,
-    node: Option<&'a str>,
-    check: &'a str,
-    result: CheckResult,
-    details: &'a str,
-    fix: Option<&'a str>,
-}
-
-impl<'a> From<&'a Entry> for CheckJson<'a> {
-    fn from(Entry { subject, check, .. }: &'a Entry) -> Self {
-        Self {
-            topology: subject.topology.as_deref(),
-            node: subject.node.as_deref(),
-            check: &check.name,
-            result: check.result,
-            details: &check.message,
-            fix: check.help.as_deref(),
-        }
+impl DoctorArgs {
+    /// Whether `--topology` leaves this topology in.
+    fn selects(&self, topology: &TopologyName) -> bool {
+        self.topology.as_ref().is_none_or(|requested| requested == topology.as_str())
     }
 }
 
@@ -138,45 +113,49 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
     // A problem with the plugin directory is only reported if a topology needs a plugin.
     let is_given = files.plugins.is_empty() || !args.directory.is_default();
     let mut registry = plugins::registry(if is_given { &args.directory.plugins } else { &files.plugins })?;
-    let examined = runtime.block_on(examine::examine(args, files.config.as_deref(), &mut registry));
+    let examined =
+        runtime.block_on(examine::examine(args, instance.as_ref(), files.config.as_deref(), &mut registry));
     // A hostname lookup may still be hanging, so don't wait for it.
     runtime.shutdown_background();
-    let report = examined?;
+    let mut report = examined?;
+    report.sort();
+
     let healthy = report.is_healthy();
     if args.json {
-        let json = ReportJson {
-            healthy,
-            summary: report.summary(),
-            checks: report.entries().iter().map(CheckJson::from).collect(),
-        };
-        print_json(out, &json)?;
+        let checks = report.entries.iter().map(|Entry { topology, node, check, .. }| {
+            json!({
+                "topology": topology,
+                "node": node,
+                "check": check.name,
+                "result": check.result,
+                "details": check.message,
+                "fix": check.help,
+            })
+        });
+        print_json(
+            out,
+            &json!({ "healthy": healthy, "summary": report.summary(), "checks": Vec::from_iter(checks) }),
+        )?;
     } else {
-        print(&report, out, Colour::of_stdout())?;
+        print(&report, out)?;
     }
     Ok(Exit::success_if(healthy).into())
 }
 
 /// Prints the checks as a table, then each suggested fix, and the summary.
-fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
-    let mut table = Table::new(["CHECK", "RESULT", "WHERE", "DETAILS"]);
-    for Entry { subject, check, .. } in report.entries() {
-        table.row([
-            Cell::from(plain(&check.name)),
-            Cell::word(check.result.as_str()),
-            plain(&subject.text()).into(),
-            plain(&check.message.replace('\n', " ")).into(),
-        ]);
+fn print(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+    let mut table = Table::new(&["CHECK", "RESULT", "WHERE", "DETAILS"]);
+    for entry @ Entry { check, .. } in &report.entries {
+        table.row(&[&check.name, &check.result, &entry.subject(), &check.message.replace('\n', " ")]);
     }
-    table.print(out, colour)?;
-    let needs_fix = |entry: &&Entry| matches!(entry.check.result, CheckResult::Fail | CheckResult::Warn);
-    for Entry { subject, check, .. } in report.entries().iter().filter(needs_fix) {
-        let Some(fix) = &check.help else { continue };
-        let subject = plain(&subject.suffix());
-        writeln!(out, "\n{}", colour.bold(&format!("to fix {}{subject}", plain(&check.name))))?;
-        // Don't indent the lines, so they can be copied as they are.
-        for line in fix.trim_end().lines() {
-            writeln!(out, "{}", plain(line))?;
+    table.print(out)?;
+
+    for entry in &report.entries {
+        if entry.check.result >= CheckResult::Warn
+            && let Some(fix) = &entry.check.help
+        {
+            writeln!(out, "\n{}\n{}", bold(&format!("to fix {}", plain(&entry.title()))), plain_lines(fix))?;
         }
     }
-    writeln!(out, "\n{}", colour.bold(&plain(&report.summary().replace('\n', " "))))
+    writeln!(out, "\n{}", bold(&plain(&report.summary().replace('\n', " "))))
 }

@@ -1,5 +1,6 @@
 //! `doctor`'s report: all checks in order, and a summary of the first failure.
 
+use cluster_core::{NodeName, TopologyName};
 use cluster_sdk::{Check, CheckResult};
 
 use crate::text::joined;
@@ -21,120 +22,83 @@ pub(super) enum Phase {
     Topologies,
     Services,
     Clocks,
+    /// The note that the remaining checks couldn't run.
+    Rest,
 }
 
-/// What a check is about: the daemon, a topology, or a node in a topology.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Subject {
-    pub(super) topology: Option<String>,
-    pub(super) node: Option<String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A check, and what it is about: the daemon, a topology, or a node.
 pub(super) struct Entry {
-    pub(super) subject: Subject,
+    pub(super) topology: Option<TopologyName>,
+    pub(super) node: Option<NodeName>,
+    pub(super) phase: Phase,
     pub(super) check: Check,
-    phase: Phase,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Report(Vec<Entry>);
+#[derive(Default)]
+pub(super) struct Report {
+    pub(super) entries: Vec<Entry>,
+}
 
-impl Subject {
-    pub(super) fn topology(name: &str) -> Self {
-        Self { topology: Some(name.to_owned()), node: None }
-    }
-
-    pub(super) fn node(&self, node: &str) -> Self {
-        Self { node: Some(node.to_owned()), ..self.clone() }
-    }
-
+impl Entry {
     /// Returns `shop, b@10.0.0.7`, or an empty string for the daemon.
-    pub(super) fn text(&self) -> String {
-        joined(self.topology.iter().chain(&self.node), ", ")
+    pub(super) fn subject(&self) -> String {
+        let topology = self.topology.iter().map(TopologyName::as_str);
+        joined(topology.chain(self.node.iter().map(NodeName::as_str)), ", ")
     }
 
-    /// Returns ` (shop, b@10.0.0.7)`, or an empty string for the daemon.
-    pub(super) fn suffix(&self) -> String {
-        let text = self.text();
-        if text.is_empty() { text } else { format!(" ({text})") }
+    /// Returns `tcp (shop, b@10.0.0.7)`, or only the check's name for the daemon.
+    pub(super) fn title(&self) -> String {
+        match self.subject().as_str() {
+            "" => self.check.name.clone(),
+            subject => format!("{} ({subject})", self.check.name),
+        }
     }
 }
 
 impl Report {
-    pub(super) fn add(&mut self, phase: Phase, subject: &Subject, check: Check) {
-        // Strategies and connectors compare clocks too.
-        let phase = if check.name == "clocks" { Phase::Clocks } else { phase };
-        self.0.push(Entry { subject: subject.clone(), check, phase });
+    /// Adds a check that is about no particular node.
+    pub(super) fn add(&mut self, phase: Phase, check: Check) {
+        self.entries.push(Entry { topology: None, node: None, phase, check });
     }
 
-    /// Adds several checks of one subject.
-    pub(super) fn add_all(
-        &mut self,
-        phase: Phase,
-        subject: &Subject,
-        checks: impl IntoIterator<Item = Check>,
-    ) {
-        for check in checks {
-            self.add(phase, subject, check);
-        }
-    }
-
-    /// Adds a check that is about no particular topology or node.
-    pub(super) fn add_general(&mut self, phase: Phase, check: Check) {
-        self.add(phase, &Subject::default(), check);
-    }
-
-    pub(super) fn extend(&mut self, other: Self) {
-        self.0.extend(other.0);
-    }
-
-    /// Returns whether the report has a check with this name.
-    pub(super) fn has(&self, check: &str) -> bool {
-        self.0.iter().any(|entry| entry.check.name == check)
-    }
-
-    pub(super) fn has_failure(&self, subject: &Subject) -> bool {
-        self.0.iter().any(|entry| entry.subject == *subject && entry.check.result == CheckResult::Fail)
+    pub(super) fn add_for_node(&mut self, node: &NodeName, phase: Phase, check: Check) {
+        self.entries.push(Entry { topology: None, node: Some(node.clone()), phase, check });
     }
 
     /// Sorts the checks by phase, preserving their order within each phase.
     pub(super) fn sort(&mut self) {
-        self.0.sort_by_key(|entry| entry.phase);
-    }
-
-    pub(super) fn entries(&self) -> &[Entry] {
-        &self.0
+        // Strategies and connectors compare clocks too.
+        self.entries
+            .sort_by_key(|entry| if entry.check.name == "clocks" { Phase::Clocks } else { entry.phase });
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.0.iter().all(|entry| entry.check.result != CheckResult::Fail)
+        self.with_result(CheckResult::Fail).next().is_none()
     }
 
-    /// Returns the first failed check or, if none failed, the first warning.
-    fn first_failure(&self) -> Option<&Entry> {
-        let first = |result| self.0.iter().find(move |entry| entry.check.result == result);
-        first(CheckResult::Fail).or_else(|| first(CheckResult::Warn))
+    pub(super) fn with_result(&self, result: CheckResult) -> impl Iterator<Item = &Entry> {
+        self.entries.iter().filter(move |entry| entry.check.result == result)
     }
 
     /// Sums up the first failed check, its details and its fix in one sentence.
     pub(super) fn summary(&self) -> String {
-        let Some(Entry { subject, check, .. }) = self.first_failure() else {
-            let passed = self.0.iter().filter(|entry| entry.check.result == CheckResult::Pass).count();
-            return format!("no check failed: {passed} passed, {} skipped.", self.0.len() - passed);
+        let Some(entry) =
+            self.with_result(CheckResult::Fail).chain(self.with_result(CheckResult::Warn)).next()
+        else {
+            let passed = self.with_result(CheckResult::Pass).count();
+            return format!("no check failed: {passed} passed, {} skipped.", self.entries.len() - passed);
         };
         let begin =
             if self.is_healthy() { "no check failed, but there is a warning" } else { "check failed" };
-        let subject = subject.suffix();
-        let name = &check.name;
-        let details = check.message.lines().next().unwrap_or_default();
-        let fix = match check.help.as_deref().map(str::trim) {
+        let Check { name, message, help, .. } = &entry.check;
+        let details = message.lines().next().unwrap_or_default();
+        let fix = match help.as_deref().map(str::trim) {
             None => String::new(),
             Some(fix) if fix.contains('\n') => format!("; to fix it: see \"to fix {name}\" above"),
             Some(fix) => format!("; to fix it: {fix}"),
         };
         let sentence =
-            format!("{begin}: {name}{subject}: {}{fix}", details.trim_end_matches(['.', ':', ' ']));
+            format!("{begin}: {}: {}{fix}", entry.title(), details.trim_end_matches(['.', ':', ' ']));
         if sentence.ends_with(['.', '?']) { sentence } else { sentence + "." }
     }
 }
@@ -146,7 +110,7 @@ mod tests {
     fn report(checks: impl IntoIterator<Item = (Phase, Check)>) -> Report {
         let mut report = Report::default();
         for (phase, check) in checks {
-            report.add(phase, &Subject::topology("t").node("b@h"), check);
+            report.entries.push(Entry { topology: "t".parse().ok(), node: "b@h".parse().ok(), phase, check });
         }
         report.sort();
         report

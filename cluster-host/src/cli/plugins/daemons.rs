@@ -9,12 +9,11 @@ use anyhow::Result;
 use cluster_client::{Address, Client, Instance, Topology};
 use cluster_plugin::PluginRegistry;
 use nix::unistd::Uid;
-use tokio::net::UnixStream;
 
 use super::directory::{DirectoryArgs, registry, require_plugins};
 use crate::{
     cli::{
-        daemon_files::is_trusted,
+        daemon_files::{is_trusted, process_at},
         machine::resolve,
         output::config_error,
         print_error,
@@ -193,24 +192,16 @@ impl LocalDaemon {
 /// Queries the daemon at `own`, and those at this user's and the systemd services' default sockets.
 fn running(own: &Address) -> Result<Vec<LocalDaemon>> {
     let usual = Instance::all().into_iter().map(|it| Client::local(it.as_ref()).address().clone());
-    let mut sockets = Vec::new();
-    for address in [own.clone()].into_iter().chain(usual) {
-        // A daemon reached over TCP may be on another machine.
-        if let Address::Unix(socket) = address
-            && !sockets.contains(&socket)
-        {
-            sockets.push(socket);
-        }
-    }
+    let addresses = [own.clone()].into_iter().chain(usual.filter(|address| address != own));
 
     let runtime = clock::runtime()?;
-    let answers = runtime.block_on(futures_util::future::join_all(sockets.into_iter().map(ask)));
+    let answers = runtime.block_on(futures_util::future::join_all(addresses.map(ask)));
     Ok(answers.into_iter().flatten().collect())
 }
 
-async fn ask(socket: PathBuf) -> Option<LocalDaemon> {
-    let owner = UnixStream::connect(&socket).await.ok()?.peer_cred().ok()?;
-    let client = Client::new(Address::Unix(socket));
+async fn ask(address: Address) -> Option<LocalDaemon> {
+    let owner = process_at(&address).await?;
+    let client = Client::new(address);
     let daemon = client.daemon().await.ok()?;
     let account = Account::new(owner.uid(), owner.gid());
     Some(LocalDaemon {

@@ -28,9 +28,12 @@ impl DirectoryArgs {
 /// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise
 /// `plugins` in the current directory.
 fn default_directory() -> PathBuf {
-    let installed =
-        || Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host/plugins"));
-    installed().filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
+    installed("plugins").filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
+}
+
+/// Returns a path in `PREFIX/lib/cluster-host`, assuming that this program is in `PREFIX/bin`.
+fn installed(name: &str) -> Option<PathBuf> {
+    Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host").join(name))
 }
 
 /// Returns the plugins in `directories` along with the built-in ones. Plugin processes run this same program.
@@ -50,14 +53,9 @@ pub(in crate::cli) fn registry(directories: &[PathBuf]) -> Result<PluginRegistry
 /// itself. In a checkout, it sits next to the program.
 fn shipped_list() -> Option<PathBuf> {
     const FILE: &str = "shipped.sha256";
-    let program = std::env::current_exe().ok()?;
-    let installed = program.parent()?.parent()?.join("lib/cluster-host").join(FILE);
-    Some(
-        [installed.clone(), program.with_file_name(FILE)]
-            .into_iter()
-            .find(|it| it.exists())
-            .unwrap_or(installed),
-    )
+    let installed = installed(FILE)?;
+    let beside = std::env::current_exe().ok()?.with_file_name(FILE);
+    Some(if !installed.exists() && beside.exists() { beside } else { installed })
 }
 
 /// Fails if a plugin directory can't be read. A program with built-in strategies may lack its default directory.

@@ -35,5 +35,5 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
     if let Some(content) = inspected.content {
         writeln!(out, "\n{}", pin_table(manifest, None, content))?;
     }
-    Ok(Exit::Success.into())
+    Ok(ExitCode::SUCCESS)
 }

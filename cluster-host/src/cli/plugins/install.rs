@@ -100,7 +100,7 @@ fn change(
             return Ok(Exit::Negative.into());
         }
     }
-    Ok(Exit::Success.into())
+    Ok(ExitCode::SUCCESS)
 }
 
 fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs) -> Result<String> {

@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use self::{name::PluginName, sdk::Sdk};
+use self::sdk::Sdk;
 use crate::cli::print_error;
 
 const EXAMPLES: &str = "\
@@ -31,7 +31,8 @@ Guide: docs/plugins/writing-a-strategy.md";
 #[command(after_help = EXAMPLES)]
 pub(super) struct NewArgs {
     /// Name of the strategy or connector: lower case letters, digits, '-' and '_'
-    name: PluginName,
+    #[arg(value_parser = name::parse)]
+    name: String,
     #[command(flatten)]
     kind: KindArgs,
     /// Directory of the new project [default: strategy-NAME or connector-NAME]
@@ -87,13 +88,11 @@ const POLL: CrateTemplate = CrateTemplate {
     can_discover: true,
 };
 const WATCH: CrateTemplate = CrateTemplate {
-    word: "strategy",
     what: "It follows a registry over TCP.",
     code: include_str!("../../../templates/watch/lib.rs"),
     tests: include_str!("../../../templates/watch/tests.rs"),
-    cluster: include_str!("../../../templates/cluster.toml.strategy"),
     config: "{ registry = \"127.0.0.1:7000\" }",
-    can_discover: true,
+    ..POLL
 };
 const REGISTRY: CrateTemplate = CrateTemplate {
     word: "strategy",
@@ -129,7 +128,12 @@ const FILE_MODE: u32 = 0o644;
 /// # Errors
 /// Fails if a file already exists or can't be written. Any files written up to that point are left in place.
 pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let kind = args.kind.kind();
+    let kind = match args.kind {
+        KindArgs { watch: true, .. } => &WATCH,
+        KindArgs { registry: true, .. } => &REGISTRY,
+        KindArgs { connector: true, .. } => &CONNECTOR,
+        _ => &POLL,
+    };
     let crate_name = format!("{}-{}", kind.word, args.name);
     let directory = args.path.clone().unwrap_or_else(|| PathBuf::from(&crate_name));
     ensure_free(&directory)?;
@@ -154,7 +158,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // The SDK's path comes last, because it could contain any of the other placeholders.
     let values = [
         ("newcomer", args.name.as_str()),
-        ("Newcomer", &args.name.type_name()),
+        ("Newcomer", &name::type_name(&args.name)),
         ("@CRATE@", &crate_name),
         ("@FILE@", &file),
         ("@WORD@", kind.word),
@@ -183,7 +187,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     if let Some(lock) = sdk.lock() {
         write(&directory.join("Cargo.lock"), &lock)?;
     }
-    if SHIPPED_NAMES.split(' ').any(|name| name == args.name.as_str()) {
+    if SHIPPED_NAMES.split(' ').any(|name| name == args.name) {
         print_error(&format_args!(
             "warning: cluster-host already has {}, so 'plugins install' will refuse this plugin; choose another name",
             args.name
@@ -226,17 +230,6 @@ fn write(path: &Path, text: &[u8]) -> Result<()> {
 
 fn create_directory(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)
-}
-
-impl KindArgs {
-    fn kind(self) -> &'static CrateTemplate {
-        match self {
-            Self { watch: true, .. } => &WATCH,
-            Self { registry: true, .. } => &REGISTRY,
-            Self { connector: true, .. } => &CONNECTOR,
-            Self { .. } => &POLL,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
     thread,
 };
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result};
 use cluster_plugin::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
 use cluster_sdk::{Check, CheckResult};
 
@@ -16,6 +16,7 @@ use crate::{
     cli::user::{self, Account},
     cli::{Exit, output::plain},
     config, platform,
+    text::prefixed,
 };
 
 pub(super) const EXAMPLES: &str = "\
@@ -47,7 +48,7 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
         user::drop_root(Account::of_file(file.as_ref()), None)?;
     }
 
-    let config = config::inline(&args.config, &platform::variable).map_err(|reason| anyhow!(reason))?;
+    let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;
     if std::env::var_os(WORKER).is_some() {
         test_conformance(
             &platform::this_program()?,
@@ -61,8 +62,7 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
             },
         );
         writeln!(out, "\n{PREFIX}null")?;
-        out.flush()?;
-        return Ok(Exit::Success.into());
+        return Ok(ExitCode::SUCCESS);
     }
     let mut command = Command::new(platform::this_program()?);
     command.args(["plugins", "test", "--config", &args.config, "--"]).arg(&args.file).args(&args.name);
@@ -73,15 +73,18 @@ pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
     drop(worker.kill().and_then(|()| worker.wait()));
     let (passed, failed) = printed?;
     writeln!(out, "{passed} passed, {failed} failed")?;
-    Ok(if failed == 0 { Exit::Success } else { Exit::Negative }.into())
+    Ok(Exit::success_if(failed == 0).into())
 }
 
 /// Prints the worker's results, and returns how many checks passed and how many failed.
 fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, usize)> {
-    let (progress, mut running, mut counts) = (follow(worker), "file".to_owned(), (0, 0));
+    let progress = follow(worker);
+    let mut running = "file".to_owned();
+    let mut passed = 0;
+    let mut failed = 0;
     loop {
         let (check, is_last) = match progress.recv_timeout(CONFORMANCE_STEP_MAX) {
-            Ok(None) => return Ok(counts),
+            Ok(None) => return Ok((passed, failed)),
             Ok(Some(Progress::Begun(name))) => {
                 running = name;
                 continue;
@@ -100,20 +103,20 @@ fn print_results(worker: &mut Child, out: &mut dyn Write) -> io::Result<(usize, 
         };
         let word = match check.result {
             CheckResult::Pass => {
-                counts.0 += 1;
+                passed += 1;
                 "pass"
             }
             CheckResult::Fail => {
-                counts.1 += 1;
+                failed += 1;
                 "FAIL"
             }
             CheckResult::Warn | CheckResult::Skipped => "WARN",
         };
-        let help = check.help.as_ref().map(|help| format!("; {help}")).unwrap_or_default();
+        let help = prefixed("; ", check.help);
         writeln!(out, "{word}  {}", plain(&format!("{}: {}{help}", check.name, check.message)))?;
         out.flush()?;
         if is_last {
-            return Ok(counts);
+            return Ok((passed, failed));
         }
     }
 }

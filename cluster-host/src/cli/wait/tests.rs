@@ -1,6 +1,6 @@
 use cluster_client::Address;
-use cluster_core::{ConnectionState, Event, EventKind, MemberState, MemberTopology};
-use expect_test::{Expect, expect};
+use cluster_core::{ConnectionState, EventKind, MemberState, MemberTopology};
+use expect_test::expect;
 
 use super::*;
 use crate::{
@@ -131,19 +131,8 @@ async fn fails_if_the_daemon_does_not_run_or_does_not_respond() {
     assert!(line.contains("no response"), "{line}");
 }
 
-#[track_caller]
-fn check(events: &[Event], topology: Option<&str>, expected: &Expect) {
-    let mut filter = MemberFilter::default();
-    filter.topologies.extend(topology.map(|name| name.parse().unwrap()));
-    let mut members = MembershipTracker::default();
-    for event in events {
-        members.apply(&Update::Event(event.clone()), &filter);
-    }
-    expected.assert_eq(&members.outcome(9, false).line(Duration::from_secs(60), "up"));
-}
-
-#[test]
-fn counts_the_connections_of_the_selected_topology() {
+#[tokio::test]
+async fn counts_the_connections_of_the_selected_topology() {
     let mut this = bare_member("a@h", MemberState::Up);
     this.is_self = true;
     let members = [
@@ -152,23 +141,19 @@ fn counts_the_connections_of_the_selected_topology() {
         connected("c@h", "mesh", ConnectionState::Unknown),
         connected("d@h", "other", ConnectionState::Up),
     ];
-    let mut events: Vec<Event> =
-        members.into_iter().map(|member| event(1, EventKind::NodeUp, Some(member))).collect();
-    let mut left = event(9, EventKind::NodeLeft, None);
-    left.node = Some("d@h".parse().unwrap());
-    events.push(left);
-    check(
-        &events,
-        None,
-        &expect![
-            "2 of 9 members are up after 1m; not up: c@h (connection unknown); 6 more are not discovered"
-        ],
-    );
-    check(
-        &events[..4],
-        Some("mesh"),
-        &expect![
-            "2 of 9 members are up after 1m; not up: c@h (connection unknown), d@h (not in the topology); 5 more are not discovered"
-        ],
-    );
+    let server = Server::start(FakeHost::new(7, members), Limits::default());
+    let args = args(&server, 9, DEADLINE);
+    let list = args.api.client().await.unwrap().members().await.unwrap();
+    let line =
+        |filter: &MemberFilter| WaitResult::of(&list, &args, filter).line(Duration::from_secs(60), "up");
+
+    let mut filter = MemberFilter::default();
+    expect!["3 of 9 members are up after 1m; not up: c@h (connection unknown); 5 more are not discovered"]
+        .assert_eq(&line(&filter));
+
+    filter.add("topology", "mesh").unwrap();
+    expect![
+        "2 of 9 members are up after 1m; not up: c@h (connection unknown), d@h (not in the topology); 5 more are not discovered"
+    ]
+    .assert_eq(&line(&filter));
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{anyhow, bail};
+use axum::http::response::Parts;
 use cluster_sdk::Secret;
 use futures_util::{
     FutureExt as _,
@@ -46,12 +47,6 @@ pub(super) struct IdleConnection {
 #[error("HTTP status {0}")]
 pub(super) struct StatusError(pub(super) StatusCode);
 
-struct Response {
-    status: StatusCode,
-    location: Option<HeaderValue>,
-    connection: Option<IdleConnection>,
-}
-
 impl HttpCheck {
     /// Returns `None` if this isn't an HTTP check.
     pub(super) fn new(config: &CheckConfig) -> Option<Self> {
@@ -77,12 +72,13 @@ impl HttpCheck {
         let origins = [url.origin(), with_port.origin(), self.url.origin()];
 
         for _ in 0..=REDIRECTS_MAX {
-            let Response { status, location, connection } = self.send(&url, headers.clone()).await?;
+            let (head, connection) = self.send(&url, headers.clone()).await?;
+            let status = head.status;
             if !status.is_success() && !status.is_redirection() {
                 bail!(StatusError(status));
             }
 
-            let location = if status.is_redirection() { location } else { None };
+            let location = if status.is_redirection() { head.headers.get(header::LOCATION) } else { None };
             let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();
             match target.map_err(|error| anyhow!("HTTP status {status} with an invalid location: {error}"))? {
                 Some(target) if origins.contains(&target.origin()) => url = target,
@@ -115,7 +111,11 @@ impl HttpCheck {
     }
 
     /// Requests `url`. The connection always goes to the configured address, whatever host the URL names.
-    async fn send(&mut self, url: &Url, headers: HeaderMap) -> anyhow::Result<Response> {
+    async fn send(
+        &mut self,
+        url: &Url,
+        headers: HeaderMap,
+    ) -> anyhow::Result<(Parts, Option<IdleConnection>)> {
         let port = self.url.port_or_known_default().unwrap_or_default();
         let stream =
             TcpStream::connect(format!("{}:{port}", self.url.host_str().unwrap_or_default())).await?;
@@ -152,11 +152,7 @@ impl HttpCheck {
         };
 
         let connection = is_open.then(|| IdleConnection { _sender: sender, driver });
-        Ok(Response {
-            status: head.status,
-            location: head.headers.get(header::LOCATION).cloned(),
-            connection,
-        })
+        Ok((head, connection))
     }
 
     fn note_redirect(&mut self, target: Option<&Url>) {

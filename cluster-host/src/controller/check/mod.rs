@@ -87,9 +87,8 @@ pub(super) struct Checker {
 
 /// Why a single attempt failed.
 struct Failure {
-    cause: String,
+    reason: Reason,
     is_refused: bool,
-    help: &'static str,
 }
 
 impl Checker {
@@ -197,11 +196,7 @@ async fn repeat(
             events.send(event).await.ok()?;
         }
 
-        let result = result.map_err(|failure| {
-            ReasonCode::CheckFailed
-                .because(format!("its check fails: {}", failure.cause))
-                .with_help(failure.help)
-        });
+        let result = result.map_err(|failure| failure.reason);
 
         // A flip between passing and failing is reported at once. A new reason for the same failure is
         // rate-limited.
@@ -247,6 +242,7 @@ async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Re
             }
             _ => "check the application's log, or fix [node.check]",
         };
-        Failure { cause: error.to_string(), is_refused, help }
+        let reason = ReasonCode::CheckFailed.because(format!("its check fails: {error}")).with_help(help);
+        Failure { reason, is_refused }
     })
 }

@@ -51,15 +51,11 @@ impl Network {
         tokio::select! {
             _ready = self.sockets.udp.readable() => {}
             () = self.streams.receive(&mut self.streamed) => {}
-            accepted = self.sockets.tcp.accept(), if self.is_accepting => self.accept(accepted),
-        }
-    }
-
-    fn accept(&mut self, accepted: io::Result<(tokio::net::TcpStream, SocketAddr)>) {
-        match accepted {
-            Ok((stream, from)) => self.streams.accept(stream, from),
-            // An aborted connection is that client's problem. Any other error would recur in a busy loop.
-            Err(error) => self.is_accepting = error.kind() == io::ErrorKind::ConnectionAborted,
+            accepted = self.sockets.tcp.accept(), if self.is_accepting => match accepted {
+                Ok((stream, from)) => self.streams.accept(stream, from),
+                // An aborted connection is that client's problem. Any other error would recur in a busy loop.
+                Err(error) => self.is_accepting = error.kind() == io::ErrorKind::ConnectionAborted,
+            },
         }
     }
 

@@ -157,7 +157,7 @@ impl Connector for Tcp {
         }
 
         // Any existing connection leads to an address that the node no longer has.
-        drop(self.connections.borrow_mut().remove(node.name()));
+        self.connections.borrow_mut().remove(node.name());
         match self.config.dial(&addresses).await {
             Ok((stream, remote)) => {
                 self.keep(node.name().clone(), stream, remote);
@@ -168,8 +168,7 @@ impl Connector for Tcp {
     }
 
     async fn disconnect(&self, node: &NodeName) -> Outcome {
-        let connection = self.connections.borrow_mut().remove(node);
-        drop(connection);
+        self.connections.borrow_mut().remove(node);
         Outcome::Done
     }
 
@@ -243,12 +242,12 @@ impl TcpConfig {
     async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
         let mut reasons = Vec::new();
         for address in addresses {
-            let reason = match timeout(self.connect_timeout.get(), TcpStream::connect(address)).await {
-                Ok(Ok(stream)) if is_to_itself(&stream) => "connected to itself".to_owned(),
-                Ok(Ok(stream)) => match set_keepalive(&stream, self.dead_after.get()) {
-                    Ok(()) => return Ok((stream, *address)),
-                    Err(error) => error.to_string(),
-                },
+            let attempt = async {
+                let stream = open(*address).await?;
+                set_keepalive(&stream, self.dead_after.get()).map(|()| stream)
+            };
+            let reason = match timeout(self.connect_timeout.get(), attempt).await {
+                Ok(Ok(stream)) => return Ok((stream, *address)),
                 Ok(Err(error)) => error.to_string(),
                 Err(_elapsed) => format!("no answer within {}", self.connect_timeout),
             };
@@ -276,12 +275,11 @@ impl Tcp {
                 };
 
                 // Removing a connection aborts this task, so the entry must still be ours.
-                drop(connections.borrow_mut().remove(&name));
+                connections.borrow_mut().remove(&name);
                 ctx.connection_down(&name, format!("{remote}: {reason}"));
             }
         });
-        let replaced = self.connections.borrow_mut().insert(name, Connection { remote, task });
-        drop(replaced);
+        self.connections.borrow_mut().insert(name, Connection { remote, task });
     }
 }
 
@@ -291,10 +289,14 @@ impl Drop for Connection {
     }
 }
 
-/// Whether the socket has connected to itself. That can happen when nothing listens on a local port, and the
-/// kernel picks that same port for our end.
-fn is_to_itself(stream: &TcpStream) -> bool {
-    matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(peer)) if local == peer)
+/// Opens a connection, and refuses one that has connected to itself. That can happen when nothing listens on a
+/// local port, and the kernel picks that same port for our end.
+async fn open(remote: SocketAddr) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(remote).await?;
+    if matches!((stream.local_addr(), stream.peer_addr()), (Ok(local), Ok(peer)) if local == peer) {
+        return Err(io::Error::other("connected to itself"));
+    }
+    Ok(stream)
 }
 
 /// Makes the kernel drop the connection once the other side has been silent for `dead_after`.
@@ -315,7 +317,7 @@ async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDur
         sleep(interval.mul_f64(0.8 + 0.2 * fastrand::f64())).await;
         let attempts = async {
             loop {
-                if let Ok(result) = timeout(ATTEMPT_TIMEOUT, TcpStream::connect(remote)).await {
+                if let Ok(result) = timeout(ATTEMPT_TIMEOUT, open(remote)).await {
                     return result;
                 }
             }
@@ -323,7 +325,6 @@ async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDur
 
         // Allow one full attempt, even if `interval` is longer than `dead_after`.
         match timeout_at(deadline.max(Instant::now() + ATTEMPT_TIMEOUT), attempts).await {
-            Ok(Ok(stream)) if is_to_itself(&stream) => return "connected to itself".to_owned(),
             Ok(Ok(_closed_here)) => {}
             Ok(Err(error)) => return error.to_string(),
             Err(_elapsed) => return format!("no answer within {dead_after}"),

@@ -10,14 +10,15 @@ mod contents;
 use std::{env::consts::ARCH, ops::Range};
 
 use object::{
-    NativeEndian, ReadRef,
+    NativeEndian, ReadRef, SectionIndex,
     elf::{self, DynamicTag},
     read::elf::{Dyn as _, FileHeader as _, ProgramHeader as _, SectionHeader as _},
 };
 
 use super::{
     GlibcVersion, RejectReason,
-    library::{PluginLibrary, check_inside, damaged, unreadable},
+    error::{damaged, not_plugin, other_target},
+    library::{PluginLibrary, check_inside, read_failed},
 };
 
 // `cluster-host` runs on 64-bit machines only.
@@ -31,9 +32,12 @@ const ENDIAN: NativeEndian = NativeEndian;
 struct Image<'d, R: ReadRef<'d>> {
     data: R,
     bytes: u64,
+    header: &'d Header,
     segments: &'d [Segment],
     sections: Sections<'d, R>,
     dynamic: Vec<(DynamicTag, u64)>,
+    /// The section with the strings that `dynamic` refers to.
+    dynamic_strings: SectionIndex,
 }
 
 /// Reads and checks a plugin file.
@@ -47,10 +51,13 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
 
     let (symbol, address) = image.plugin_symbol()?;
     if let Some(path) = image.search_path()? {
-        return Err(RejectReason::SearchPath(path));
+        // The plugin could load libraries from directories that are not checked.
+        let message = format!("has its own library search path ({path:?})");
+        return Err(RejectReason::with_command("search_path", message, "run patchelf --remove-rpath"));
     }
     if image.has_text_relocations() {
-        return Err(RejectReason::TextRelocations);
+        let message = "has relocations in its code (TEXTREL)";
+        return Err(RejectReason::new("text_relocations", message, "build it as position-independent code"));
     }
 
     Ok(PluginLibrary {
@@ -79,52 +86,47 @@ pub(super) fn newest_glibc_defined<'d, R: ReadRef<'d>>(data: R) -> Option<GlibcV
 /// Checks the identification bytes, which mean the same in every ELF file.
 fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     const IDENT_BYTES: u64 = 16;
-    let bytes = data.len().map_err(|()| unreadable())?;
-    let start = data.read_bytes_at(0, bytes.min(IDENT_BYTES)).map_err(|()| unreadable())?;
+    let bytes = data.len().map_err(read_failed)?;
+    let start = data.read_bytes_at(0, bytes.min(IDENT_BYTES)).map_err(read_failed)?;
     if start.is_empty() {
-        return Err(RejectReason::Empty);
+        return Err(RejectReason::new("empty", "empty", "copy or build it again"));
     }
     if !start.starts_with(&elf::ELFMAG) {
-        return Err(RejectReason::NotElf(String::from_utf8_lossy(start).into_owned()));
+        let text = String::from_utf8_lossy(start);
+        return Err(not_plugin(format!("not a shared library: it starts with {text:?}")));
     }
 
     // `EI_CLASS` and `EI_DATA`.
     let (Some(class), Some(order)) = (start.get(4), start.get(5)) else {
-        return Err(RejectReason::CutOff { part: "the ELF header", end: IDENT_BYTES, bytes });
+        // The file is shorter than that, so this fails.
+        return check_inside("the ELF header", 0, IDENT_BYTES, bytes);
     };
-    let theirs = match elf::FileClass(*class) {
-        elf::ELFCLASS32 => 32,
-        elf::ELFCLASS64 => 64,
-        _ => return Err(RejectReason::Damaged(format!("the class {class} does not exist"))),
-    };
-    if theirs != u64::BITS {
-        return Err(RejectReason::OtherClass { theirs });
+    match elf::FileClass(*class) {
+        elf::ELFCLASS64 => {}
+        elf::ELFCLASS32 => return Err(other_target("a 32-bit library, but cluster-host has 64 bits")),
+        _ => return Err(damaged(format!("the class {class} does not exist"))),
     }
 
     let is_big_endian = match elf::DataEncoding(*order) {
         elf::ELFDATA2LSB => false,
         elf::ELFDATA2MSB => true,
-        _ => return Err(RejectReason::Damaged(format!("the byte order {order} does not exist"))),
+        _ => return Err(damaged(format!("the byte order {order} does not exist"))),
     };
     if is_big_endian != cfg!(target_endian = "big") {
-        return Err(RejectReason::OtherByteOrder);
+        return Err(other_target("built for the other byte order"));
     }
 
-    let end = size_of::<Header>() as u64;
-    if bytes < end {
-        return Err(RejectReason::CutOff { part: "the ELF header", end, bytes });
-    }
-    Ok(())
+    check_inside("the ELF header", 0, size_of::<Header>() as u64, bytes)
 }
 
 impl<'d, R: ReadRef<'d>> Image<'d, R> {
     fn parse(data: R) -> Result<Self, RejectReason> {
         let header = Header::parse(data).map_err(damaged)?;
 
-        let bytes = data.len().map_err(|()| unreadable())?;
+        let bytes = data.len().map_err(read_failed)?;
         let theirs = machine_name(header.e_machine(ENDIAN));
         if theirs != ARCH {
-            return Err(RejectReason::OtherArchitecture { theirs });
+            return Err(other_target(format!("built for {theirs}, but this machine is {ARCH}")));
         }
 
         // `object` would reject these too, but without saying that the file is cut off.
@@ -136,17 +138,18 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         let segments = header.program_headers(ENDIAN, data).map_err(damaged)?;
         let sections = header.sections(ENDIAN, data).map_err(damaged)?;
         if sections.is_empty() {
-            return Err(RejectReason::Damaged("there are no section headers".to_owned()));
+            return Err(damaged("there are no section headers"));
         }
 
-        let dynamic = sections.dynamic(ENDIAN, data).map_err(damaged)?;
-        let dynamic = dynamic
+        // A missing table is reported by `check_dynamic`.
+        let table = sections.dynamic(ENDIAN, data).map_err(damaged)?;
+        let (entries, dynamic_strings) = table.unwrap_or((&[], SectionIndex(0)));
+        let dynamic = entries
             .iter()
-            .flat_map(|(entries, _)| entries.iter())
             .map(|entry| (entry.d_tag(ENDIAN), entry.val(ENDIAN)))
             .take_while(|(tag, _)| *tag != elf::DT_NULL)
             .collect();
-        Ok(Self { data, bytes, segments, sections, dynamic })
+        Ok(Self { data, bytes, header, segments, sections, dynamic, dynamic_strings })
     }
 
     /// Checks that the mapped segments are inside the file.
@@ -157,7 +160,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
             let memory = segment.p_memsz(ENDIAN);
             let is_loaded = segment.p_type(ENDIAN) == elf::PT_LOAD;
             if is_loaded && (memory < size || segment.p_vaddr(ENDIAN).checked_add(memory).is_none()) {
-                return Err(RejectReason::Damaged("a segment has an impossible size".to_owned()));
+                return Err(damaged("a segment has an impossible size"));
             }
         }
         Ok(())
@@ -175,18 +178,17 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     }
 
     fn check_type(&self) -> Result<(), RejectReason> {
-        let header = Header::parse(self.data).map_err(damaged)?;
-
         // A position-independent executable has the same type as a library, and only this flag tells them
         // apart.
         let is_executable = self.dynamic(elf::DT_FLAGS_1).is_some_and(|flags| flags & elf::DF_1_PIE.0 != 0);
-        Err(RejectReason::NotSharedLibrary(match header.e_type(ENDIAN) {
+        let kind = match self.header.e_type(ENDIAN) {
             elf::ET_DYN if !is_executable => return Ok(()),
             elf::ET_DYN | elf::ET_EXEC => "an executable",
             elf::ET_REL => "an object file",
             elf::ET_CORE => "a core dump",
             _ => "an ELF file of an unknown type",
-        }))
+        };
+        Err(not_plugin(format!("{kind}, not a shared library")))
     }
 
     /// Checks that the dynamic loader's tables lie inside the mapped segments.
@@ -197,7 +199,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         let start = segment.map(|segment| segment.p_offset(ENDIAN));
         let section = self.sections.iter().find(|section| section.sh_type(ENDIAN) == elf::SHT_DYNAMIC);
         if start.is_none() || start != section.map(|section| section.sh_offset(ENDIAN)) {
-            return Err(RejectReason::Damaged("there is no dynamic table, or there are two".to_owned()));
+            return Err(damaged("there is no dynamic table, or there are two"));
         }
 
         // Where the size isn't recorded, at least the first byte must exist.
@@ -221,9 +223,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
                 continue;
             };
             if self.file_range(address, size).is_none() {
-                return Err(RejectReason::Damaged(format!(
-                    "the dynamic table {tag:?} is outside of the file"
-                )));
+                return Err(damaged(format!("the dynamic table {tag:?} is outside of the file")));
             }
         }
         Ok(())

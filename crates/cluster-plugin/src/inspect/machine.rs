@@ -27,10 +27,12 @@ pub(super) fn glibc() -> Option<GlibcVersion> {
 /// Returns the processor features in `needed` that this machine lacks. Bit N of `needed` stands for entry N
 /// of [`CPU_FEATURES`].
 pub(super) fn missing_cpu_features(needed: u64) -> Vec<&'static str> {
-    let is_missing = |bit: usize, name| needed & (1 << bit) != 0 && !has_cpu_feature(name);
-    let known = CPU_FEATURES.iter().enumerate();
-    let mut missing: Vec<_> =
-        known.filter(|(bit, name)| is_missing(*bit, name)).map(|(_, name)| *name).collect();
+    let mut missing = Vec::new();
+    for (bit, name) in CPU_FEATURES.iter().enumerate() {
+        if needed & (1 << bit) != 0 && !has_cpu_feature(name) {
+            missing.push(*name);
+        }
+    }
 
     if needed >> CPU_FEATURES.len() != 0 {
         missing.push("features that this version of cluster-host does not know");

@@ -11,7 +11,8 @@ use object::{
 
 use super::{
     RejectReason,
-    library::{PluginLibrary, PluginSymbols, check_inside, damaged, unreadable},
+    error::{damaged, invalid_handshake, not_plugin},
+    library::{PluginLibrary, PluginSymbols, check_inside, read_failed},
 };
 
 // Both processors that macOS runs on are 64-bit and little-endian.
@@ -29,18 +30,24 @@ pub(super) fn is_macho<'d, R: ReadRef<'d>>(data: R) -> bool {
 /// Reads and checks a plugin file.
 pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectReason> {
     if starts_with(data, UNIVERSAL_MAGIC) {
-        return Err(RejectReason::Universal);
+        // It has no single handshake.
+        let message = "a universal file, with code for several processors";
+        return Err(RejectReason::new(
+            "other_target",
+            message,
+            "extract the code for this machine with lipo -thin",
+        ));
     }
 
-    let bytes = data.len().map_err(|()| unreadable())?;
+    let bytes = data.len().map_err(read_failed)?;
     let header_bytes = size_of::<Header>() as u64;
     check_inside("the Mach-O header", 0, header_bytes, bytes)?;
     let header = Header::parse(data, 0).map_err(damaged)?;
     check_inside("the list of load commands", header_bytes, header.sizeofcmds(ENDIAN).into(), bytes)?;
     match header.filetype(ENDIAN) {
         macho::MH_DYLIB | macho::MH_BUNDLE => {}
-        macho::MH_EXECUTE => return Err(RejectReason::NotSharedLibrary("an executable")),
-        _ => return Err(RejectReason::NotSharedLibrary("a Mach-O file of another type")),
+        macho::MH_EXECUTE => return Err(not_plugin("an executable, not a shared library")),
+        _ => return Err(not_plugin("a Mach-O file of another type, not a shared library")),
     }
 
     let mut segments = Vec::new();
@@ -72,13 +79,15 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
         }
     }
 
-    let (symbol, address) = plugin_symbol(data, table.ok_or(RejectReason::NotPlugin)?)?;
+    let (symbol, address) = plugin_symbol(data, table)?;
     if let Some(path) = search_path {
-        return Err(RejectReason::MachOSearchPath(String::from_utf8_lossy(path).into_owned()));
+        let message = format!("has its own library search path ({:?})", String::from_utf8_lossy(path));
+        let advice = "link it without -rpath, and only to libraries with absolute paths";
+        return Err(RejectReason::new("search_path", message, advice));
     }
     let handshake = segments.iter().find_map(|segment| handshake(data, segment, address));
-    let outside = || RejectReason::InvalidHandshake("its symbol is outside of the file".to_owned());
-    Ok(PluginLibrary { symbol, handshake: handshake.ok_or_else(outside)?, glibc_needed: None, libraries })
+    let handshake = handshake.ok_or_else(|| invalid_handshake("its symbol is outside of the file"))?;
+    Ok(PluginLibrary { symbol, handshake, glibc_needed: None, libraries })
 }
 
 fn starts_with<'d, R: ReadRef<'d>>(data: R, magic: [u8; 4]) -> bool {
@@ -88,10 +97,11 @@ fn starts_with<'d, R: ReadRef<'d>>(data: R, magic: [u8; 4]) -> bool {
 /// Returns the name of the plugin's symbol for `dlsym`, and its address.
 fn plugin_symbol<'d, R: ReadRef<'d>>(
     data: R,
-    table: &SymtabCommand<LittleEndian>,
+    table: Option<&SymtabCommand<LittleEndian>>,
 ) -> Result<(String, u64), RejectReason> {
-    let table = table.symbols::<Header, R>(ENDIAN, data).map_err(damaged)?;
     let mut symbols = PluginSymbols::default();
+    let Some(table) = table else { return symbols.into_only() };
+    let table = table.symbols::<Header, R>(ENDIAN, data).map_err(damaged)?;
     for symbol in table.iter().filter(|symbol| symbol.is_definition() && symbol.n_type().is_ext()) {
         // Reading fails for names longer than 4 KiB, which debug builds have. A plugin's name is short, so
         // skip them.
@@ -182,7 +192,7 @@ mod tests {
         let plugin = plugin();
         for length in (MAGIC.len()..plugin.len()).rev().step_by(7) {
             let reason = read(&plugin[..length]).unwrap_err();
-            assert!(matches!(reason, RejectReason::CutOff { .. }), "{length}: {reason}");
+            assert!(reason.to_string().starts_with("cut off: "), "{length}: {reason}");
         }
     }
 

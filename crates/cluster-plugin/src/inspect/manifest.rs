@@ -8,7 +8,10 @@ use cluster_sdk::{
     },
 };
 
-use super::{ExportId, RejectReason};
+use super::{
+    ExportId, RejectReason,
+    error::{invalid_handshake, other_abi},
+};
 
 /// A plugin's name, version and exports.
 ///
@@ -55,12 +58,11 @@ impl PluginManifest {
     /// Parses and checks the handshake found at a file's plugin symbol.
     pub(super) fn parse(symbol: &str, bytes: &[u8; HANDSHAKE_BYTES]) -> Result<Self, RejectReason> {
         let handshake = Handshake::parse(bytes).map_err(|error| match error {
-            HandshakeError::Major { major } => RejectReason::OtherAbi {
-                plugin: symbol.rsplit("__").next().unwrap_or_default().to_owned(),
-                major: major.to_string(),
-            },
-            HandshakeError::Magic => RejectReason::InvalidHandshake("the magic number is wrong".to_owned()),
-            error => RejectReason::InvalidHandshake(error.to_string()),
+            HandshakeError::Major { major } => {
+                other_abi(symbol.rsplit("__").next().unwrap_or_default(), major)
+            }
+            HandshakeError::Magic => invalid_handshake("the magic number is wrong"),
+            error => invalid_handshake(error),
         })?;
         Self::new(&handshake)
     }
@@ -69,12 +71,13 @@ impl PluginManifest {
     pub(crate) fn new(handshake: &Handshake) -> Result<Self, RejectReason> {
         if usize::try_from(handshake.handshake_bytes) != Ok(HANDSHAKE_BYTES) {
             let bytes = handshake.handshake_bytes;
-            return Err(RejectReason::InvalidHandshake(format!(
-                "its size is {bytes} bytes, not {HANDSHAKE_BYTES}"
-            )));
+            return Err(invalid_handshake(format!("its size is {bytes} bytes, not {HANDSHAKE_BYTES}")));
         }
         if !matches!(handshake.interface, INTERFACE_ABI_STABLE | INTERFACE_C) {
-            return Err(RejectReason::OtherInterface(handshake.interface));
+            let interface = handshake.interface;
+            let message =
+                format!("has interface {interface}, which this version of cluster-host does not know");
+            return Err(RejectReason::new("other_abi", message, "install a newer cluster-host"));
         }
         Ok(Self {
             name: string("plugin name", &handshake.plugin)?,
@@ -113,21 +116,16 @@ impl PluginManifest {
 
 /// Reads a NUL-padded string. Control characters aren't allowed, because the string ends up on terminals.
 fn string(what: &str, padded: &[u8]) -> Result<String, RejectReason> {
-    let end = padded.iter().position(|byte| *byte == 0).unwrap_or(padded.len());
-    let (text, padding) = padded.split_at_checked(end).unwrap_or((padded, &[]));
-    let is_padded = padding.iter().all(|byte| *byte == 0);
-
-    match str::from_utf8(text) {
-        Ok(text) if is_padded && !text.is_empty() && !text.chars().any(char::is_control) => {
-            Ok(text.to_owned())
-        }
-        _ => Err(RejectReason::InvalidHandshake(format!("the {what} is not a valid string"))),
+    // A NUL byte before the padding is a control character too.
+    let text = str::from_utf8(padded).unwrap_or_default().trim_end_matches('\0');
+    if text.is_empty() || text.contains(char::is_control) {
+        return Err(invalid_handshake(format!("the {what} is not a valid string")));
     }
+    Ok(text.to_owned())
 }
 
 /// Parses a list such as `s:epmd c:erlang`.
 fn exports(list: &str) -> Result<Vec<ExportId>, RejectReason> {
-    let invalid = |message: String| Err(RejectReason::InvalidHandshake(message));
     let mut exports = Vec::new();
     for item in list.split(' ').filter(|item| !item.is_empty()) {
         let (kind, name) = match item.split_once(':') {
@@ -135,19 +133,19 @@ fn exports(list: &str) -> Result<Vec<ExportId>, RejectReason> {
             Some(("c", name)) => (ExportKind::Connector, name),
             // A kind of export from a later minor version of the ABI.
             Some((kind, _)) if kind.len() == 1 => continue,
-            _ => return invalid(format!("the export {item:?} is not s:NAME or c:NAME")),
+            _ => return Err(invalid_handshake(format!("the export {item:?} is not s:NAME or c:NAME"))),
         };
         if !is_export_name(name) {
-            return invalid(format!("the export {item:?} has no valid name"));
+            return Err(invalid_handshake(format!("the export {item:?} has no valid name")));
         }
         let export = ExportId { kind, name: name.to_owned() };
         if exports.contains(&export) {
-            return invalid(format!("the export {item:?} is listed twice"));
+            return Err(invalid_handshake(format!("the export {item:?} is listed twice")));
         }
         exports.push(export);
     }
     if exports.is_empty() {
-        return invalid("it lists no strategy and no connector".to_owned());
+        return Err(invalid_handshake("it lists no strategy and no connector"));
     }
     Ok(exports)
 }

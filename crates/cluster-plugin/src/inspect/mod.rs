@@ -8,7 +8,7 @@
 
 mod content_hash;
 mod elf;
-mod error;
+pub(crate) mod error;
 mod export_id;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
@@ -30,12 +30,9 @@ use std::{
 
 use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, TARGET};
 use object::{ReadCache, ReadRef};
-use rustix::{
-    fs::{Mode, OFlags, fstat, open, stat},
-    io::Errno,
-};
+use rustix::fs::{Mode, OFlags, Stat, fstat, open, stat};
 
-use self::library::PluginLibrary;
+pub(crate) use self::shared_copy::shared_copy;
 pub use self::{
     content_hash::{ContentHash, NotAHash},
     error::{PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},
@@ -43,7 +40,10 @@ pub use self::{
     glibc_version::GlibcVersion,
     manifest::PluginManifest,
 };
-pub(crate) use self::{error::STATIC_PROGRAM_HELP, shared_copy::shared_copy};
+use self::{
+    error::{no_sealed_copy, not_regular, other_target, unreadable},
+    library::PluginLibrary,
+};
 use crate::platform;
 
 /// With these flags, opening a FIFO doesn't wait for a writer.
@@ -124,13 +124,13 @@ pub struct FileId {
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{RejectReason, inspect};
+/// use cluster_plugin::inspect;
 ///
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("libnotes.so");
 /// std::fs::write(&file, "not a library")?;
 /// let rejected = inspect(&file).unwrap_err();
-/// assert!(matches!(rejected.reason, RejectReason::NotElf(_)));
+/// assert_eq!(rejected.reason.label(), "not_plugin");
 /// assert_eq!(rejected.help().as_deref(), Some("remove it from the plugin directory"));
 /// # Ok::<(), std::io::Error>(())
 /// ```
@@ -162,19 +162,13 @@ pub fn inspect_content(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
 /// Makes a copy that no process can change, and checks that. Another user may have written the file, so the
 /// caller must compare the hash.
 pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    // Check before opening, because opening a device or a FIFO can have side effects. Check again afterwards, in
-    // case the file was swapped in between.
-    permissions::check_type(&stat(path).map_err(unreadable)?)?;
-    let file = open(path, READ_FLAGS, Mode::empty()).map_err(unreadable)?;
-    permissions::check_type(&fstat(&file).map_err(unreadable)?)?;
-
-    inspect_hashed_copy(&file.into(), path)
+    inspect_hashed_copy(&open_checked(path, READ_FLAGS, permissions::check_type)?, path)
 }
 
 /// Like [`inspect_copy`], but adds the hash. The returned copy is rewound.
 fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
     let (copy, mut plugin) = inspect_copy(file, path)?;
-    plugin.content = Some(ContentHash::of(&copy).map_err(RejectReason::Unreadable)?);
+    plugin.content = Some(ContentHash::of(&copy).map_err(unreadable)?);
     Ok((copy, plugin))
 }
 
@@ -192,33 +186,37 @@ pub fn check_protected(path: &Path) -> Result<(), RejectReason> {
 /// Opens a file, provided that only root and the daemon's user can change it, or any link or directory on its way.
 pub(crate) fn open_protected(path: &Path) -> Result<File, RejectReason> {
     if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
-        return Err(RejectReason::NotRegular("a symbolic link to a missing file"));
+        return Err(not_regular("a symbolic link to a missing file"));
     }
-    let resolved = permissions::resolve(path)?;
+    open_checked(&permissions::resolve(path)?, READ_FLAGS | OFlags::NOFOLLOW, permissions::check_file)
+}
 
+/// Opens a file that passes a check.
+fn open_checked(
+    path: &Path,
+    flags: OFlags,
+    check: fn(&Stat) -> Result<(), RejectReason>,
+) -> Result<File, RejectReason> {
     // Check before opening, because opening a device or a FIFO can have side effects.
-    permissions::check_file(&stat(&resolved).map_err(unreadable)?)?;
+    check(&stat(path).map_err(unreadable)?)?;
 
     // The file may have been swapped since, so check what was actually opened too.
-    let file = open(resolved, READ_FLAGS | OFlags::NOFOLLOW, Mode::empty()).map_err(unreadable)?;
-    permissions::check_file(&fstat(&file).map_err(unreadable)?)?;
+    let file = open(path, flags, Mode::empty()).map_err(unreadable)?;
+    check(&fstat(&file).map_err(unreadable)?)?;
     Ok(file.into())
 }
 
 /// Copies an open file so that no process can change it, and checks the copy.
 pub(crate) fn inspect_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(RejectReason::NoSealedCopy)?;
+    let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(no_sealed_copy)?;
 
     // The file may have grown since it was opened.
-    let bytes = copy.metadata().map_err(RejectReason::Unreadable)?.len();
-    if bytes > PLUGIN_BYTES_MAX {
-        return Err(RejectReason::TooLarge { bytes });
-    }
+    permissions::check_size(copy.metadata().map_err(unreadable)?.len())?;
 
     let mut plugin = inspect_open_file(&copy, path)?;
 
     // Take the identity after copying, so that a write during the copy shows up as a change.
-    plugin.file_id = FileId::new(&file.metadata().map_err(RejectReason::Unreadable)?);
+    plugin.file_id = FileId::of(file)?;
     Ok((copy, plugin))
 }
 
@@ -234,7 +232,7 @@ pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlu
         trust: TrustLevel::default(),
         symbol: library.symbol,
         handshake: library.handshake,
-        file_id: FileId::new(&file.metadata().map_err(RejectReason::Unreadable)?),
+        file_id: FileId::of(file)?,
         copy: None,
     })
 }
@@ -250,25 +248,28 @@ fn parse_library<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginMa
 /// Checks that the plugin can run on this machine and in this program.
 fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>) -> Result<(), RejectReason> {
     if manifest.target != TARGET {
-        return Err(RejectReason::OtherTarget { theirs: manifest.target.clone() });
+        return Err(other_target(format!("built for {}, but cluster-host for {TARGET}", manifest.target)));
     }
     if let (Some(needed), Some(have)) = (glibc_needed, machine::glibc())
         && needed > have
     {
-        return Err(RejectReason::GlibcTooOld { needed, have });
+        let message = format!("needs glibc {needed}, but this machine has {have}");
+        let advice = format!("build it on a system with glibc {have} or older");
+        return Err(RejectReason::new("glibc_too_old", message, advice));
     }
     if manifest.features_needed != 0 {
-        return Err(RejectReason::FeaturesMissing(manifest.features_needed));
+        let bits = manifest.features_needed;
+        let message =
+            format!("needs features that this version of cluster-host does not have (bits {bits:#x})");
+        return Err(RejectReason::new("features_missing", message, "install a newer cluster-host"));
     }
     let missing = machine::missing_cpu_features(manifest.cpu_features);
     if !missing.is_empty() {
-        return Err(RejectReason::CpuFeaturesMissing(missing));
+        let message =
+            format!("needs a processor with {}, which this machine does not have", missing.join(", "));
+        return Err(RejectReason::new("cpu_features_missing", message, "build it without target-cpu=native"));
     }
     Ok(())
-}
-
-fn unreadable(error: Errno) -> RejectReason {
-    RejectReason::Unreadable(error.into())
 }
 
 impl InspectedPlugin {
@@ -280,14 +281,15 @@ impl InspectedPlugin {
 }
 
 impl FileId {
-    fn new(metadata: &std::fs::Metadata) -> Self {
-        Self {
+    fn of(file: &File) -> Result<Self, RejectReason> {
+        let metadata = file.metadata().map_err(unreadable)?;
+        Ok(Self {
             device: metadata.dev(),
             inode: metadata.ino(),
             bytes: metadata.len(),
             modified_s: metadata.mtime(),
             modified_ns: metadata.mtime_nsec(),
-        }
+        })
     }
 }
 

@@ -11,7 +11,10 @@ use rustix::{
     process::geteuid,
 };
 
-use super::{PLUGIN_BYTES_MAX, RejectReason};
+use super::{
+    PLUGIN_BYTES_MAX, RejectReason,
+    error::{not_regular, unreadable},
+};
 use crate::platform;
 
 /// Write permission for the group and for all other users.
@@ -25,19 +28,22 @@ const OVERFLOW_UID: u32 = 65534;
 /// Checks a plugin file's type and size.
 pub(super) fn check_type(stat: &Stat) -> Result<(), RejectReason> {
     let kind = match FileType::from_raw_mode(stat.st_mode) {
-        FileType::RegularFile => {
-            return match u64::try_from(stat.st_size) {
-                Ok(bytes) if bytes > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge { bytes }),
-                _ => Ok(()),
-            };
-        }
+        FileType::RegularFile => return check_size(u64::try_from(stat.st_size).unwrap_or_default()),
         FileType::Directory => "a directory",
         FileType::Fifo => "a FIFO",
         FileType::Socket => "a socket",
         FileType::CharacterDevice | FileType::BlockDevice => "a device",
         FileType::Symlink | FileType::Unknown => "of an unknown type",
     };
-    Err(RejectReason::NotRegular(kind))
+    Err(not_regular(kind))
+}
+
+pub(super) fn check_size(bytes: u64) -> Result<(), RejectReason> {
+    if bytes > PLUGIN_BYTES_MAX {
+        let message = format!("too large: {bytes} bytes, the limit is {PLUGIN_BYTES_MAX}");
+        return Err(RejectReason::new("too_large", message, "build it in release mode and strip it"));
+    }
+    Ok(())
 }
 
 /// Checks a plugin file's type, size, owner and permissions.
@@ -45,11 +51,12 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
     check_type(stat)?;
     let euid = geteuid().as_raw();
     if stat.st_uid != 0 && stat.st_uid != euid {
-        return Err(RejectReason::OtherOwner { uid: stat.st_uid, euid });
+        return Err(other_owner(stat.st_uid, euid));
     }
     let mode = platform::mode(stat);
     if mode & WRITABLE != 0 {
-        return Err(RejectReason::Writable { mode: mode & PERMISSIONS });
+        let (problem, command) = describe_writable(mode);
+        return Err(RejectReason::with_command("writable", problem, command));
     }
     Ok(())
 }
@@ -58,9 +65,9 @@ pub(super) fn check_file(stat: &Stat) -> Result<(), RejectReason> {
 /// without links, which only root and the daemon's user can redirect.
 pub(super) fn resolve(path: &Path) -> Result<PathBuf, RejectReason> {
     // This reports a missing target, and rules out a loop of links.
-    fs::metadata(path).map_err(RejectReason::Unreadable)?;
+    fs::metadata(path).map_err(unreadable)?;
     let mut resolved = PathBuf::new();
-    follow(&mut resolved, &std::path::absolute(path).map_err(RejectReason::Unreadable)?)?;
+    follow(&mut resolved, &std::path::absolute(path).map_err(unreadable)?)?;
     Ok(resolved)
 }
 
@@ -73,15 +80,15 @@ fn follow(resolved: &mut PathBuf, path: &Path) -> Result<(), RejectReason> {
         }
 
         resolved.push(component);
-        let metadata = resolved.symlink_metadata().map_err(RejectReason::Unreadable)?;
+        let metadata = resolved.symlink_metadata().map_err(unreadable)?;
         if metadata.is_dir() {
             check_directory(resolved, &metadata, euid)?;
         } else if metadata.is_symlink() {
             // Anyone can add a link to a sticky directory.
             if !is_trusted_owner(metadata.uid(), euid) {
-                return Err(RejectReason::OtherOwner { uid: metadata.uid(), euid });
+                return Err(other_owner(metadata.uid(), euid));
             }
-            let target = resolved.read_link().map_err(RejectReason::Unreadable)?;
+            let target = resolved.read_link().map_err(unreadable)?;
             resolved.pop();
             follow(resolved, &target)?;
         }
@@ -96,8 +103,11 @@ fn is_trusted_owner(uid: u32, euid: u32) -> bool {
 fn check_directory(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Result<(), RejectReason> {
     let uid = metadata.uid();
     let mode = metadata.mode();
+    let directory = directory.display();
     if !is_trusted_owner(uid, euid) {
-        return Err(RejectReason::DirectoryOfOtherOwner { directory: directory.to_owned(), uid, euid });
+        let message = format!("the directory {directory} {}", other_owner(uid, euid));
+        let advice = "keep plugins in a directory that belongs to root or to the user of cluster-host";
+        return Err(RejectReason::new("other_owner", message, advice));
     }
 
     let is_trusted_group =
@@ -105,12 +115,26 @@ fn check_directory(directory: &Path, metadata: &fs::Metadata, euid: u32) -> Resu
     // In a sticky directory, users cannot remove or rename the files of other users.
     let is_protected = mode & STICKY != 0 || mode & WRITABLE == GROUP_WRITABLE && is_trusted_group();
     if mode & WRITABLE != 0 && !is_protected {
-        return Err(RejectReason::WritableDirectory {
-            directory: directory.to_owned(),
-            mode: mode & PERMISSIONS,
-        });
+        let (problem, command) = describe_writable(mode);
+        let message = format!("the directory {directory} is {problem}");
+        return Err(RejectReason::new("writable", message, format!("{command} {directory}")));
     }
     Ok(())
+}
+
+fn other_owner(uid: u32, euid: u32) -> RejectReason {
+    let message = format!("belongs to uid {uid}, but cluster-host runs as uid {euid}");
+    RejectReason::with_command("other_owner", message, format!("if you trust it, run chown {euid}"))
+}
+
+/// Says who else can write with this mode, and returns the command that stops them.
+fn describe_writable(mode: u32) -> (String, &'static str) {
+    let mode = mode & PERMISSIONS;
+    if mode & WRITABLE == GROUP_WRITABLE {
+        (format!("group-writable (mode {mode:04o})"), "run chmod g-w")
+    } else {
+        (format!("world-writable (mode {mode:04o})"), "run chmod go-w")
+    }
 }
 
 /// Whether the daemon's user is the only member of the group.

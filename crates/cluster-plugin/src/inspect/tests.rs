@@ -102,10 +102,7 @@ fn rejects_plugins_for_other_machines() {
     let path = directory.path().join("x.so");
     write(&path, &newer_glibc);
     let error = inspect(&path).unwrap_err();
-    assert!(matches!(
-        error.reason,
-        RejectReason::GlibcTooOld { needed: GlibcVersion { major: 9, minor: 2 }, .. }
-    ));
+    assert!(error.reason.to_string().starts_with("needs glibc 9.2, but this machine has "), "{error}");
     assert!(error.help().unwrap().starts_with("build it on a system with glibc "));
     expect_rejected(
         &with_handshake(&plugin, test::CPU_FEATURES, &(1_u64 << 63).to_le_bytes()),
@@ -253,11 +250,13 @@ fn rejects_files_below_directories_that_other_users_can_write_to() {
     write(&path, &plugin());
     for directory in [directory.as_path(), above.path()] {
         fs::set_permissions(directory, Permissions::from_mode(0o777)).unwrap();
-        let RejectReason::WritableDirectory { directory: found, .. } = inspect(&path).unwrap_err().reason
-        else {
-            panic!("another reason");
-        };
-        assert_eq!(found, directory);
+        let shown = directory.display();
+        let rejected = inspect(&path).unwrap_err();
+        assert_eq!(
+            rejected.reason.to_string(),
+            format!("the directory {shown} is world-writable (mode 0777)")
+        );
+        assert_eq!(rejected.help(), Some(format!("run chmod go-w {shown}")));
         // In a sticky directory, other users cannot replace the file.
         fs::set_permissions(directory, Permissions::from_mode(0o1777)).unwrap();
         inspect(&path).unwrap();
@@ -275,7 +274,7 @@ fn rejects_truncated_plugins() {
     for length in lengths {
         file.set_len(length as u64).unwrap();
         let reason = inspect(&path).unwrap_err().reason;
-        assert!(matches!(reason, RejectReason::CutOff { .. }), "{length}: {reason}");
+        assert!(reason.to_string().starts_with("cut off: "), "{length}: {reason}");
     }
 }
 

@@ -1,8 +1,9 @@
 //! The main function of a plugin process, which runs at most one instance of one plugin.
 
 use std::{
+    convert::Infallible,
     fs::File,
-    io::{self, IoSliceMut, Read as _},
+    io::{self, IoSliceMut},
     mem::MaybeUninit,
     os::unix::net::UnixStream,
     process::ExitCode,
@@ -25,37 +26,28 @@ use rustix::{
 };
 
 use super::{
-    frame::{FrameReader, TO_PLUGIN_BYTES_MAX},
+    frame::{FrameReader, READ_BYTES, TO_PLUGIN_BYTES_MAX},
     host_proxy::HostProxy,
     inherited_fds,
-    message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, parse_json, to_json},
+    message::{Init, PluginId, Request, ToPlugin, parse_json, to_json},
     sandbox,
 };
 use crate::{inspect::inspect_open_file, loader::load_open_file, platform};
 
 /// The stack size for the thread that waits for the daemon to exit.
 const WATCHER_STACK_BYTES: usize = 64 * 1024;
-const READ_BYTES: usize = 16 * 1024;
 
 /// Runs a plugin until `cluster-host` closes the socket.
+#[expect(clippy::print_stderr, reason = "cluster-host logs it as the reason why this process ended")]
 pub(super) fn main(builtins: &[&'static PluginEntry]) -> ExitCode {
-    match run(builtins) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            #[expect(
-                clippy::print_stderr,
-                reason = "cluster-host logs it as the reason why this process ended"
-            )]
-            {
-                eprintln!("{error}");
-            }
-            ExitCode::FAILURE
-        }
-    }
+    let Err(error) = run(builtins);
+    eprintln!("{error}");
+    ExitCode::FAILURE
 }
 
-fn run(builtins: &[&'static PluginEntry]) -> io::Result<()> {
-    let mut socket = inherited_fds::take_socket()?;
+/// Only returns after an error. Otherwise, the process ends in [`exit`].
+fn run(builtins: &[&'static PluginEntry]) -> io::Result<Infallible> {
+    let socket = inherited_fds::take_socket()?;
     let mut frames = FrameReader::new(TO_PLUGIN_BYTES_MAX);
     let (init, file) = receive_init(&socket, &mut frames)?;
 
@@ -75,13 +67,8 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<()> {
         while let Some(message) = frames.next_message().map_err(io::Error::other)? {
             process.handle(&message);
         }
-        let mut buffer = [0; READ_BYTES];
-        match socket.read(&mut buffer) {
-            Ok(0) => exit(),
-            Ok(read) => frames.buffer().extend_from_slice(buffer.get(..read).unwrap_or_default()),
-            // The plugin may have installed a signal handler.
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+        if !frames.receive(&socket)? {
+            exit();
         }
     }
 }
@@ -170,12 +157,9 @@ impl PluginProcess {
         match *message {
             // Only the first message is an `Init`, and `run` has already handled it.
             ToPlugin::Init(_) => {}
-            ToPlugin::Describe => self.host.respond(self.describe()),
-            ToPlugin::Validate(request) => self.host.respond(self.validate(request)),
-            ToPlugin::Properties(request) => self.host.respond(self.properties(request)),
-            ToPlugin::Start(request) => {
-                let started = self.start(request);
-                self.host.respond(started);
+            ToPlugin::Request(request) => {
+                let response = self.answer(request);
+                self.host.respond(response);
             }
             ToPlugin::Update(local) => {
                 if let (Some(instance), Ok(local)) = (&self.instance, parse_json::<LocalNode>(local)) {
@@ -210,29 +194,22 @@ impl PluginProcess {
         }
     }
 
-    fn plugin(&self) -> Result<&LoadedPlugin, PluginError> {
-        self.plugin.as_ref().map_err(Clone::clone)
-    }
-
-    fn describe(&self) -> Result<Vec<u8>, PluginError> {
-        Ok(to_json(&self.plugin()?.describe()?))
-    }
-
-    fn validate(&self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
-        let ValidateRequest { kind, name, config, local } = parse_json(request)?;
-        Ok(to_json(&self.plugin()?.validate(kind, &name, &config, &local)?))
-    }
-
-    fn properties(&self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
-        let ValidateRequest { name, config, local, .. } = parse_json(request)?;
-        Ok(to_json(&self.plugin()?.properties(&name, &config, &local)?))
-    }
-
-    fn start(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
-        let request: StartRequest = parse_json(request)?;
-        let keep_alive = request.keep_alive;
-        let host = Arc::clone(&self.host);
-        self.instance = Some(self.plugin()?.start_with(&request.into_start(), Some(keep_alive), host)?);
-        Ok(Vec::new())
+    fn answer(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
+        let plugin = self.plugin.clone()?;
+        Ok(match parse_json(request)? {
+            Request::Describe => to_json(&plugin.describe()?),
+            Request::Validate { kind, name, config, local } => {
+                to_json(&plugin.validate(kind, &name, &config, &local)?)
+            }
+            Request::Properties { name, config, local } => {
+                to_json(&plugin.properties(&name, &config, &local)?)
+            }
+            Request::Start(start) => {
+                let keep_alive = start.keep_alive;
+                let host = Arc::clone(&self.host);
+                self.instance = Some(plugin.start_with(&start.into_start(), Some(keep_alive), host)?);
+                Vec::new()
+            }
+        })
     }
 }

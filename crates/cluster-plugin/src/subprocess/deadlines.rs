@@ -21,7 +21,8 @@ pub(super) enum Missed {
 /// The current deadlines. `None` means that one doesn't apply right now.
 #[derive(Debug)]
 pub(super) struct Deadlines {
-    hang_after: Duration,
+    /// How long the process may go without a keep-alive.
+    pub(super) hang_after: Duration,
     /// Applies from the first request to stop.
     stop: Option<Instant>,
     /// Applies until the instance has started.
@@ -35,11 +36,6 @@ pub(super) struct Deadlines {
 impl Deadlines {
     pub(super) fn new(now: Instant, hang_after: Duration) -> Self {
         Self { hang_after, stop: None, start: now.checked_add(START_WITHIN), keep_alive: None, read: None }
-    }
-
-    /// Returns how long the process may go without a keep-alive.
-    pub(super) fn hang_after(&self) -> Duration {
-        self.hang_after
     }
 
     pub(super) fn on_started(&mut self, now: Instant) {

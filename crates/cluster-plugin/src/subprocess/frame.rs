@@ -1,6 +1,11 @@
 //! Frames the messages on the socket: a four-byte little-endian length, followed by the message in `postcard`
 //! format.
 
+use std::{
+    io::{self, Read as _},
+    os::unix::net::UnixStream,
+};
+
 use serde::{Deserialize, Serialize};
 
 /// The largest message to the daemon.
@@ -8,7 +13,7 @@ pub(super) const TO_HOST_BYTES_MAX: usize = 1024 * 1024;
 /// The largest message to a plugin process, which may include a large config.
 pub(super) const TO_PLUGIN_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How much free space a [`FrameReader`] offers for each read.
-const READ_BYTES: usize = 16 * 1024;
+pub(super) const READ_BYTES: usize = 16 * 1024;
 /// How much capacity an empty buffer keeps.
 const IDLE_BYTES_MAX: usize = 64 * 1024;
 
@@ -47,6 +52,19 @@ impl FrameReader {
         }
         self.buffer.reserve(READ_BYTES);
         &mut self.buffer
+    }
+
+    /// Blocks until more bytes arrive, and adds them. Returns false if the socket is closed.
+    pub(super) fn receive(&mut self, mut socket: &UnixStream) -> io::Result<bool> {
+        let mut bytes = [0; READ_BYTES];
+        match socket.read(&mut bytes) {
+            Ok(0) => return Ok(false),
+            Ok(read) => self.buffer().extend(bytes.iter().take(read)),
+            // A plugin may have installed a signal handler.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+        Ok(true)
     }
 
     /// Returns the next message, or `None` until it is complete.

@@ -35,7 +35,7 @@ impl ProcessInstance {
     }
 
     /// Sends a message. This only fails if the process has exited, or is about to be killed.
-    fn send(&self, message: &ToPlugin<'_>) {
+    pub(super) fn send(&self, message: &ToPlugin<'_>) {
         drop(self.messages.try_send(ProcessMessage { frame: to_frame(message), stop_within: None }));
     }
 }

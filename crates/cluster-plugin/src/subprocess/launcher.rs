@@ -21,6 +21,7 @@ use rustix::{
     cmsg_space,
     net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg},
 };
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::{
@@ -28,7 +29,7 @@ use super::{
     files::Files,
     frame::to_frame,
     instance::ProcessInstance,
-    message::{Init, PluginId, StartRequest, ToPlugin, ValidateRequest, to_json},
+    message::{Init, PluginId, Request, StartRequest, ToPlugin, to_json},
     not_started, one_shot,
     session::{Dispatcher, RunningProcess},
     user::User,
@@ -74,11 +75,8 @@ impl Launcher {
         own_sockets: Vec<PathBuf>,
     ) -> Result<Self, LoadError> {
         let user = process.user.as_deref().map(|name| {
-            User::find(name).map_err(|message| LoadError::User {
-                plugin: source.to_string(),
-                user: name.to_owned(),
-                message,
-            })
+            User::find(name)
+                .map_err(|message| LoadError::Unusable(format!("{source}: user {name:?}: {message}")))
         });
         let (plugin, file) = match source {
             Source::Builtin(builtin) => (PluginId::Builtin(builtin.manifest.name.clone()), None),
@@ -165,6 +163,11 @@ impl Launcher {
         }
     }
 
+    /// Has a new process answer one request.
+    fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T, PluginError> {
+        one_shot::request(self.command("request", &self.files()), request)
+    }
+
     fn start_process(
         &self,
         start: &InstanceArgs,
@@ -183,9 +186,12 @@ impl Launcher {
         let receiver = Arc::new(CallDecoder::new(Arc::clone(&host)));
         let hang_after = self.process.hang_after.get();
         let dispatcher = Dispatcher::new(Arc::clone(&receiver), host, files, hang_after);
-        let mut session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
-        session.queue(&ToPlugin::Start(&to_json(&StartRequest::new(start, hang_after / KEEP_ALIVES))));
-        Ok(ProcessInstance::new(session, receiver))
+        let session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
+        let instance = ProcessInstance::new(session, receiver);
+
+        let request = Request::Start(Box::new(StartRequest::new(start, hang_after / KEEP_ALIVES)));
+        instance.send(&ToPlugin::Request(&to_json(&request)));
+        Ok(instance)
     }
 }
 
@@ -216,7 +222,7 @@ impl Plugin for Launcher {
     }
 
     fn describe(&self) -> Result<Vec<Export>, PluginError> {
-        one_shot::request(self.command("request", &self.files()), &ToPlugin::Describe)
+        self.request(&Request::Describe)
     }
 
     fn validate(
@@ -226,17 +232,18 @@ impl Plugin for Launcher {
         config: &Value,
         local: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError> {
-        let request =
-            ValidateRequest { kind, name: name.to_owned(), config: config.clone(), local: local.clone() };
-        one_shot::request(self.command("request", &self.files()), &ToPlugin::Validate(&to_json(&request)))
+        self.request(&Request::Validate {
+            kind,
+            name: name.to_owned(),
+            config: config.clone(),
+            local: local.clone(),
+        })
     }
 
     fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
-        let kind = ExportKind::Strategy;
         let request =
-            ValidateRequest { kind, name: name.to_owned(), config: config.clone(), local: local.clone() };
-        let command = self.command("request", &self.files());
-        one_shot::request(command, &ToPlugin::Properties(&to_json(&request))).unwrap_or_default()
+            Request::Properties { name: name.to_owned(), config: config.clone(), local: local.clone() };
+        self.request(&request).unwrap_or_default()
     }
 
     fn start(

@@ -19,7 +19,7 @@ pub(super) enum ToHost<'a> {
     /// A call from the instance.
     #[serde(borrow)]
     Call(Call<'a>),
-    /// The response to `Describe`, `Validate`, `Properties` or `Start`.
+    /// The response to a [`Request`].
     Response { code: Code, body: &'a [u8] },
 }
 
@@ -28,12 +28,8 @@ pub(super) enum ToHost<'a> {
 pub(super) enum ToPlugin<'a> {
     /// Always the first message. The plugin file is attached to it.
     Init(Init),
-    /// Requests the descriptions of all strategies and connectors.
-    Describe,
-    /// Asks for a config's errors. Holds a [`ValidateRequest`] as JSON.
-    Validate(&'a [u8]),
-    /// Starts the instance. Holds a [`StartRequest`] as JSON.
-    Start(&'a [u8]),
+    /// Holds a [`Request`] as JSON.
+    Request(&'a [u8]),
     /// The local node has changed. Holds a [`LocalNode`] as JSON.
     Update(&'a [u8]),
     /// Stops the instance.
@@ -44,8 +40,6 @@ pub(super) enum ToPlugin<'a> {
     Cancel { op: u64 },
     /// The result of [`Call::ReportCommit`].
     Committed(Code),
-    /// Asks for a strategy's properties. Holds a [`ValidateRequest`] as JSON.
-    Properties(&'a [u8]),
 }
 
 /// Tells a process which plugin to load, and what its limits are.
@@ -70,12 +64,17 @@ pub(super) enum PluginId {
     Builtin(String),
 }
 
+/// A message that the process answers with [`ToHost::Response`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct ValidateRequest {
-    pub(super) kind: ExportKind,
-    pub(super) name: String,
-    pub(super) config: Value,
-    pub(super) local: LocalNode,
+pub(super) enum Request {
+    /// Asks for the descriptions of all strategies and connectors.
+    Describe,
+    /// Asks for a config's errors.
+    Validate { kind: ExportKind, name: String, config: Value, local: LocalNode },
+    /// Asks for a strategy's properties.
+    Properties { name: String, config: Value, local: LocalNode },
+    /// Starts the instance.
+    Start(Box<StartRequest>),
 }
 
 /// A serializable form of [`InstanceArgs`], plus the keep-alive interval.

@@ -1,7 +1,7 @@
 //! Sends one request to a new plugin process, waits for the response, and kills the process.
 
 use std::{
-    io::{self, Read as _, Write as _},
+    io::{self, Write as _},
     os::unix::net::UnixStream,
     process::{Command, Stdio},
     time::Duration,
@@ -13,19 +13,18 @@ use serde::de::DeserializeOwned;
 use super::{
     describe_exit,
     frame::{FrameReader, TO_HOST_BYTES_MAX, to_frame},
-    message::{ToHost, ToPlugin, parse_json},
+    message::{Request, ToHost, ToPlugin, parse_json, to_json},
     not_started,
     process_group::ProcessGroup,
 };
 
 /// How long the process may stay silent.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
-const READ_BYTES: usize = 16 * 1024;
 
 /// Starts the prepared process, and returns its response. This blocks the thread.
 pub(super) fn request<T: DeserializeOwned>(
     prepared: io::Result<(Command, UnixStream)>,
-    message: &ToPlugin<'_>,
+    request: &Request,
 ) -> Result<T, PluginError> {
     let (mut command, mut socket) = prepared.map_err(not_started)?;
     // Set this first, because macOS refuses it once the other end is closed.
@@ -35,8 +34,8 @@ pub(super) fn request<T: DeserializeOwned>(
     drop(command);
 
     // If the process has already exited, the read will find out.
-    socket.write_all(&to_frame(message)).unwrap_or_default();
-    let response = receive(&mut socket);
+    socket.write_all(&to_frame(&ToPlugin::Request(&to_json(request)))).unwrap_or_default();
+    let response = receive(&socket);
 
     // Kill before reaping. A process that is already exiting keeps its own exit status.
     drop(group);
@@ -46,9 +45,8 @@ pub(super) fn request<T: DeserializeOwned>(
 }
 
 /// Returns the body of the response, or `None` if the process closes the socket first.
-fn receive(socket: &mut UnixStream) -> Result<Option<Vec<u8>>, PluginError> {
+fn receive(socket: &UnixStream) -> Result<Option<Vec<u8>>, PluginError> {
     let mut frames = FrameReader::new(TO_HOST_BYTES_MAX);
-    let mut buffer = [0; READ_BYTES];
     loop {
         while let Some(message) = frames
             .next_message()
@@ -61,15 +59,14 @@ fn receive(socket: &mut UnixStream) -> Result<Option<Vec<u8>>, PluginError> {
             }
         }
 
-        match socket.read(&mut buffer) {
-            Ok(read @ 1..) => frames.buffer().extend_from_slice(buffer.get(..read).unwrap_or_default()),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+        match frames.receive(socket) {
+            Ok(true) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Err(PluginError::Died(format!(
                     "the plugin process did not respond within {RESPONSE_WITHIN:?}"
                 )));
             }
-            Ok(0) | Err(_) => return Ok(None),
+            Ok(false) | Err(_) => return Ok(None),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The daemon's side of the connection to one plugin process, from its start to its exit.
 
-use std::{io, os::fd::OwnedFd, path::Path, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
+use std::{io, os::fd::OwnedFd, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Reason,
@@ -17,6 +17,7 @@ use tokio::{
 
 use super::{
     deadlines::{Deadlines, Missed, START_WITHIN},
+    describe_exit,
     files::{Files, is_denial},
     frame::{FrameError, FrameReader, TO_HOST_BYTES_MAX, to_frame},
     message::{ToHost, ToPlugin},
@@ -58,18 +59,16 @@ pub(super) struct RunningProcess {
 /// Why a session ended.
 #[derive(Debug)]
 enum ExitCause {
-    /// The instance reported its exit.
-    Exited(ExitCode, Option<Reason>),
-    /// The instance could not be started.
-    NotStarted(PluginError),
-    /// The process closed the socket, usually because it died.
+    /// The process closed the socket, usually because it died. Only its exit status can say why.
     Closed,
-    /// The process sent something that is not a message.
-    Frame(FrameError),
-    /// The process missed a deadline.
-    Missed(Missed),
-    /// The daemon no longer needs the instance.
-    Abandoned,
+    /// The instance reported this exit, or the daemon is ending it.
+    Exited(ExitCode, Option<Reason>),
+}
+
+impl ExitCause {
+    fn killed(kind: ExitCode, why: &str) -> Self {
+        Self::Exited(kind, Some(Reason::new(format!("the plugin process was killed: {why}"))))
+    }
 }
 
 impl RunningProcess {
@@ -89,11 +88,6 @@ impl RunningProcess {
             output: Some(pipe::Receiver::from_owned_fd(output)?),
             output_lines: OutputLines::default(),
         })
-    }
-
-    /// Queues a message. It is sent when the session runs.
-    pub(super) fn queue(&mut self, message: &ToPlugin<'_>) {
-        self.dispatcher.outgoing.extend(to_frame(message));
     }
 
     /// Sends the messages, and passes the instance's calls to the receiver. The last call is always `Exited`.
@@ -133,7 +127,11 @@ impl RunningProcess {
                     self.read()?;
                 }
             }
-            message = messages.recv(), if accepts_more => self.accept(message.ok_or(ExitCause::Abandoned)?),
+            message = messages.recv(), if accepts_more => match message {
+                Some(message) => self.accept(message),
+                // The daemon no longer needs the instance.
+                None => return Err(ExitCause::Exited(ExitCode::STOPPED, None)),
+            },
             // If waiting for output fails, the read runs into the same error.
             Some(_) = async { Some(self.output.as_ref()?.readable().await) } => self.read_output(),
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => self.check_deadlines()?,
@@ -175,7 +173,8 @@ impl RunningProcess {
             Ok(0) | Err(_) => return Err(ExitCause::Closed),
         }
 
-        while let Some(message) = self.frames.next_message().map_err(ExitCause::Frame)? {
+        let invalid = |error: FrameError| ExitCause::killed(ExitCode::FAILED, &format!("it sent {error}"));
+        while let Some(message) = self.frames.next_message().map_err(invalid)? {
             self.dispatcher.dispatch(message)?;
         }
         Ok(true)
@@ -189,10 +188,16 @@ impl RunningProcess {
             }
         }
 
-        match self.dispatcher.deadlines.missed(Instant::now()) {
-            Some(missed) => Err(ExitCause::Missed(missed)),
-            None => Ok(()),
-        }
+        let deadlines = &self.dispatcher.deadlines;
+        let (kind, why) = match deadlines.missed(Instant::now()) {
+            None => return Ok(()),
+            Some(Missed::KeepAlive) => {
+                (ExitCode::FAILED, format!("no keep-alive within {:?}", deadlines.hang_after))
+            }
+            Some(Missed::Start) => (ExitCode::FAILED, format!("it did not start within {START_WITHIN:?}")),
+            Some(Missed::Stop) => (ExitCode::STOPPED, "it did not end in time".to_owned()),
+        };
+        Err(ExitCause::killed(kind, &why))
     }
 
     /// Reads some of the process's output, and logs the complete lines.
@@ -202,8 +207,7 @@ impl RunningProcess {
         match pipe.try_read(&mut buffer) {
             Ok(read @ 1..) => {
                 let bytes = buffer.get(..read).unwrap_or_default();
-                let dispatcher = &self.dispatcher;
-                self.output_lines.push(bytes, Instant::now(), &mut |line| dispatcher.log(line));
+                self.output_lines.push(bytes, Instant::now(), &mut |line| self.dispatcher.log(line));
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Ok(_) | Err(_) => self.output = None,
@@ -220,39 +224,21 @@ impl RunningProcess {
         for _read in 0..LAST_OUTPUT_READS_MAX {
             self.read_output();
         }
-        let dispatcher = &self.dispatcher;
-        self.output_lines.finish(Instant::now(), &mut |line| dispatcher.log(line));
+        self.output_lines.finish(Instant::now(), &mut |line| self.dispatcher.log(line));
 
-        let killed = |reason: String| Some(Reason::new(format!("the plugin process was killed: {reason}")));
         let (kind, reason) = match cause {
             ExitCause::Exited(kind, reason) => (kind, reason),
-            ExitCause::NotStarted(error) => {
-                (ExitCode::FAILED, Some(Reason::new(format!("cannot be started: {error}"))))
+            ExitCause::Closed => {
+                let exit = describe_exit(status);
+                let message = match self.output_lines.last() {
+                    Some(line) => format!("{exit}; its last output was {line:?}"),
+                    None => exit,
+                };
+                (ExitCode::FAILED, Some(Reason::new(message)))
             }
-            ExitCause::Closed => (ExitCode::FAILED, Some(self.describe_exit(status).into())),
-            ExitCause::Frame(error) => (ExitCode::FAILED, killed(format!("it sent {error}"))),
-            ExitCause::Missed(Missed::KeepAlive) => {
-                let hang_after = self.dispatcher.deadlines.hang_after();
-                (ExitCode::FAILED, killed(format!("no keep-alive within {hang_after:?}")))
-            }
-            ExitCause::Missed(Missed::Start) => {
-                (ExitCode::FAILED, killed(format!("it did not start within {START_WITHIN:?}")))
-            }
-            ExitCause::Missed(Missed::Stop) => {
-                (ExitCode::STOPPED, killed("it did not end in time".to_owned()))
-            }
-            ExitCause::Abandoned => (ExitCode::STOPPED, None),
         };
         let reason = reason.as_ref().map(ReasonBytes::from).unwrap_or_default();
         self.dispatcher.receiver.call(Call::Exited { kind, reason });
-    }
-
-    fn describe_exit(&self, status: io::Result<ExitStatus>) -> String {
-        let exit = super::describe_exit(status);
-        match self.output_lines.last() {
-            Some(line) => format!("{exit}; its last output was {line:?}"),
-            None => exit,
-        }
     }
 }
 
@@ -299,7 +285,8 @@ impl Dispatcher {
                 return Ok(());
             }
             ToHost::Response { code, body } => {
-                return Err(ExitCause::NotStarted(PluginError::decode(code, body)));
+                let reason = Reason::new(format!("cannot be started: {}", PluginError::decode(code, body)));
+                return Err(ExitCause::Exited(ExitCode::FAILED, Some(reason)));
             }
         };
 

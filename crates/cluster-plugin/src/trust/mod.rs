@@ -19,7 +19,8 @@ pub(crate) use self::shipped::ShippedList;
 use crate::{
     config::PluginsConfig,
     inspect::{
-        ContentHash, InspectedPlugin, READ_FLAGS, RejectReason, RejectedPlugin, TrustLevel, inspect_content,
+        ContentHash, InspectedPlugin, READ_FLAGS, RejectedPlugin, TrustLevel, error::not_pinned,
+        inspect_content,
     },
     release::{MANIFEST_BYTES_MAX, ReleaseFile},
     scan::{PluginFile, is_plugin_file, version_hash},
@@ -102,7 +103,7 @@ fn assign_trust(
     {
         return Ok(None);
     } else {
-        return Err(RejectReason::NotPinned(plugin.manifest.exports).at(&plugin.path));
+        return Err(not_pinned(plugin.manifest.exports).at(&plugin.path));
     }
     Ok(Some(plugin))
 }

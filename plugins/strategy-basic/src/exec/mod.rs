@@ -11,7 +11,7 @@ use cluster_sdk::{
 };
 
 use crate::{
-    options::{command_errors, interval_error, parser_options},
+    options::{command_errors, interval_error, parser_options, range_error},
     parser::{self, Mapping, ParsedNodes},
     poll::KnownNodes,
 };
@@ -72,20 +72,17 @@ impl Discover for Exec {
     fn validate(config: &ExecConfig, _: &LocalNode) -> Vec<ConfigError> {
         let mut errors = Vec::from_iter(interval_error(config.interval));
         errors.extend(command_errors(&config.command));
-        let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
-        if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&config.timeout.get()) {
-            let timeout = config.timeout;
-            error("timeout", format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
-        }
-        if !(1..=OUTPUT_BYTES_LIMIT_MAX).contains(&config.output_bytes_max) {
-            let max = config.output_bytes_max;
-            error("output_bytes_max", format!("{max} is not between 1 and {OUTPUT_BYTES_LIMIT_MAX}"));
-        }
-        for name in config.env.keys().filter(|name| name.is_empty() || name.contains(['=', '\0'])) {
-            error(&key_path("env", name), "is not a valid environment variable name".to_owned());
-        }
-        for name in config.env.keys().filter(|name| name.starts_with("LD_")) {
-            error(&key_path("env", name), "variables that begin with LD_ are not allowed".to_owned());
+        errors.extend(range_error("timeout", config.timeout, TIMEOUT_MIN, TIMEOUT_MAX));
+        errors.extend(range_error("output_bytes_max", config.output_bytes_max, 1, OUTPUT_BYTES_LIMIT_MAX));
+        for name in config.env.keys() {
+            let message = if name.is_empty() || name.contains(['=', '\0']) {
+                "is not a valid environment variable name"
+            } else if name.starts_with("LD_") {
+                "variables that begin with LD_ are not allowed"
+            } else {
+                continue;
+            };
+            errors.push(ConfigError::new(key_path("env", name), message));
         }
         errors
     }
@@ -112,7 +109,7 @@ impl Exec {
     async fn read(&self, config: &ExecConfig) -> Result<ParsedNodes, Reason> {
         let mut env = BTreeMap::new();
         for (name, value) in &config.env {
-            let value = value.reveal().map_err(|error| Reason::from(format!("variable {name}: {error}")))?;
+            let value = value.reveal().map_err(|error| format!("variable {name}: {error}"))?;
             env.insert(name.clone(), value);
         }
         let environment = Environment { env: &env, pass_env: &[] };

@@ -4,19 +4,25 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, LocalNode, Result, Strategy,
     watch::{Change, FileWatcher},
 };
-use tokio::{task::spawn_blocking, time::sleep};
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 use tracing::info;
 
 use self::snapshot::{FileSnapshot, FileVersion};
 use crate::{
-    options::{interval_error, parser_options},
-    parser::{self, Mapping},
+    options::{interval_error, parser_options, range_error},
+    parser,
     poll::report,
 };
 
@@ -69,121 +75,93 @@ impl Strategy for File {
             let message = format!("{:?} is relative; write an absolute path", config.path);
             errors.push(ConfigError::new("path", message));
         }
-        if !(1..=FILE_BYTES_LIMIT_MAX).contains(&config.file_bytes_max) {
-            let max = config.file_bytes_max;
-            let message = format!("{max} is not between 1 and {FILE_BYTES_LIMIT_MAX}");
-            errors.push(ConfigError::new("file_bytes_max", message));
-        }
+        errors.extend(range_error("file_bytes_max", config.file_bytes_max, 1, FILE_BYTES_LIMIT_MAX));
         errors
     }
 
     async fn run(config: FileConfig, ctx: Context) -> Result<()> {
-        let mapping = config.mapping();
-        let file = WatchedFile {
-            path: config.path,
-            bytes_max: config.file_bytes_max,
-            interval: config.interval.get(),
-        };
-        file.run(&mapping, &ctx).await
-    }
-}
-
-/// A file that is reread after every change.
-struct WatchedFile {
-    path: PathBuf,
-    bytes_max: u64,
-    interval: Duration,
-}
-
-impl WatchedFile {
-    async fn run(&self, mapping: &Mapping, ctx: &Context) -> Result<()> {
         let mut is_watched = true;
         loop {
             // Set up a new watch before each read: the path may contain new symlinks, and this way we can't miss a
             // later change.
-            let path = self.path.clone();
+            let path = config.path.clone();
             let watcher = spawn_blocking(move || FileWatcher::new([path])).await?;
-            if std::mem::replace(&mut is_watched, watcher.is_ok())
-                && let Err(err) = &watcher
-            {
-                info!(path = ?self.path, %err, "cannot watch the file; checking it every 2 s");
+            if is_watched && let Err(err) = &watcher {
+                info!(path = ?config.path, %err, "cannot watch the file; checking it every 2 s");
             }
-            let mut watcher = watcher.ok();
-            let version = self.read(mapping, ctx).await?;
-            self.wait_for_change(watcher.as_mut(), version).await?;
+            is_watched = watcher.is_ok();
+
+            let version = read(&config, &ctx).await?;
+            wait_for_change(&config, watcher.ok(), version).await?;
         }
     }
+}
 
-    /// Reads the file and reports its nodes. Returns the version of the file that was read.
-    async fn read(&self, mapping: &Mapping, ctx: &Context) -> Result<Option<FileVersion>> {
-        let (path, bytes_max) = (self.path.clone(), self.bytes_max);
-        let read = spawn_blocking(move || FileSnapshot::read(&path, bytes_max)).await?;
-        ctx.count("reads", 1);
-        let version = read.as_ref().ok().map(|snapshot| snapshot.version);
-        let nodes = read.and_then(|snapshot| {
-            let nodes = parser::parse(&snapshot.bytes, mapping).map_err(|error| error.reason())?;
-            // A single invalid item invalidates the whole file. Its author can fix it, and we keep the previous
-            // list until then.
-            nodes.item_errors().map_or(Ok(nodes), Err)
-        });
-        match nodes {
-            Ok(nodes) => report(ctx, Some(nodes), None),
-            Err(reason) => {
-                ctx.count("failed_reads", 1);
-                report(ctx, None, Some(reason.context(self.path.display()).into()));
-            }
+/// Reads the file and reports its nodes. Returns the version of the file that was read.
+async fn read(config: &FileConfig, ctx: &Context) -> Result<Option<FileVersion>> {
+    let path = config.path.clone();
+    let bytes_max = config.file_bytes_max;
+    let read = spawn_blocking(move || FileSnapshot::read(&path, bytes_max)).await?;
+    ctx.count("reads", 1);
+    let version = read.as_ref().ok().map(|snapshot| snapshot.version);
+    let nodes = read.and_then(|snapshot| {
+        let nodes = parser::parse(&snapshot.bytes, &config.mapping()).map_err(|error| error.reason())?;
+        // A single invalid item invalidates the whole file. Its author can fix it, and we keep the previous
+        // list until then.
+        nodes.item_errors().map_or(Ok(nodes), Err)
+    });
+    match nodes {
+        Ok(nodes) => report(ctx, Some(nodes), None),
+        Err(reason) => {
+            ctx.count("failed_reads", 1);
+            report(ctx, None, Some(reason.context(config.path.display()).into()));
         }
-        Ok(version)
     }
+    Ok(version)
+}
 
-    /// Waits until the file differs from `version` and has been fully written.
-    async fn wait_for_change(
-        &self,
-        mut watcher: Option<&mut FileWatcher>,
-        version: Option<FileVersion>,
-    ) -> Result<()> {
-        let interval = if watcher.is_some() { self.interval } else { self.interval.min(POLL_INTERVAL) };
-        let change = loop {
-            let change = match watcher.as_mut() {
-                Some(watcher) => tokio::select! {
-                    change = watcher.changed() => Some(change?),
-                    () = sleep(interval) => None,
-                },
-                None => {
-                    sleep(interval).await;
-                    None
-                }
-            };
-            match change {
-                Some(change) => break change,
-                None if self.version().await? != version => break Change::Written,
-                None => {}
+/// Waits until the file differs from `version` and has been fully written.
+async fn wait_for_change(
+    config: &FileConfig,
+    mut watcher: Option<FileWatcher>,
+    version: Option<FileVersion>,
+) -> Result<()> {
+    let interval = config.interval.get();
+    let change = loop {
+        if let Some(watcher) = &mut watcher {
+            if let Ok(change) = timeout(interval, watcher.changed()).await {
+                break change?;
             }
-        };
-        if change == Change::Written {
-            self.wait_until_complete(watcher.as_deref()).await?;
+        } else {
+            sleep(interval.min(POLL_INTERVAL)).await;
         }
-        Ok(())
-    }
-
-    /// Waits until the writes to the file stop.
-    async fn wait_until_complete(&self, watcher: Option<&FileWatcher>) -> Result<()> {
-        let mut last = self.version().await?;
-        for _ in 0..QUIET_PERIODS_MAX {
-            sleep(QUIET_PERIOD).await;
-            if watcher.is_some_and(FileWatcher::is_replaced) {
-                return Ok(());
-            }
-            let version = self.version().await?;
-            if std::mem::replace(&mut last, version) == version {
-                return Ok(());
-            }
+        if current_version(&config.path).await? != version {
+            break Change::Written;
         }
-        Ok(())
+    };
+    if change == Change::Written {
+        wait_until_complete(&config.path, watcher.as_ref()).await?;
     }
+    Ok(())
+}
 
-    async fn version(&self) -> Result<Option<FileVersion>> {
-        let path = self.path.clone();
-        Ok(spawn_blocking(move || FileVersion::of(&path)).await?)
+/// Waits until the writes to the file stop.
+async fn wait_until_complete(path: &Path, watcher: Option<&FileWatcher>) -> Result<()> {
+    let mut last = current_version(path).await?;
+    for _ in 0..QUIET_PERIODS_MAX {
+        sleep(QUIET_PERIOD).await;
+        let version = current_version(path).await?;
+        if version == last || watcher.is_some_and(FileWatcher::is_replaced) {
+            break;
+        }
+        last = version;
     }
+    Ok(())
+}
+
+/// Returns the file's version, if it can be read.
+async fn current_version(path: &Path) -> Result<Option<FileVersion>> {
+    let path = path.to_owned();
+    let metadata = spawn_blocking(move || std::fs::metadata(path)).await?;
+    Ok(metadata.as_ref().ok().map(FileVersion::from))
 }

@@ -37,22 +37,15 @@ impl FileSnapshot {
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
             return Err("not a regular file".into());
         }
-        let mut file = File::open(path).map_err(failed)?;
+        let file = File::open(path).map_err(failed)?;
         let version = FileVersion::from(&file.metadata().map_err(failed)?);
         let mut bytes = Vec::new();
-        file.by_ref().take(bytes_max.saturating_add(1)).read_to_end(&mut bytes).map_err(failed)?;
+        file.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes).map_err(failed)?;
         if u64::try_from(bytes.len()).is_ok_and(|length| length > bytes_max) {
             let reason = Reason::new(format!("the file has more than {bytes_max} bytes"));
             return Err(reason.with_help("raise file_bytes_max, or correct path"));
         }
         Ok(Self { bytes, version })
-    }
-}
-
-impl FileVersion {
-    /// Returns the version of the file at a path, if it can be read.
-    pub(super) fn of(path: &Path) -> Option<Self> {
-        std::fs::metadata(path).ok().map(|metadata| Self::from(&metadata))
     }
 }
 

@@ -144,14 +144,14 @@ fn polls_a_file_that_cannot_be_watched() {
     let directory = directory();
     let path = directory.path().join("nodes");
     write_file(&path, "a@h");
-    let file = WatchedFile { path: path.clone(), bytes_max: 1_000, interval: Duration::from_millis(50) };
+    let config: FileConfig = cluster_sdk::config::parse(json!({ "path": path, "interval": "50ms" })).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let first = file.version().await.unwrap();
-        let waiting = file.wait_for_change(None, first);
+        let first = current_version(&path).await.unwrap();
+        let waiting = wait_for_change(&config, None, first);
         write_file(&path, "bb@h");
         waiting.await.unwrap();
-        assert_ne!(file.version().await.unwrap(), first);
+        assert_ne!(current_version(&path).await.unwrap(), first);
     });
 }
 

@@ -61,7 +61,7 @@ impl ItemError {
             Self::Missing { .. } | Self::Port(..) | Self::Host(_) => {
                 reason.with_help("correct the option, or the item at the source")
             }
-            Self::Type(_) | Self::Unnamed(_) | Self::Field(..) | Self::Node(_) => reason,
+            _ => reason,
         }
     }
 }
@@ -70,7 +70,7 @@ impl ItemError {
 pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<NodeName>, ItemError)> {
     let (name, port) =
         name(item, mapping).and_then(|name| without_port(&name)).map_err(|error| (None, error))?;
-    describe(Node::new(name.clone()), port, item, mapping).map_err(|error| (Some(name), error))
+    describe(&name, port, item, mapping).map_err(|error| (Some(name), error))
 }
 
 /// Returns a name with a plain host, and the port that followed it.
@@ -101,28 +101,30 @@ fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
     Ok(NodeName::try_new(name).map_err(UnnamedError::from)?)
 }
 
-/// Adds an item's addresses, readiness and attributes to its node.
+/// Returns an item's node with its addresses, readiness and attributes.
 fn describe(
-    mut node: Node,
+    name: &NodeName,
     port_in_name: Option<u16>,
     item: &Value,
     mapping: &Mapping,
 ) -> Result<Node, ItemError> {
     check_keys(item, mapping)?;
     let mut addresses = addresses(item, mapping)?;
-    if let Some(port) = port_in_name
-        && addresses.is_empty()
-    {
-        addresses.push(with_port(node.name().host(), port).into());
-    }
-    if let Some(port) = port(item, mapping)? {
-        if addresses.is_empty() {
-            addresses.push(node.name().host().to_owned().into());
+    let mut port = port(item, mapping)?;
+    // Without an address, the port belongs to the host in the name.
+    if addresses.is_empty() {
+        port = port.or(port_in_name);
+        if port.is_some() {
+            addresses.push(name.host());
         }
-        addresses = addresses.iter().map(|address| with_port(address, port).into()).collect();
     }
+
+    let mut node = Node::new(name.clone());
     for address in addresses {
-        node = node.address(&address);
+        node = match port {
+            Some(port) => node.address(&with_port(address, port)),
+            None => node.address(address),
+        };
     }
     if !is_ready(item, mapping)? {
         node = node.with_not_ready();
@@ -147,30 +149,21 @@ fn check_keys(item: &Value, mapping: &Mapping) -> Result<(), ItemError> {
     }
 }
 
-fn addresses<'a>(item: &'a Value, mapping: &Mapping) -> Result<Vec<Cow<'a, str>>, ItemError> {
-    let mut addresses = Vec::new();
-    let mut add = |name: &str, value: &'a Value| {
-        let list = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
-        for address in list {
-            match address {
-                Value::String(address) if address.is_empty() => {}
-                Value::String(address) => addresses.push(Cow::Borrowed(host::without_prefix_length(address))),
-                other => return Err(wrong(name, other, "an address or a list of addresses")),
-            }
-        }
-        Ok(())
+fn addresses<'a>(item: &'a Value, mapping: &Mapping) -> Result<Vec<&'a str>, ItemError> {
+    let sources: Vec<(&str, Vec<&Value>)> = match &mapping.addresses {
+        Some(fields) => fields.iter().map(|field| (field.as_str(), field.values(item))).collect(),
+        None => ["addresses", "address"].map(|key| (key, Vec::from_iter(item.get(key)))).into(),
     };
-    match &mapping.addresses {
-        Some(fields) => {
-            for field in fields {
-                for value in field.values(item).into_iter().filter(|value| !value.is_null()) {
-                    add(field.as_str(), value)?;
+    let mut addresses = Vec::new();
+    for (field, values) in sources {
+        for value in values.into_iter().filter(|value| !value.is_null()) {
+            let list = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
+            for address in list {
+                match address.as_str() {
+                    Some("") => {}
+                    Some(address) => addresses.push(host::without_prefix_length(address)),
+                    None => return Err(wrong(field, address, "an address or a list of addresses")),
                 }
-            }
-        }
-        None => {
-            for name in ["addresses", "address"] {
-                item.get(name).filter(|value| !value.is_null()).map_or(Ok(()), |value| add(name, value))?;
             }
         }
     }

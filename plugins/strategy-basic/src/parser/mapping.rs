@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    field::{Field, Port},
-    path::Selection,
+    field::Port,
+    path::{Field, Selection},
     readiness::ReadyValues,
     template::FieldTemplate,
 };

@@ -29,13 +29,13 @@ use cluster_sdk::{
 };
 
 pub(crate) use self::mapping::Mapping;
-use self::{field::type_name, item::ItemError};
 pub use self::{
-    field::{Field, Port},
-    path::{PathError, Selection},
+    field::Port,
+    path::{Field, Selection},
     readiness::ReadyValues,
     template::FieldTemplate,
 };
+use self::{field::type_name, item::ItemError};
 
 /// The maximum number of item errors to report in full.
 const ITEM_ERRORS_MAX: usize = 3;
@@ -123,12 +123,7 @@ impl ParseError {
         let reason = Reason::from(self.to_string());
         match self {
             Self::NoList(..) => reason.with_help("set select to the JSONPath of the items"),
-            Self::NoValidEntry(_)
-            | Self::NotUtf8(_)
-            | Self::Line { .. }
-            | Self::Json(_)
-            | Self::ChangedShape
-            | Self::Partial(_) => reason,
+            _ => reason,
         }
     }
 }
@@ -227,10 +222,10 @@ impl ParsedNodes {
         self.skipped.get_or_insert_with(|| (0, error.reason().context(place))).0 += 1;
     }
 
-    fn add_error(&mut self, index: usize, error: &ItemError) {
+    fn add_error(&mut self, number: usize, error: &ItemError) {
         self.item_error_count += 1;
         if self.item_errors.len() < ITEM_ERRORS_MAX {
-            self.item_errors.push(error.reason().context(format_args!("item {}", index.saturating_add(1))));
+            self.item_errors.push(error.reason().context(format_args!("item {number}")));
         }
     }
 
@@ -295,8 +290,8 @@ pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, Pars
 /// Parses JSON or one name per line. The first character decides which, unless `select` requires JSON.
 pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let text = str::from_utf8(bytes).map_err(|err| {
-        let before = bytes.get(..err.valid_up_to()).unwrap_or_default();
-        ParseError::NotUtf8(before.iter().filter(|byte| **byte == b'\n').count().saturating_add(1))
+        let before = bytes.iter().take(err.valid_up_to());
+        ParseError::NotUtf8(before.filter(|byte| **byte == b'\n').count() + 1)
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let found = if mapping.select.is_some()
@@ -334,7 +329,7 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         found.is_keyed = path.list(document).is_some_and(Value::is_object);
     }
     found.nodes.reserve(list.len());
-    for (index, item) in list.iter().enumerate() {
+    for (number, item) in (1..).zip(list) {
         found.note_fields(item, mapping);
         match item::parse(item, mapping) {
             Ok(node) => found.nodes.push(node),
@@ -343,10 +338,10 @@ fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseE
                 found.nodes.extend(name.map(|name| Node::new(name).with_not_ready()));
             }
             Err((_, error)) if error.is_invalid_name() => {
-                found.skip(format_args!("item {}", index.saturating_add(1)), &error);
+                found.skip(format_args!("item {number}"), &error);
             }
             Err((name, error)) => {
-                found.add_error(index, &error);
+                found.add_error(number, &error);
                 found.invalid.extend(name.map(|name| Node::new(name).with_not_ready()));
             }
         }

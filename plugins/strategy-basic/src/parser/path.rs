@@ -1,8 +1,8 @@
-//! JSONPath queries ([RFC 9535](https://www.rfc-editor.org/rfc/rfc9535)), and the `select` option.
+//! JSONPath queries ([RFC 9535](https://www.rfc-editor.org/rfc/rfc9535)): fields, and the `select` option.
 
-use std::str::FromStr;
+use std::{cmp::Ordering, str::FromStr};
 
-use cluster_sdk::serde_json::Value;
+use cluster_sdk::{Reason, serde_json::Value};
 use jsonpath_rust::{
     parser::{
         model::{JpQuery, Segment, Selector},
@@ -13,34 +13,19 @@ use jsonpath_rust::{
 
 /// The maximum length of a query. It's enough for a filter with a hundred tags.
 const PATH_BYTES_MAX: usize = 4096;
+/// The field that stands for the whole item, if the item is a string or a line.
+const ITEM: &str = "value";
 
 /// JSONPath that selects the items of a document, such as `$.servers[*]`.
 #[derive(Debug, Clone)]
-pub struct Selection(pub(super) JsonPath);
+pub struct Selection(pub(super) Field);
 
-/// Why a JSONPath option is invalid.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum PathError {
-    /// The syntax is invalid.
-    #[error(
-        "{0:?} is not a valid JSONPath; write for example \"Node.Address\", \"ips[0]\", \
-         \"$['private-ip']\" or \"$.servers[?@.role == 'web']\""
-    )]
-    Syntax(String),
-    /// The query is too long.
-    #[error("the JSONPath has more than {PATH_BYTES_MAX} bytes; write a shorter filter")]
-    TooLong,
-    /// A selection consists only of names and indexes, so it matches at most one value.
-    #[error("{0:?} selects only one value; to select the items of a list, write \"{0}[*]\"")]
-    Singular(String),
-}
-
-/// A parsed query. The leading `$.` is optional.
+/// JSONPath within an item, such as `Node.Address` or `$['private-ip']`. The leading `$.` is optional. Fields are
+/// compared by their text.
 ///
 /// A query returns nothing for both an empty list and a missing key. Two of its prefixes tell these cases apart.
 #[derive(Debug, Clone)]
-pub(super) struct JsonPath {
+pub struct Field {
     text: String,
     query: JpQuery,
     /// The leading names and indexes: `$.a` for `$.a[*].b`.
@@ -50,33 +35,47 @@ pub(super) struct JsonPath {
 }
 
 impl FromStr for Selection {
-    type Err = PathError;
+    type Err = Reason;
 
-    fn from_str(text: &str) -> Result<Self, PathError> {
-        let path: JsonPath = text.parse()?;
-        if path.is_singular() { Err(PathError::Singular(path.text)) } else { Ok(Self(path)) }
+    fn from_str(text: &str) -> Result<Self, Reason> {
+        let path: Field = text.parse()?;
+        if path.is_singular() {
+            return Err(format!(
+                "{text:?} selects only one value; to select the items of a list, write \"{text}[*]\""
+            )
+            .into());
+        }
+        Ok(Self(path))
     }
 }
 
 cluster_sdk::string_option!(Selection, "minLength": 1, "examples": ["$.nodes[*]"]);
 
-impl JsonPath {
+impl Field {
     pub(super) fn as_str(&self) -> &str {
         &self.text
     }
 
+    /// Returns the first value that is neither null nor an empty string.
+    pub(super) fn first<'a>(&self, item: &'a Value) -> Option<&'a Value> {
+        self.values(item).into_iter().find(|value| !value.is_null() && value.as_str() != Some(""))
+    }
+
     /// Returns the selected values.
     pub(super) fn values<'a>(&self, root: &'a Value) -> Vec<&'a Value> {
-        evaluate(&self.query, root)
+        if root.is_string() && self.text == ITEM { vec![root] } else { evaluate(&self.query, root) }
     }
 
     /// Returns the selected values, or `None` if the list is missing or one of its items has no value.
     pub(super) fn required_values<'a>(&self, root: &'a Value) -> Option<Vec<&'a Value>> {
-        // Servers written in Go return null for an empty list.
-        let is_list = matches!(self.list(root)?, Value::Array(_) | Value::Object(_) | Value::Null);
         let values = self.values(root);
-        let is_complete =
-            self.is_singular() || (is_list && values.len() == evaluate(&self.items, root).len());
+        let is_complete = if self.is_singular() {
+            !values.is_empty()
+        } else {
+            // Servers written in Go return null for an empty list.
+            let is_list = matches!(self.list(root)?, Value::Array(_) | Value::Object(_) | Value::Null);
+            is_list && values.len() == evaluate(&self.items, root).len()
+        };
         is_complete.then_some(values)
     }
 
@@ -85,29 +84,58 @@ impl JsonPath {
         evaluate(&self.list, root).pop()
     }
 
+    /// Whether the path consists only of names and indexes, so that it matches at most one value.
     fn is_singular(&self) -> bool {
         self.items.segments.is_empty()
     }
 }
 
-impl FromStr for JsonPath {
-    type Err = PathError;
+impl FromStr for Field {
+    type Err = Reason;
 
-    fn from_str(text: &str) -> Result<Self, PathError> {
+    fn from_str(text: &str) -> Result<Self, Reason> {
         if text.len() > PATH_BYTES_MAX {
-            return Err(PathError::TooLong);
+            return Err(
+                format!("the JSONPath has more than {PATH_BYTES_MAX} bytes; write a shorter filter").into()
+            );
         }
         // Without a root, `.a` is invalid. With `$.`, it would search all descendants.
         let root = if text.starts_with(['$', '.']) { "" } else { "$." };
         // The parser's error spans several lines and names its grammar rules, so it's no use to an operator.
-        let query = parse_json_path(&format!("{root}{text}"));
-        let query = query.map_err(|_rules| PathError::Syntax(text.to_owned()))?;
+        let Ok(query) = parse_json_path(&format!("{root}{text}")) else {
+            return Err(Reason::new(format!(
+                "{text:?} is not a valid JSONPath; write for example \"Node.Address\", \"ips[0]\", \
+                 \"$['private-ip']\" or \"$.servers[?@.role == 'web']\""
+            )));
+        };
         let list = query.segments.iter().take_while(|segment| is_singular(segment)).cloned().collect();
         let mut items = query.clone();
         while items.segments.last().is_some_and(is_singular) {
             items.segments.pop();
         }
         Ok(Self { text: text.to_owned(), query, list: JpQuery::new(list), items })
+    }
+}
+
+cluster_sdk::string_option!(Field, "minLength": 1);
+
+impl PartialEq for Field {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Field {}
+
+impl PartialOrd for Field {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for Field {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.text.cmp(&other.text)
     }
 }
 

@@ -1,10 +1,10 @@
 //! The `name_template` option, which builds a node's name from an item's fields.
 
-use std::{borrow::Cow, str::FromStr};
+use std::str::FromStr;
 
-use cluster_sdk::{NameTemplate, NodeName, TemplateValues, UnnamedError, anyhow, serde_json::Value};
+use cluster_sdk::{NameTemplate, NodeName, UnnamedError, anyhow, serde_json::Value};
 
-use super::field::{Field, text};
+use super::{field::text, path::Field};
 
 /// Template for node names in which each placeholder is a [`Field`].
 #[derive(Debug, Clone)]
@@ -13,15 +13,10 @@ pub struct FieldTemplate {
     fields: Vec<Field>,
 }
 
-/// Supplies an item's values for a template's placeholders.
-struct ItemValues<'a> {
-    item: &'a Value,
-    fields: &'a [Field],
-}
-
 impl FieldTemplate {
     pub(super) fn name(&self, item: &Value) -> Result<NodeName, UnnamedError> {
-        self.template.name(&ItemValues { item, fields: &self.fields })
+        let values = self.fields.iter().filter_map(|field| Some((field.as_str(), text(field.first(item)?)?)));
+        self.template.name(&values.collect::<Vec<_>>())
     }
 }
 
@@ -36,9 +31,3 @@ impl FromStr for FieldTemplate {
 }
 
 cluster_sdk::string_option!(FieldTemplate, "title": "template", "pattern": r"\{[^{}]+\}", "examples": ["app@{ip}"]);
-
-impl TemplateValues for ItemValues<'_> {
-    fn value(&self, placeholder: &str) -> Option<Cow<'_, str>> {
-        text(self.fields.iter().find(|field| field.as_str() == placeholder)?.first(self.item)?)
-    }
-}

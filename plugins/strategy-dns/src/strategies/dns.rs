@@ -94,8 +94,8 @@ impl Discover for Dns {
         Ok(Self(Poller::new(queries, naming, coverage, config.common())))
     }
 
-    async fn discover(&mut self, _: &DnsConfig, ctx: &Context) -> Result<View> {
-        self.0.discover(ctx).await
+    async fn discover(&mut self, config: &DnsConfig, ctx: &Context) -> Result<View> {
+        self.0.discover(config.common(), ctx).await
     }
 
     fn next_delay(&self, failures: u32, default: Duration) -> Duration {

@@ -62,8 +62,8 @@ impl Discover for KubernetesDns {
         Ok(Self(Poller::new(vec![query], naming, Coverage::Service, config.common())))
     }
 
-    async fn discover(&mut self, _: &KubernetesDnsConfig, ctx: &Context) -> Result<View> {
-        self.0.discover(ctx).await
+    async fn discover(&mut self, config: &KubernetesDnsConfig, ctx: &Context) -> Result<View> {
+        self.0.discover(config.common(), ctx).await
     }
 
     fn next_delay(&self, failures: u32, default: Duration) -> Duration {

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Result, StrategyProperties, View};
+use cluster_sdk::{ConfigError, Context, Discover, LocalNode, Reason, Result, StrategyProperties, View};
 
 use crate::{
     basename::Basename,
-    domain::{Domain, DomainError},
+    domain::Domain,
     naming::Naming,
     options::dns_options,
     poll::{Coverage, Poller},
@@ -38,7 +38,7 @@ dns_options! {
 impl KubernetesDnsSrvConfig {
     /// Returns the DNS name to look up. Its SRV records contain all ports. `environment` is the value of
     /// `CLUSTER_DOMAIN`.
-    fn lookup_name(&self, environment: Option<String>) -> Result<Domain, DomainError> {
+    fn lookup_name(&self, environment: Option<String>) -> Result<Domain, Reason> {
         let option = self.cluster_domain.as_ref().map(ToString::to_string);
         let domain = option.or_else(|| environment.filter(|domain| !domain.is_empty()));
         let domain = domain.as_deref().unwrap_or("cluster.local");
@@ -76,8 +76,8 @@ impl Discover for KubernetesDnsSrv {
         Ok(Self(Poller::new(vec![query], Naming::Targets, Coverage::Service, config.common())))
     }
 
-    async fn discover(&mut self, _: &KubernetesDnsSrvConfig, ctx: &Context) -> Result<View> {
-        self.0.discover(ctx).await
+    async fn discover(&mut self, config: &KubernetesDnsSrvConfig, ctx: &Context) -> Result<View> {
+        self.0.discover(config.common(), ctx).await
     }
 
     fn next_delay(&self, failures: u32, default: Duration) -> Duration {

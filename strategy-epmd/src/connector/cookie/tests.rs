@@ -1,11 +1,11 @@
 use std::{
     fs::{self, Permissions},
-    os::unix::fs::symlink,
+    os::unix::fs::{PermissionsExt as _, symlink},
 };
 
 use super::*;
 
-fn read(content: &[u8], mode: u32) -> Result<CookieWithSource, CookieError> {
+fn read(content: &[u8], mode: u32) -> Result<Cookie, Reason> {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("cookie");
     fs::write(&path, content).unwrap();
@@ -22,7 +22,7 @@ fn ignores_one_line_break_at_the_end() {
         (b" abc ", b" abc "),
         (b"a\tb", b"a\tb"),
     ] {
-        assert_eq!(read(content, 0o400).unwrap().cookie.reveal(), cookie);
+        assert_eq!(read(content, 0o400).unwrap().reveal(), cookie);
     }
 }
 
@@ -42,7 +42,7 @@ fn refuses_invalid_cookies() {
     let missing = CookieSource::File("/nonexistent/cookie".into()).read().unwrap_err();
     assert!(missing.to_string().contains("/nonexistent/cookie"), "{missing}");
     let directory = CookieSource::File("/".into()).read().unwrap_err();
-    assert!(matches!(directory, CookieError::NotRegular(_)), "{directory}");
+    assert!(directory.message().ends_with("not a regular file"), "{directory}");
     let unset = CookieSource::Variable("SURELY_NOT_SET".to_owned()).read().unwrap_err();
     assert!(unset.to_string().contains("SURELY_NOT_SET"), "{unset}");
 }
@@ -68,10 +68,10 @@ fn reads_a_mounted_secret_of_kubernetes() {
     symlink(at("1"), at("data")).unwrap();
     symlink(at("data").join("cookie"), at("cookie")).unwrap();
     let source = CookieSource::File(at("cookie"));
-    assert_eq!(source.read().unwrap().cookie.reveal(), b"secret1");
+    assert_eq!(source.read().unwrap().reveal(), b"secret1");
     symlink(at("2"), at("next")).unwrap();
     fs::rename(at("next"), at("data")).unwrap();
-    assert_eq!(source.read().unwrap().cookie.reveal(), b"secret2");
+    assert_eq!(source.read().unwrap().reveal(), b"secret2");
 }
 
 #[test]

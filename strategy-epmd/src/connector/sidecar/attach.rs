@@ -14,17 +14,11 @@ use super::{
     session::{BeamSession, SessionEvent, SessionInfo},
 };
 use crate::{
-    connector::{
-        config::ErlangConfig,
-        cookie::{CookieError, CookieWithSource},
-        probe,
-    },
-    dist::{
+    connector::{config::ErlangConfig, probe},
+    distribution::{
         connection::{self, ConnectionEvent, Events, NET_TICKTIME, TickTime},
-        control::Control,
         dial::{DialError, DialedNode},
         handshake::{HandshakeError, Hello},
-        responder,
         rpc::{Rpc, RpcError},
         tls::TlsConfig,
     },
@@ -48,7 +42,7 @@ pub(super) struct Attached {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum AttachError {
     #[error("{0}")]
-    Cookie(#[from] CookieError),
+    Cookie(#[from] Reason),
     #[error("{}", probe::reason(.0))]
     Dial(#[from] DialError),
     #[error("the node does not answer like a BEAM node: {0}")]
@@ -112,11 +106,11 @@ impl AttachError {
                     .with_help(format!("write the cookie of the BEAM node to {cookie}"))
             }
             FailureClass::Other => {
-                let reason = Reason::from(format!("cannot connect to the BEAM node{name}: {self}"));
-                match self {
-                    Self::Cookie(error) => reason.with_help(error.help()),
-                    _ => reason,
-                }
+                let cause = match self {
+                    Self::Cookie(reason) => reason.clone(),
+                    _ => Reason::new(self.to_string()),
+                };
+                cause.context(format!("cannot connect to the BEAM node{name}"))
             }
         }
     }
@@ -131,7 +125,7 @@ pub(super) async fn attach(
     local: &LocalNode,
     instance: u32,
 ) -> Result<Attached, AttachError> {
-    let CookieWithSource { cookie, exposed } = config.cookie().read()?;
+    let cookie = config.cookie().read()?;
     let name = local.name.clone().ok_or(AttachError::Unnamed)?;
     let own_name = format!("host-{instance:08x}@{}", name.host());
     let dialer = config.dialer();
@@ -153,11 +147,11 @@ pub(super) async fn attach(
     // The watcher's first message lists the existing connections, and tells us its pid.
     node_watcher::start(&rpc, RESPONSE_TIMEOUT).await?;
     let first = timeout(RESPONSE_TIMEOUT, events.recv()).await;
-    let Ok(Some(SessionEvent::Node(NodeEvent::Nodes { watcher, visible, hidden }))) = first else {
+    let Ok(Some(SessionEvent::Node(NodeEvent::Nodes { watcher, connected }))) = first else {
         return Err(RpcError::Timeout(RESPONSE_TIMEOUT).into());
     };
 
-    let exposed_cookie = exposed.map(|path| {
+    let exposed_cookie = cookie.exposed.as_ref().map(|path| {
         Reason::new(format!("all users of this machine can read the cookie file {path:?}"))
             .with_help("run chmod 0400, or chmod 0440 for a group")
     });
@@ -166,7 +160,7 @@ pub(super) async fn attach(
 
     let info = SessionInfo { name, creation, settings, cookie, dialer, warning, silence: tick_time };
     let session = BeamSession::new(info, rpc, watcher);
-    session.set_nodes(&visible, &hidden);
+    session.nodes.borrow_mut().set(connected);
     Ok(Attached { session, events })
 }
 
@@ -178,16 +172,9 @@ async fn handle_messages(mut events: Events, rpc: Weak<Rpc>, sender: mpsc::Sende
             return;
         };
         let event = match received {
-            ConnectionEvent::Message(Control::Send { .. }, Some(payload)) => rpc
-                .handle_message(&payload)
-                .and_then(|message| NodeEvent::from_term(&message))
-                .map(SessionEvent::Node),
             ConnectionEvent::Message(control, payload) => {
-                if let Some((control, payload)) = responder::respond(control, payload.as_ref()) {
-                    // If this fails, a `Closed` event follows.
-                    rpc.control(&control, payload.as_ref()).unwrap_or_default();
-                }
-                None
+                let message = rpc.handle_message(&control, payload.as_ref());
+                message.as_ref().and_then(NodeEvent::from_term).map(SessionEvent::Node)
             }
             ConnectionEvent::Closed(reason) => {
                 rpc.end();

@@ -68,15 +68,9 @@ impl ConnectedNodes {
     }
 
     /// Replaces all connections, and returns how the reported ones have changed.
-    pub(super) fn set(&mut self, visible: &[String], hidden: &[String]) -> ConnectionChanges {
-        let named = |names: &[String], is_hidden: bool| {
-            // A node with an invalid name cannot be a member.
-            let names = names.iter().filter_map(|name| NodeName::try_new(name).ok());
-            names.map(move |name| (name, is_hidden)).collect::<Vec<_>>()
-        };
-
+    pub(super) fn set(&mut self, connected: BTreeMap<NodeName, bool>) -> ConnectionChanges {
         let before: BTreeSet<_> = self.reported().into_iter().collect();
-        self.connected = named(visible, false).into_iter().chain(named(hidden, true)).collect();
+        self.connected = connected;
         let after: BTreeSet<_> = self.reported().into_iter().collect();
         ConnectionChanges {
             up: after.difference(&before).cloned().collect(),
@@ -113,11 +107,13 @@ mod tests {
     #[test]
     fn a_new_list_returns_only_the_differences() {
         let mut nodes = ConnectedNodes::default();
-        let list = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        let change = nodes.set(&list(&["a@h", "b@h", "no name"]), &list(&["x@h"]));
+        let list = |visible: [&str; 2]| BTreeMap::from(visible.map(|text| (name(text), false)));
+        let mut with_hidden = list(["a@h", "b@h"]);
+        with_hidden.insert(name("x@h"), true);
+        let change = nodes.set(with_hidden);
         assert_eq!(change, ConnectionChanges { up: vec![name("a@h"), name("b@h")], down: vec![] });
-        let change = nodes.set(&list(&["b@h", "c@h"]), &list(&["x@h"]));
+        let change = nodes.set(list(["b@h", "c@h"]));
         assert_eq!(change, ConnectionChanges { up: vec![name("c@h")], down: vec![name("a@h")] });
-        assert_eq!(nodes.set(&list(&["b@h", "c@h"]), &[]), ConnectionChanges::default());
+        assert_eq!(nodes.set(list(["b@h", "c@h"])), ConnectionChanges::default());
     }
 }

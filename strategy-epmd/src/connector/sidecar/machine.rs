@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use crate::dist::{dial::Dialer, rpc::Rpc, term::Term};
+use crate::distribution::{dial::Dialer, rpc::Rpc, term::Term};
 
 /// How long the node has to answer before we try its machine too.
 const PROMPT_MAX: Duration = Duration::from_millis(250);

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::join;
+use tokio::try_join;
 
-use crate::dist::{
+use crate::distribution::{
     rpc::{Rpc, RpcError},
     term::Term,
 };
@@ -28,32 +28,37 @@ const PREVENTS_SINCE: u32 = 25;
 impl NodeSettings {
     /// Reads the settings. One that the node can't provide stays unknown, but no answer at all is an error.
     pub(super) async fn read(rpc: &Rpc, within: Duration) -> Result<Self, RpcError> {
-        let env = |key: &str| {
-            rpc.call("application", "get_env", vec![Term::atom("kernel"), Term::atom(key)], within)
+        let ask = async |module: &str, function: &str, atoms: &[&str]| {
+            let arguments = atoms.iter().copied().map(Term::atom).collect();
+            match rpc.call(module, function, arguments, within).await {
+                // The call has failed on the node, for example because the function is missing.
+                Err(RpcError::Failed { .. }) => Ok(None),
+                answer => answer.map(Some),
+            }
         };
-        let (ticktime, long_names, release, prevents, connects, argument) = join!(
-            rpc.call("net_kernel", "get_net_ticktime", vec![], within),
-            rpc.call("net_kernel", "longnames", vec![], within),
-            rpc.call("erlang", "system_info", vec![Term::atom("otp_release")], within),
-            env("prevent_overlapping_partitions"),
-            env("connect_all"),
-            rpc.call("init", "get_argument", vec![Term::atom("connect_all")], within),
-        );
+        let (ticktime, long_names, release, prevents, connects, argument) = try_join!(
+            ask("net_kernel", "get_net_ticktime", &[]),
+            ask("net_kernel", "longnames", &[]),
+            ask("erlang", "system_info", &["otp_release"]),
+            ask("application", "get_env", &["kernel", "prevent_overlapping_partitions"]),
+            ask("application", "get_env", &["kernel", "connect_all"]),
+            ask("init", "get_argument", &["connect_all"]),
+        )?;
 
-        let release = value_of(release)?.and_then(|release| match release {
+        let release = release.and_then(|release| match release {
             Term::Text(text) => String::from_utf8(text).ok()?.parse::<u32>().ok(),
             _ => None,
         });
         let default = release.map(|release| release >= PREVENTS_SINCE);
 
         // `connect_all` can be turned off on the command line as well as in the kernel's environment.
-        let by_argument = value_of(argument)?.is_some_and(|value| is_false_argument(&value));
-        let connects = if by_argument { Some(false) } else { setting(value_of(connects)?, Some(true)) };
+        let by_argument = argument.is_some_and(|value| is_false_argument(&value));
+        let connects = if by_argument { Some(false) } else { setting(connects, Some(true)) };
 
         Ok(Self {
-            net_ticktime: value_of(ticktime)?.and_then(|value| seconds(&value)),
-            long_names: value_of(long_names)?.and_then(|value| truth(&value)),
-            prevents_partitions: setting(value_of(prevents)?, default),
+            net_ticktime: ticktime.and_then(|value| seconds(&value)),
+            long_names: long_names.and_then(|value| truth(&value)),
+            prevents_partitions: setting(prevents, default),
             connects_all: connects,
         })
     }
@@ -71,15 +76,6 @@ impl NodeSettings {
                  disconnect the node anyway, set disconnect_live = \"always\"",
             ),
         }
-    }
-}
-
-/// Turns a call that failed on the node, such as one to a missing function, into `None`.
-fn value_of(value: Result<Term, RpcError>) -> Result<Option<Term>, RpcError> {
-    match value {
-        Ok(value) => Ok(Some(value)),
-        Err(RpcError::Failed { .. }) => Ok(None),
-        Err(error) => Err(error),
     }
 }
 

@@ -3,11 +3,14 @@
 //! The process runs in `erl_eval`, so we load no code on the node. It exits when our connection ends, and
 //! never opens a new one.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use crate::dist::{
+use cluster_sdk::NodeName;
+
+use crate::distribution::{
+    control,
     rpc::{Rpc, RpcError},
-    term::{Pid, Term},
+    term::Term,
 };
 
 /// The process's source code. `N` is our node and `P` our pid. A single process sends all messages, so they
@@ -34,20 +37,12 @@ F(F, tell).
 /// A message from the process.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) enum NodeEvent {
-    /// List of all connected nodes.
-    Nodes {
-        watcher: Pid,
-        visible: Vec<String>,
-        hidden: Vec<String>,
-    },
-    Up {
-        node: String,
-        is_hidden: bool,
-    },
-    Down {
-        node: String,
-        reason: String,
-    },
+    /// All connected nodes, and whether they are hidden. `watcher` is the process's pid.
+    Nodes { watcher: Term, connected: BTreeMap<NodeName, bool> },
+    /// A connection has opened.
+    Up { node: NodeName, is_hidden: bool },
+    /// A connection has closed.
+    Down { node: NodeName, reason: String },
 }
 
 /// Starts the process. A first [`NodeEvent::Nodes`] follows.
@@ -76,32 +71,53 @@ pub(super) async fn start(rpc: &Rpc, within: Duration) -> Result<(), RpcError> {
 }
 
 /// Requests a list of all connected nodes.
-pub(super) fn request_list(rpc: &Rpc, watcher: &Pid) -> Result<(), RpcError> {
-    rpc.send(watcher, &Term::atom("tell")).map_err(RpcError::from)
+pub(super) fn request_list(rpc: &Rpc, watcher: &Term) -> Result<(), RpcError> {
+    rpc.send(&control::send(watcher), &Term::atom("tell"))
 }
 
 impl NodeEvent {
-    /// Parses a message. Returns `None` if the process did not send it.
+    /// Parses a message. Returns `None` if the process did not send it, or if it is about a node with an invalid name.
     pub(super) fn from_term(term: &Term) -> Option<Self> {
-        let elements = term.as_tuple()?;
-        let (word, rest) = elements.split_first()?;
+        let (word, rest) = term.as_tuple()?.split_first()?;
         match (word.as_atom()?, rest) {
-            ("nodes", [Term::Pid(watcher), visible, hidden]) => {
-                let visible = names(visible)?;
-                let hidden = names(hidden)?;
-                Some(Self::Nodes { watcher: watcher.clone(), visible, hidden })
+            ("nodes", [watcher @ Term::Pid(_), visible, hidden]) => {
+                let mut connected = BTreeMap::new();
+                for (list, is_hidden) in [(visible, false), (hidden, true)] {
+                    for node in list.as_list()?.iter().filter_map(node_name) {
+                        connected.insert(node, is_hidden);
+                    }
+                }
+                Some(Self::Nodes { watcher: watcher.clone(), connected })
             }
             ("nodeup", [node, kind]) => {
-                Some(Self::Up { node: node.as_atom()?.to_owned(), is_hidden: kind.is_atom("hidden") })
+                Some(Self::Up { node: node_name(node)?, is_hidden: kind.is_atom("hidden") })
             }
             ("nodedown", [node, reason]) => {
-                Some(Self::Down { node: node.as_atom()?.to_owned(), reason: reason.summary() })
+                Some(Self::Down { node: node_name(node)?, reason: reason.summary() })
             }
             _ => None,
         }
     }
 }
 
-fn names(list: &Term) -> Option<Vec<String>> {
-    list.as_list()?.iter().map(|name| name.as_atom().map(str::to_owned)).collect()
+/// Returns `None` for an invalid name, since such a node can't be a member.
+fn node_name(term: &Term) -> Option<NodeName> {
+    NodeName::try_new(term.as_atom()?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::distribution::term::Pid;
+
+    #[test]
+    fn leaves_out_nodes_with_invalid_names() {
+        let watcher = Term::Pid(Pid { node: "n@h".to_owned(), id: 1, serial: 0, creation: 1 });
+        let visible = Term::List(vec![Term::atom("a@h"), Term::atom("no name")]);
+        let hidden = Term::List(vec![Term::atom("x@h")]);
+        let message = Term::Tuple(vec![Term::atom("nodes"), watcher.clone(), visible, hidden]);
+
+        let connected = BTreeMap::from([("a@h".parse().unwrap(), false), ("x@h".parse().unwrap(), true)]);
+        assert_eq!(NodeEvent::from_term(&message), Some(NodeEvent::Nodes { watcher, connected }));
+    }
 }

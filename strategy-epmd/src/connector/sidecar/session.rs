@@ -8,15 +8,14 @@ use std::{
     time::Duration,
 };
 
-use cluster_sdk::{ConnectorContext, LocalIdentity, NodeName, Outcome, Reason};
+use cluster_sdk::{ConnectorContext, NodeName, Outcome, Reason};
 use tokio::{
     sync::{Notify, mpsc},
     time::{Instant, interval_at, sleep, timeout},
 };
 
 use super::{
-    connected_nodes::{ConnectedNodes, ConnectionChanges},
-    machine,
+    connected_nodes::ConnectedNodes,
     node_settings::NodeSettings,
     node_watcher::{self, NodeEvent},
     pauses::Pauses,
@@ -27,11 +26,11 @@ use crate::{
         cookie::Cookie,
         probe::{diagnose, mismatch, reason_with_names},
     },
-    dist::{
+    distribution::{
         connection::TickTime,
         dial::{DialError, Dialer, is_long},
         rpc::{Rpc, RpcError},
-        term::{Pid, Term},
+        term::Term,
     },
     epmd::EpmdError,
 };
@@ -76,13 +75,12 @@ pub(super) struct SessionInfo {
 /// Session with the local BEAM node.
 #[derive(Debug)]
 pub(super) struct BeamSession {
-    info: SessionInfo,
-    rpc: Rc<Rpc>,
-    watcher: Pid,
-    nodes: RefCell<ConnectedNodes>,
+    pub(super) info: SessionInfo,
+    pub(super) rpc: Rc<Rpc>,
+    /// The pid of the process that reports the node's connections.
+    watcher: Term,
+    pub(super) nodes: RefCell<ConnectedNodes>,
     pauses: RefCell<Pauses>,
-    /// Set when the connections are first reported.
-    ctx: RefCell<Option<ConnectorContext>>,
     /// Notified after each complete list of the nodes.
     list_received: Notify,
     /// When we sent the oldest request for a list that is still unanswered.
@@ -90,14 +88,13 @@ pub(super) struct BeamSession {
 }
 
 impl BeamSession {
-    pub(super) fn new(info: SessionInfo, rpc: Rc<Rpc>, watcher: Pid) -> Self {
+    pub(super) fn new(info: SessionInfo, rpc: Rc<Rpc>, watcher: Term) -> Self {
         Self {
             info,
             rpc,
             watcher,
             nodes: RefCell::default(),
             pauses: RefCell::default(),
-            ctx: RefCell::default(),
             list_received: Notify::new(),
             requested_at: Cell::new(None),
         }
@@ -107,41 +104,22 @@ impl BeamSession {
         &self.info.name
     }
 
-    pub(super) const fn creation(&self) -> u32 {
-        self.info.creation
-    }
-
-    pub(super) fn disconnect_risk(&self) -> Option<&'static str> {
-        self.info.settings.disconnect_risk()
-    }
-
-    pub(super) fn warning(&self) -> Option<Reason> {
-        self.info.warning.clone()
-    }
-
-    /// Describes the BEAM node to the daemon. It keeps running, and stays connected, when the daemon stops.
-    pub(super) fn identity(&self) -> LocalIdentity {
-        LocalIdentity::new(self.info.name.clone(), self.info.creation.into()).outliving_host()
-    }
-
-    /// Starts reporting connections, beginning with the existing ones.
-    pub(super) fn begin(&self, ctx: ConnectorContext) {
-        ctx.set_connections(&self.nodes.borrow().reported());
-        self.ctx.replace(Some(ctx));
-    }
-
     /// Records that the BEAM node may have just resumed after a pause.
     pub(super) fn handle_local_pause(&self) {
         self.pauses.borrow_mut().local_continued = Some(Instant::now());
     }
 
-    /// Handles the BEAM node's events until the connection ends, and returns why it ended.
-    pub(super) async fn run(&self, mut events: mpsc::Receiver<SessionEvent>) -> String {
+    /// Reports the BEAM node's events to `ctx` until the connection ends, and returns why it ended.
+    pub(super) async fn run(
+        &self,
+        mut events: mpsc::Receiver<SessionEvent>,
+        ctx: &ConnectorContext,
+    ) -> String {
         let mut list_interval = interval_at(Instant::now() + LIST_INTERVAL, LIST_INTERVAL);
         loop {
             tokio::select! {
                 event = events.recv() => match event {
-                    Some(SessionEvent::Node(event)) => self.handle_event(event),
+                    Some(SessionEvent::Node(event)) => self.handle_event(event, ctx),
                     Some(SessionEvent::Closed(reason)) => return reason,
                     None => return "the connection has ended".to_owned(),
                 },
@@ -190,61 +168,48 @@ impl BeamSession {
     }
 
     /// Reports all connections as lost, because the BEAM node has ended or does not answer.
-    pub(super) fn end(&self) {
+    pub(super) fn end(&self, ctx: &ConnectorContext) {
         let down = self.nodes.borrow().reported();
-        self.report_down(
-            &down,
-            &format!("the local BEAM node {} has ended, or does not answer", self.name()),
-        );
+        let reason = format!("the local BEAM node {} has ended, or does not answer", self.name());
+        self.report_down(&down, &reason, ctx);
     }
 
-    fn handle_event(&self, event: NodeEvent) {
+    fn handle_event(&self, event: NodeEvent, ctx: &ConnectorContext) {
         match event {
-            NodeEvent::Nodes { visible, hidden, .. } => {
+            NodeEvent::Nodes { connected, .. } => {
                 self.requested_at.set(None);
-                let change = self.set_nodes(&visible, &hidden);
-                self.report_down(&change.down, "the BEAM node no longer lists this connection");
-                self.report_up(&change.up);
+                let change = self.nodes.borrow_mut().set(connected);
+                self.report_down(&change.down, "the BEAM node no longer lists this connection", ctx);
+                self.report_up(&change.up, ctx);
                 self.list_received.notify_waiters();
             }
             NodeEvent::Up { node, is_hidden } => {
-                // A node with an invalid name can't be a member.
-                let Ok(node) = NodeName::try_new(&node) else { return };
                 let is_reported = self.nodes.borrow_mut().up(&node, is_hidden);
                 if is_reported {
-                    self.report_up(&[node]);
+                    self.report_up(&[node], ctx);
                 }
             }
             NodeEvent::Down { node, reason } => {
-                let Ok(node) = NodeName::try_new(&node) else { return };
                 let was_reported = self.nodes.borrow_mut().down(&node);
                 if was_reported {
-                    self.report_down(&[node], &explain(&reason));
+                    self.report_down(&[node], &explain(&reason), ctx);
                 }
             }
         }
     }
 
-    pub(super) fn set_nodes(&self, visible: &[String], hidden: &[String]) -> ConnectionChanges {
-        self.nodes.borrow_mut().set(visible, hidden)
-    }
-
-    fn report_down(&self, nodes: &[NodeName], reason: &str) {
+    fn report_down(&self, nodes: &[NodeName], reason: &str, ctx: &ConnectorContext) {
         for node in nodes {
             // A pause is one way to lose a connection, so reconnect to such a node with care.
             self.pauses.borrow_mut().set_suspect(node, true);
-            if let Some(ctx) = &*self.ctx.borrow() {
-                ctx.connection_down(node, reason);
-            }
+            ctx.connection_down(node, reason);
         }
     }
 
-    fn report_up(&self, nodes: &[NodeName]) {
+    fn report_up(&self, nodes: &[NodeName], ctx: &ConnectorContext) {
         for node in nodes {
             self.pauses.borrow_mut().set_suspect(node, false);
-            if let Some(ctx) = &*self.ctx.borrow() {
-                ctx.connection_up(node);
-            }
+            ctx.connection_up(node);
         }
     }
 
@@ -298,7 +263,7 @@ impl BeamSession {
 
         let name = vec![Term::atom(node.as_str())];
         let mut connecting = pin!(self.rpc.call("net_kernel", "connect_node", name, CONNECT_TIMEOUT));
-        let mut diagnosis = pin!(self.diagnose(node));
+        let mut diagnosis = pin!(diagnose(&self.info.dialer, node, self.name(), &self.info.cookie));
 
         // The BEAM node takes seconds to give up, and then only says `false`. If it's slow, race it with our own
         // attempt, which says why it fails.
@@ -330,7 +295,7 @@ impl BeamSession {
         }
 
         // Unless `global` reacts to lost connections, a resumed node's reports do no harm, so don't wait.
-        if self.disconnect_risk().is_some() {
+        if self.info.settings.disconnect_risk().is_some() {
             // A paused local node would queue our request, and connect the moment it resumes.
             let local = self.rpc.call("erlang", "node", vec![], PROBE_TIMEOUT).await;
             local.map_err(|error| error.to_string())?;
@@ -369,14 +334,6 @@ impl BeamSession {
             Err(RpcError::Ended) => Outcome::NotPartOfNetwork(RpcError::Ended.to_string().into()),
             Err(error) => Outcome::Unreachable(error.to_string().into()),
         }
-    }
-
-    async fn diagnose(&self, node: &NodeName) -> Option<String> {
-        diagnose(&self.info.dialer, node, self.name(), &self.info.cookie).await
-    }
-
-    pub(super) async fn disconnect_if_dead(&self, node: &NodeName) {
-        machine::disconnect_if_dead(&self.rpc, &self.info.dialer, node).await;
     }
 
     pub(super) async fn disconnect(&self, node: &NodeName, names: &SentNames) -> Outcome {

@@ -1,4 +1,4 @@
-use std::process::Command;
+use std::{path::Path, process::Command};
 
 use proptest::prelude::*;
 use tempfile::TempDir;
@@ -7,7 +7,7 @@ use super::*;
 
 #[track_caller]
 fn check(text: &str, expected: Result<&[&str], &str>) {
-    let found = parse(text).map_err(|SyntaxError { line, reason }| format!("{line}: {reason}"));
+    let found = parse(text);
     assert_eq!(
         found,
         expected.map(|hosts| hosts.iter().map(ToString::to_string).collect()).map_err(str::to_owned)
@@ -66,26 +66,26 @@ fn uses_the_first_directory_with_the_file() {
         root: Some(root.clone().into()),
         path: None,
     };
-    let read = || HostsFilePaths::of_otp(&environment).read().map_err(|err| err.to_string());
+    let found = || read(&environment.search_path()).map_err(|err| err.to_string());
     let file = |directory: &Path| directory.join(NAME).display().to_string();
     let tried =
         format!("no .hosts.erlang found: tried {}, {}, {}", file(&directory), file(&home), file(&root));
-    assert_eq!(read(), Err(tried));
+    assert_eq!(found(), Err(tried));
     for (directory, host) in [(&root, "c"), (&home, "b"), (&directory, "a")] {
         fs::write(directory.join(NAME), format!("{host}.\n")).unwrap();
-        assert_eq!(read(), Ok(vec![host.to_owned()]));
+        assert_eq!(found(), Ok(vec![host.to_owned()]));
     }
     fs::write(directory.join(NAME), "a\n\nb.").unwrap();
-    assert!(read().unwrap_err().starts_with(&format!("{}:1: expected a host", file(&directory))));
+    assert!(found().unwrap_err().starts_with(&format!("{}:1: expected a host", file(&directory))));
     fs::write(directory.join(NAME), "").unwrap();
-    assert_eq!(read(), Err(format!("{} contains no hosts", file(&directory))));
+    assert_eq!(found(), Err(format!("{} contains no hosts", file(&directory))));
     fs::write(directory.join(NAME), b"\xff").unwrap();
-    assert!(read().unwrap_err().starts_with(&format!("cannot read {}: ", file(&directory))));
+    assert!(found().unwrap_err().starts_with(&format!("cannot read {}: ", file(&directory))));
     fs::remove_file(directory.join(NAME)).unwrap();
     fs::create_dir(directory.join(NAME)).unwrap();
-    assert_eq!(read(), Err(format!("cannot read {}: not a regular file", file(&directory))));
+    assert_eq!(found(), Err(format!("cannot read {}: not a regular file", file(&directory))));
 
-    assert_eq!(HostsFilePaths::only(&home.join(NAME)).read().unwrap(), ["b"]);
+    assert_eq!(read(&[home.join(NAME)]).unwrap(), ["b"]);
 }
 
 #[test]

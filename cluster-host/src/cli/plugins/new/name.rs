@@ -1,64 +1,38 @@
 //! Validates the name of a new strategy or connector.
 
-use std::{fmt, str::FromStr};
-
 use anyhow::{Result, bail, ensure};
 
 const NAME_CHARS_MAX: usize = 48;
 /// Prefixes that the command adds to the crate's name.
 const PREFIXES: [&str; 4] = ["strategy-", "strategy_", "connector-", "connector_"];
 
-/// A strategy or connector name, from which the crate name and the Rust type name are derived.
-#[derive(Debug, Clone)]
-pub(super) struct PluginName(String);
-
-impl PluginName {
-    pub(super) fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// Returns the Rust type name: `MyCloud` for `my-cloud`.
-    pub(super) fn type_name(&self) -> String {
-        self.0
-            .split(['-', '_'])
-            .flat_map(|word| {
-                let (first, rest) = word.split_at(word.len().min(1));
-                [first.to_ascii_uppercase(), rest.to_owned()]
-            })
-            .collect()
-    }
+/// Returns the Rust type name: `MyCloud` for `my-cloud`.
+pub(super) fn type_name(name: &str) -> String {
+    let words = name.split(['-', '_']).map(|word| {
+        let (first, rest) = word.split_at(word.len().min(1));
+        first.to_ascii_uppercase() + rest
+    });
+    words.collect()
 }
 
-impl fmt::Display for PluginName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
+/// Accepts a name from which a crate name and a Rust type name can be derived.
+pub(super) fn parse(text: &str) -> Result<String> {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
+    ensure!(
+        text.chars().all(is_allowed)
+            && text.starts_with(|c: char| c.is_ascii_lowercase())
+            && !text.ends_with(['-', '_']),
+        "use lower case letters, digits, '-' and '_', such as \"my-cloud\"; start with a letter, and end with a letter or a digit"
+    );
+    ensure!(text.len() <= NAME_CHARS_MAX, "the name is longer than {NAME_CHARS_MAX} characters");
+    ensure!(text != "none", "\"none\" is reserved for topologies without a connector; choose another name");
 
-impl FromStr for PluginName {
-    type Err = anyhow::Error;
-
-    fn from_str(text: &str) -> Result<Self> {
-        let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, '-' | '_');
-        ensure!(
-            text.chars().all(is_allowed)
-                && text.starts_with(|c: char| c.is_ascii_lowercase())
-                && !text.ends_with(['-', '_']),
-            "use lower case letters, digits, '-' and '_', such as \"my-cloud\"; start with a letter, and end with a letter or a digit"
-        );
-        ensure!(text.len() <= NAME_CHARS_MAX, "the name is longer than {NAME_CHARS_MAX} characters");
-        ensure!(
-            text != "none",
-            "\"none\" is reserved for topologies without a connector; choose another name"
-        );
-
-        for prefix in PREFIXES {
-            if let Some(rest) = text.strip_prefix(prefix) {
-                bail!("the prefix {prefix} is added automatically; write {rest:?}");
-            }
+    for prefix in PREFIXES {
+        if let Some(rest) = text.strip_prefix(prefix) {
+            bail!("the prefix {prefix} is added automatically; write {rest:?}");
         }
-        Ok(Self(text.to_owned()))
     }
+    Ok(text.to_owned())
 }
 
 #[cfg(test)]
@@ -67,21 +41,21 @@ mod tests {
 
     #[test]
     fn derives_the_type_name() {
-        for (name, type_name) in [
+        for (name, expected) in [
             ("ec2", "Ec2"),
             ("my-cloud", "MyCloud"),
             ("local_epmd", "LocalEpmd"),
             ("a", "A"),
             ("a--b_9", "AB9"),
         ] {
-            assert_eq!(name.parse::<PluginName>().unwrap().type_name(), type_name);
+            assert_eq!(type_name(&parse(name).unwrap()), expected);
         }
     }
 
     #[test]
     fn invalid_names_are_rejected_with_a_valid_example() {
         for text in ["", "EC2", "my cloud", "../x", "é", "2ec", "-x", "x-"] {
-            let error = text.parse::<PluginName>().unwrap_err().to_string();
+            let error = parse(text).unwrap_err().to_string();
             assert!(error.contains("such as \"my-cloud\""), "{text}: {error}");
         }
         for (text, reason) in [
@@ -89,7 +63,7 @@ mod tests {
             ("none", "\"none\" is reserved for topologies without a connector; choose another name"),
             (&"x".repeat(49), "the name is longer than 48 characters"),
         ] {
-            assert_eq!(text.parse::<PluginName>().unwrap_err().to_string(), reason);
+            assert_eq!(parse(text).unwrap_err().to_string(), reason);
         }
     }
 }

@@ -17,17 +17,6 @@ pub(super) enum Sdk {
     Version(String),
 }
 
-/// The string is neither a directory containing `cluster-sdk` nor a version.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum SdkError {
-    #[error(
-        "the directory does not contain {CRATE}; use a checkout of libcluster-rs, or its directory crates/{CRATE}"
-    )]
-    NotThere,
-    #[error("the value is neither a directory nor a version such as \"{}\"", env!("CARGO_PKG_VERSION"))]
-    Neither,
-}
-
 impl Sdk {
     /// Returns the SDK with the same version as this program.
     pub(super) fn of_this_version() -> Self {
@@ -59,21 +48,27 @@ impl Sdk {
         [directory.join("crates").join(CRATE), directory.to_owned()].into_iter().find_map(|path| {
             let manifest = fs::read_to_string(path.join("Cargo.toml")).ok()?;
             let is_it = manifest.lines().any(|line| line.trim_end() == format!("name = {CRATE:?}"));
-            is_it.then(|| path.canonicalize().ok().map(Self::Path)).flatten()
+            if is_it { path.canonicalize().ok().map(Self::Path) } else { None }
         })
     }
 }
 
 impl FromStr for Sdk {
-    type Err = SdkError;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, SdkError> {
+    fn from_str(text: &str) -> Result<Self, String> {
         if Path::new(text).is_dir() {
-            return Self::at(text.as_ref()).ok_or(SdkError::NotThere);
+            return Self::at(text.as_ref()).ok_or_else(|| {
+                format!("the directory does not contain {CRATE}; use a checkout of libcluster-rs, or its directory crates/{CRATE}")
+            });
         }
         let is_version = text.starts_with(|c: char| c.is_ascii_digit())
             && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'+'));
-        if is_version { Ok(Self::Version(text.to_owned())) } else { Err(SdkError::Neither) }
+        if !is_version {
+            let example = env!("CARGO_PKG_VERSION");
+            return Err(format!("the value is neither a directory nor a version such as {example:?}"));
+        }
+        Ok(Self::Version(text.to_owned()))
     }
 }
 
@@ -89,12 +84,12 @@ mod tests {
         assert_eq!(root.join("crates").join(CRATE).to_str().unwrap().parse(), Ok(sdk.clone()));
         assert_eq!(Sdk::of_checkout_around(&root.join("docs/plugins")), Some(sdk.clone()));
         assert!(sdk.lock().is_some());
-        assert_eq!(root.join("docs").to_str().unwrap().parse::<Sdk>(), Err(SdkError::NotThere));
+        assert!(root.join("docs").to_str().unwrap().parse::<Sdk>().unwrap_err().contains("does not contain"));
         assert_eq!("0.1".parse(), Ok(Sdk::Version("0.1".to_owned())));
         assert_eq!(Sdk::Version("0.1".to_owned()).dependency(), "version = \"0.1\"");
         assert_eq!(Sdk::Path("/a \"b\"".into()).dependency(), "path = '/a \"b\"'");
         for text in ["", "nowhere", "/nowhere", "1.0 beta"] {
-            assert_eq!(text.parse::<Sdk>(), Err(SdkError::Neither));
+            assert!(text.parse::<Sdk>().unwrap_err().contains("neither"), "{text}");
         }
     }
 }

@@ -9,8 +9,12 @@ use object::{
     read::elf::{Rel as _, Rela as _, SectionHeader as _, Sym as _},
 };
 
-use super::{ENDIAN, Image, damaged, unreadable};
-use crate::inspect::{GlibcVersion, RejectReason, library::PluginSymbols};
+use super::{ENDIAN, Image};
+use crate::inspect::{
+    GlibcVersion, RejectReason,
+    error::{damaged, invalid_handshake},
+    library::{LIBRARIES_MAX, PluginSymbols, read_failed},
+};
 
 /// The most library versions that a plugin may need. A damaged file can repeat each entry 65,535 times.
 const VERSIONS_MAX: usize = 1024;
@@ -39,19 +43,11 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// Returns the names of the libraries that the dynamic loader must find.
     pub(super) fn libraries(&self) -> Result<Vec<String>, RejectReason> {
         let needed = self.dynamic.iter().filter(|(tag, _)| *tag == elf::DT_NEEDED);
-        needed
-            .take(crate::inspect::library::LIBRARIES_MAX)
-            .map(|(_, offset)| self.dynamic_string(*offset))
-            .collect()
+        needed.take(LIBRARIES_MAX).map(|(_, offset)| self.dynamic_string(*offset)).collect()
     }
 
     fn dynamic_string(&self, offset: u64) -> Result<String, RejectReason> {
-        let (_, strings) = self
-            .sections
-            .dynamic(ENDIAN, self.data)
-            .map_err(damaged)?
-            .ok_or_else(|| RejectReason::Damaged("there is no dynamic table".to_owned()))?;
-        let strings = self.sections.strings(ENDIAN, self.data, strings).map_err(damaged)?;
+        let strings = self.sections.strings(ENDIAN, self.data, self.dynamic_strings).map_err(damaged)?;
         let text = u32::try_from(offset).ok().and_then(|offset| strings.get(offset).ok());
         Ok(String::from_utf8_lossy(text.unwrap_or_default()).into_owned())
     }
@@ -75,9 +71,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
             let (library, versions) = need.map_err(damaged)?;
             count += usize::from(library.vn_cnt.get(ENDIAN));
             if count > VERSIONS_MAX {
-                return Err(RejectReason::Damaged(format!(
-                    "the file needs more than {VERSIONS_MAX} library versions"
-                )));
+                return Err(damaged(format!("the file needs more than {VERSIONS_MAX} library versions")));
             }
             for version in versions {
                 let name = version.map_err(damaged)?.name(ENDIAN, strings).map_err(damaged)?;
@@ -90,16 +84,14 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
     /// Returns the handshake at the symbol's address. It's an error if loading the library would change those
     /// bytes, because we would then have checked different ones.
     pub(super) fn handshake(&self, address: u64) -> Result<[u8; HANDSHAKE_BYTES], RejectReason> {
-        let invalid = |message: &str| RejectReason::InvalidHandshake(message.to_owned());
         let range = self
             .file_range(address, HANDSHAKE_BYTES as u64)
-            .ok_or_else(|| invalid("its symbol is outside of the file"))?;
+            .ok_or_else(|| invalid_handshake("its symbol is outside of the file"))?;
         if self.is_relocated(&(address..address.saturating_add(HANDSHAKE_BYTES as u64)))? {
-            return Err(invalid("it is not constant data"));
+            return Err(invalid_handshake("it is not constant data"));
         }
-        let bytes =
-            self.data.read_bytes_at(range.start, HANDSHAKE_BYTES as u64).map_err(|()| unreadable())?;
-        bytes.try_into().map_err(|_other_length| invalid("it is cut off"))
+        let bytes = self.data.read_bytes_at(range.start, HANDSHAKE_BYTES as u64).map_err(read_failed)?;
+        bytes.try_into().map_err(|_other_length| invalid_handshake("it is cut off"))
     }
 
     /// Whether the dynamic loader writes to a range of addresses.

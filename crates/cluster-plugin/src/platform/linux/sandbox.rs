@@ -8,8 +8,8 @@ use std::{
 };
 
 use landlock::{
-    ABI, Access as _, AccessFs, BitFlags, CompatLevel, Compatible as _, PathBeneath, PathFd, Ruleset,
-    RulesetAttr as _, RulesetCreated, RulesetCreatedAttr as _, RulesetError, RulesetStatus, Scope,
+    ABI, Access as _, AccessFs, CompatLevel, Compatible as _, PathBeneath, Ruleset, RulesetAttr as _,
+    RulesetCreatedAttr as _, RulesetError, RulesetStatus, Scope, path_beneath_rules,
 };
 use rustix::thread::{set_name, set_no_new_privs};
 use tracing::warn;
@@ -59,9 +59,11 @@ fn restrict_files(
     let write = AccessFs::from_all(LANDLOCK);
 
     let ruleset = Ruleset::default().handle_access(write)?.scope(Scope::from_all(LANDLOCK))?.create()?;
-    let mut ruleset = allow(ruleset, readable, read)?;
-    ruleset = allow(ruleset, writable, write)?;
-    ruleset = allow(ruleset, &["/dev/null", "/dev/zero"], write)?;
+    // Paths that don't exist are skipped.
+    let mut ruleset = ruleset
+        .add_rules(path_beneath_rules(readable, read))?
+        .add_rules(path_beneath_rules(writable, write))?
+        .add_rules(path_beneath_rules(["/dev/null", "/dev/zero"], write))?;
 
     if let Some(plugin) = plugin {
         // The dynamic loader reopens the file through its descriptor. A sealed copy isn't on any file system,
@@ -72,20 +74,6 @@ fn restrict_files(
         }
     }
     ruleset.restrict_self().map(|restricted| restricted.ruleset)
-}
-
-/// Grants access to the paths that exist, and skips the rest.
-fn allow(
-    mut ruleset: RulesetCreated,
-    paths: &[impl AsRef<Path>],
-    access: BitFlags<AccessFs>,
-) -> Result<RulesetCreated, RulesetError> {
-    for path in paths {
-        if let Ok(path) = PathFd::new(path) {
-            ruleset = ruleset.add_rule(PathBeneath::new(path, access))?;
-        }
-    }
-    Ok(ruleset)
 }
 
 /// Returns the paths that each plugin process may read.

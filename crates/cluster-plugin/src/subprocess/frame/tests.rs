@@ -48,9 +48,7 @@ fn to_plugin() -> Vec<ToPlugin<'static>> {
             hidden: vec!["/etc/secret".into()],
             memory_bytes_max: u64::MAX,
         }),
-        ToPlugin::Describe,
-        ToPlugin::Validate(BYTES),
-        ToPlugin::Start(BYTES),
+        ToPlugin::Request(BYTES),
         ToPlugin::Update(BYTES),
         ToPlugin::Stop { reason: StopCode::RESTART, within: std::time::Duration::from_secs(2) },
         ToPlugin::Submit {

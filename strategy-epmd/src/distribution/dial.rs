@@ -12,7 +12,7 @@ use tokio::{
 use super::{
     connection::Stream,
     handshake::{HandshakeError, Hello, Length, initiate},
-    tls::{self, TlsConfig, TlsError},
+    tls::{self, TlsConfig},
 };
 use crate::epmd::{EpmdClient, EpmdError};
 
@@ -46,14 +46,14 @@ pub(crate) enum DialError {
     #[error("cannot connect to {at}: {}", .source.kind())]
     Refused { at: SocketAddr, source: io::Error },
     #[error("{at}: {source}")]
-    Tls { at: SocketAddr, source: Box<TlsError> },
+    Tls { at: SocketAddr, source: cluster_sdk::Error },
     #[error("{source}")]
     Handshake { at: SocketAddr, source: HandshakeError },
     #[error("no response from {at} while {stage}")]
     Timeout { at: String, stage: Stage },
 }
 
-/// Stage of a connection attempt.
+/// How far a connection attempt has got, so that a timeout can say where it was stuck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Stage {
     Lookup,
@@ -62,9 +62,6 @@ pub(crate) enum Stage {
     Tls,
     Handshake,
 }
-
-/// How far an attempt has got, and at which address, so that a timeout can say where it was stuck.
-struct Progress(Cell<(Stage, Option<SocketAddr>)>);
 
 impl Dialer {
     /// Connects to a node.
@@ -77,8 +74,7 @@ impl Dialer {
         hello: Hello<'_>,
         within: Duration,
     ) -> Result<DialedNode, DialError> {
-        self.try_addresses(node, within, async |at, progress| self.connect(node, at, hello, progress).await)
-            .await
+        self.try_addresses(node, within, async |at, stage| self.connect(node, at, hello, stage).await).await
     }
 
     /// Returns the epmd on a node's host.
@@ -93,9 +89,9 @@ impl Dialer {
     /// # Errors
     /// [`DialError`].
     pub(crate) async fn probe(&self, node: &NodeName, within: Duration) -> Result<(), DialError> {
-        self.try_addresses(node, within, async |at, progress| {
-            let mut stream = open(at, progress).await?;
-            progress.at(Stage::Probe, at);
+        self.try_addresses(node, within, async |at, stage| {
+            let mut stream = open(at, stage).await?;
+            stage.set(Stage::Probe);
             // A reset is an answer too.
             drop(stream.shutdown().await);
             drop(stream.read_u8().await);
@@ -109,14 +105,16 @@ impl Dialer {
         &self,
         node: &NodeName,
         within: Duration,
-        attempt: impl AsyncFn(SocketAddr, &Progress) -> Result<T, DialError>,
+        attempt: impl AsyncFn(SocketAddr, &Cell<Stage>) -> Result<T, DialError>,
     ) -> Result<T, DialError> {
-        let progress = Progress(Cell::new((Stage::Lookup, None)));
+        let stage = Cell::new(Stage::Lookup);
+        let mut at = node.host().to_owned();
         let work = async {
             let addresses = self.resolve(node, within).await?;
             let mut failure = None;
             for address in addresses {
-                match attempt(address, &progress).await {
+                at = address.to_string();
+                match attempt(address, &stage).await {
                     Ok(result) => return Ok(result),
                     Err(error) => failure = failure.or(Some(error)),
                 }
@@ -124,7 +122,9 @@ impl Dialer {
             let host = node.host().to_owned();
             Err(failure.unwrap_or(DialError::Unresolvable { host, source: io::ErrorKind::NotFound.into() }))
         };
-        timeout(within, work).await.unwrap_or_else(|_elapsed| Err(progress.timeout_error(node)))
+
+        let result = timeout(within, work).await;
+        result.unwrap_or_else(|_elapsed| Err(DialError::Timeout { at, stage: stage.get() }))
     }
 
     /// Returns the addresses of a node.
@@ -144,20 +144,20 @@ impl Dialer {
         node: &NodeName,
         at: SocketAddr,
         hello: Hello<'_>,
-        progress: &Progress,
+        stage: &Cell<Stage>,
     ) -> Result<DialedNode, DialError> {
-        let tcp = open(at, progress).await?;
+        let tcp = open(at, stage).await?;
         let (mut stream, length): (Box<dyn Stream>, _) = match &self.tls {
             None => (Box::new(tcp), Length::Two),
             Some(tls) => {
-                progress.at(Stage::Tls, at);
+                stage.set(Stage::Tls);
                 let connected = tls::connect(tls, tcp, node.host()).await;
-                let stream = connected.map_err(|source| DialError::Tls { at, source: Box::new(source) })?;
+                let stream = connected.map_err(|source| DialError::Tls { at, source })?;
                 (Box::new(stream), Length::Four)
             }
         };
 
-        progress.at(Stage::Handshake, at);
+        stage.set(Stage::Handshake);
         let source = match initiate(&mut stream, length, hello, node.as_str()).await {
             Ok(creation) => return Ok(DialedNode { creation, stream }),
             Err(source) => source,
@@ -167,7 +167,7 @@ impl Dialer {
         if let (Some(tls), HandshakeError::Io(error)) = (&self.tls, &source)
             && let Some(source) = tls.explain(error)
         {
-            return Err(DialError::Tls { at, source: Box::new(source) });
+            return Err(DialError::Tls { at, source });
         }
         Err(DialError::Handshake { at, source })
     }
@@ -185,20 +185,8 @@ impl fmt::Display for Stage {
     }
 }
 
-impl Progress {
-    fn at(&self, stage: Stage, address: SocketAddr) {
-        self.0.set((stage, Some(address)));
-    }
-
-    fn timeout_error(&self, node: &NodeName) -> DialError {
-        let (stage, address) = self.0.get();
-        let at = address.map_or_else(|| node.host().to_owned(), |address| address.to_string());
-        DialError::Timeout { at, stage }
-    }
-}
-
-async fn open(at: SocketAddr, progress: &Progress) -> Result<TcpStream, DialError> {
-    progress.at(Stage::Connect, at);
+async fn open(at: SocketAddr, stage: &Cell<Stage>) -> Result<TcpStream, DialError> {
+    stage.set(Stage::Connect);
     let stream = TcpStream::connect(at).await.map_err(|source| DialError::Refused { at, source })?;
     stream.set_nodelay(true).map_err(|source| DialError::Refused { at, source })?;
     Ok(stream)

@@ -7,7 +7,7 @@ use tokio::{
 };
 
 use super::*;
-use crate::dist::control;
+use crate::distribution::control;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -142,16 +142,19 @@ async fn reports_the_reason_of_the_end() {
 }
 
 #[tokio::test]
-async fn closes_with_the_last_writer() {
+async fn closes_when_the_writer_is_dropped() {
     LocalSet::new()
         .run_until(async {
             let (writer, _events, mut theirs) = connected();
-            let other = writer.clone();
-            drop(writer);
-            other
+            writer
                 .send(
                     &control::send_named(
-                        &crate::dist::term::Pid { node: "n@h".to_owned(), id: 1, serial: 0, creation: 1 },
+                        &crate::distribution::term::Pid {
+                            node: "n@h".to_owned(),
+                            id: 1,
+                            serial: 0,
+                            creation: 1,
+                        },
                         "rex",
                     ),
                     None,
@@ -159,7 +162,7 @@ async fn closes_with_the_last_writer() {
                 .unwrap();
             let mut first = [0; 1];
             theirs.read_exact(&mut first).await.unwrap();
-            drop(other);
+            drop(writer);
             let mut rest = Vec::new();
             theirs.read_to_end(&mut rest).await.unwrap();
         })
@@ -173,7 +176,7 @@ async fn refuses_messages_if_the_other_node_does_not_read() {
         .run_until(async {
             let (ours, _theirs) = duplex(16);
             let (writer, _events) = start(ours, TickTime::new(8 * SECOND));
-            let message = control::send(Term::atom("unknown"));
+            let message = control::send(&Term::atom("unknown"));
             let sent = (0..10 * QUEUE_FRAMES_MAX).take_while(|_| writer.send(&message, None).is_ok()).count();
             assert!(sent <= 2 * QUEUE_FRAMES_MAX, "{sent}");
         })

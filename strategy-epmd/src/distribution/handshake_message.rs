@@ -75,10 +75,7 @@ impl From<Truncated> for HandshakeMessageError {
 
 /// Answers a challenge, which proves that we have the cookie.
 pub(crate) fn proof(cookie: &[u8], challenge: u32) -> Proof {
-    let mut hasher = Md5::new();
-    hasher.update(cookie);
-    hasher.update(challenge.to_string());
-    hasher.finalize().into()
+    Md5::new().chain_update(cookie).chain_update(challenge.to_string()).finalize().into()
 }
 
 /// Compares two proofs in constant time.
@@ -131,7 +128,7 @@ impl Challenge {
             flags: Flags(bytes.u64()?),
             challenge: bytes.u32()?,
             creation: bytes.u32()?,
-            name: take_name(&mut bytes)?,
+            name: decode_name(bytes.prefixed()?)?,
         })
     }
 }
@@ -145,9 +142,7 @@ fn body(tag: u8, message: &[u8]) -> Result<ByteReader<'_>, HandshakeMessageError
     }
 }
 
-fn take_name(bytes: &mut ByteReader<'_>) -> Result<String, HandshakeMessageError> {
-    let length = bytes.u16()?.into();
-    let name = bytes.take(length)?;
+fn decode_name(name: &[u8]) -> Result<String, HandshakeMessageError> {
     // Nodes before OTP 26 encode names in Latin-1.
     let name = match str::from_utf8(name) {
         Ok(name) => name.to_owned(),

@@ -76,7 +76,7 @@ impl Beam {
     }
 
     /// Returns the response of the node to a name, inside TLS.
-    async fn status(&self, config: Value) -> Result<Vec<u8>, TlsError> {
+    async fn status(&self, config: Value) -> Result<Vec<u8>> {
         let config = parse(config);
         let exchange = async {
             let mut stream = connect(&config, self.dial().await, HOST).await?;
@@ -116,7 +116,7 @@ fn send_name(name: &str) -> Vec<u8> {
 }
 
 /// Reads a handshake message, which has a length of four bytes with TLS.
-async fn frame(stream: &mut TlsStream<TcpStream>) -> std::io::Result<Vec<u8>> {
+async fn frame(stream: &mut TlsStream<TcpStream>) -> io::Result<Vec<u8>> {
     let mut frame = vec![0; stream.read_u32().await?.try_into().unwrap()];
     stream.read_exact(&mut frame).await?;
     Ok(frame)

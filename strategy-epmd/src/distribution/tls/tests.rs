@@ -84,7 +84,7 @@ async fn accept(
     config: &TlsConfig,
     version: &'static SupportedProtocolVersion,
     stream: TcpStream,
-) -> Result<TlsStream<TcpStream>, TlsError> {
+) -> Result<TlsStream<TcpStream>> {
     let provider = Arc::new(ring::default_provider());
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_protocol_versions(&[version]).unwrap();
@@ -110,7 +110,7 @@ async fn connect_over(
     client: Value,
     server: Value,
     node_host: &str,
-) -> (Result<(), TlsError>, Result<(), TlsError>) {
+) -> (Result<()>, Result<()>) {
     let (client, server) = (parse(client), parse(server));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -126,15 +126,11 @@ async fn connect_over(
     tokio::time::timeout(Duration::from_secs(30), both).await.unwrap()
 }
 
-async fn connect_both(
-    client: Value,
-    server: Value,
-    node_host: &str,
-) -> (Result<(), TlsError>, Result<(), TlsError>) {
+async fn connect_both(client: Value, server: Value, node_host: &str) -> (Result<()>, Result<()>) {
     connect_over(&TLS13, client, server, node_host).await
 }
 
-async fn exchange(stream: &mut TlsStream<TcpStream>) -> std::io::Result<()> {
+async fn exchange(stream: &mut TlsStream<TcpStream>) -> io::Result<()> {
     stream.write_all(b"x").await?;
     stream.flush().await?;
     assert_eq!(stream.read_u8().await?, b'x');
@@ -142,7 +138,7 @@ async fn exchange(stream: &mut TlsStream<TcpStream>) -> std::io::Result<()> {
 }
 
 #[track_caller]
-fn check_error(result: Result<(), TlsError>, expected: &str) {
+fn check_error(result: Result<()>, expected: &str) {
     let error = result.unwrap_err().to_string();
     assert!(error.contains(expected), "{error:?} does not contain {expected:?}");
 }

@@ -9,10 +9,11 @@ use std::{
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{
-    connection::{SendError, Writer},
-    control,
+    connection::Writer,
+    control::{self, Control},
     frame::Payload,
     handshake::UNREGISTERED_CREATION,
+    responder,
     term::{Pid, Reference, Term},
 };
 
@@ -27,7 +28,7 @@ pub(crate) struct Rpc {
     writer: Writer,
     pid: Pid,
     next: Cell<u64>,
-    calls: RefCell<HashMap<u64, oneshot::Sender<Term>>>,
+    calls: RefCell<HashMap<Reference, oneshot::Sender<Term>>>,
 }
 
 /// Why a call failed. After `Ended` or `Timeout`, the function may still have run.
@@ -44,21 +45,15 @@ pub(crate) enum RpcError {
     Failed { function: String, reason: String },
 }
 
-impl From<SendError> for RpcError {
-    fn from(SendError: SendError) -> Self {
-        Self::Ended
-    }
-}
-
 /// Forgets a call when its future is dropped, so that timeouts and cancellations don't leak entries.
 struct PendingCall<'a> {
     rpc: &'a Rpc,
-    number: u64,
+    reference: Reference,
 }
 
 impl Drop for PendingCall<'_> {
     fn drop(&mut self) {
-        self.rpc.calls.borrow_mut().remove(&self.number);
+        self.rpc.calls.borrow_mut().remove(&self.reference);
     }
 }
 
@@ -84,14 +79,13 @@ impl Rpc {
         arguments: Vec<Term>,
         within: Duration,
     ) -> Result<Term, RpcError> {
-        let number = self.next.get();
-        self.next.set(number.wrapping_add(1));
-        let (sender, response) = oneshot::channel();
         if self.calls.borrow().len() >= CALLS_MAX {
             return Err(RpcError::TooMany);
         }
-        self.calls.borrow_mut().insert(number, sender);
-        let _pending = PendingCall { rpc: self, number };
+        let reference = self.new_reference();
+        let (sender, response) = oneshot::channel();
+        self.calls.borrow_mut().insert(reference.clone(), sender);
+        let _pending = PendingCall { rpc: self, reference: reference.clone() };
 
         // The last element is the group leader for the function's output.
         let request = Term::Tuple(vec![
@@ -102,52 +96,50 @@ impl Rpc {
             Term::atom("user"),
         ]);
         // `rex` sends the reference back with the result, which is how we find the caller.
-        let from = Term::Tuple(vec![Term::Pid(self.pid.clone()), Term::Reference(self.reference(number))]);
+        let from = Term::Tuple(vec![Term::Pid(self.pid.clone()), Term::Reference(reference)]);
         let call = Term::Tuple(vec![Term::atom("$gen_call"), from, request]);
-        self.writer.send(&control::send_named(&self.pid, "rex"), Some(&call))?;
+        self.send(&control::send_named(&self.pid, "rex"), &call)?;
 
-        match timeout(within, response).await {
-            Ok(Ok(value)) => match bad_rpc(&value) {
-                Some(reason) => Err(RpcError::Failed { function: format!("{module}:{function}"), reason }),
-                None => Ok(value),
-            },
-            Ok(Err(_ended)) => Err(RpcError::Ended),
-            Err(_elapsed) => Err(RpcError::Timeout(within)),
+        let answer = timeout(within, response).await.map_err(|_elapsed| RpcError::Timeout(within))?;
+        let value = answer.map_err(|_dropped| RpcError::Ended)?;
+        if let Some([word, reason]) = value.as_tuple()
+            && word.is_atom("badrpc")
+        {
+            return Err(RpcError::Failed {
+                function: format!("{module}:{function}"),
+                reason: reason.summary(),
+            });
         }
+        Ok(value)
     }
 
-    /// Sends a message to a process without waiting.
+    /// Sends a message without waiting. `address` comes from [`control::send`] or [`control::send_named`].
     ///
     /// # Errors
-    /// [`SendError`].
-    pub(crate) fn send(&self, to: &Pid, message: &Term) -> Result<(), SendError> {
-        self.writer.send(&control::send(Term::Pid(to.clone())), Some(message))
+    /// [`RpcError::Ended`].
+    pub(crate) fn send(&self, address: &Term, message: &Term) -> Result<(), RpcError> {
+        self.writer.send(address, Some(message)).map_err(|_full_or_ended| RpcError::Ended)
     }
 
-    /// Sends a control message with an optional payload without waiting.
-    ///
-    /// # Errors
-    /// [`SendError`].
-    pub(crate) fn control(&self, control: &Term, payload: Option<&Term>) -> Result<(), SendError> {
-        self.writer.send(control, payload)
-    }
+    /// Answers a request from the node, or completes the call that a message answers. Any other message to our pid
+    /// is returned.
+    pub(crate) fn handle_message(&self, control: &Control, payload: Option<&Payload>) -> Option<Term> {
+        if !control.is_send() {
+            let (response, message) = responder::respond(control, payload)?;
+            // If this fails, a `Closed` event follows.
+            drop(self.writer.send(&response, message.as_ref()));
+            return None;
+        }
 
-    /// Completes the call that a message answers. Any other message is returned.
-    pub(crate) fn handle_message(&self, payload: &Payload) -> Option<Term> {
         // An invalid message is ignored.
-        let message = payload.decode().ok()?;
-        let number = match message.as_tuple() {
-            Some([Term::Reference(reference), _]) => self.number(reference)?,
-            _ => return Some(message),
+        let message = payload?.decode().ok()?;
+        let Some([Term::Reference(reference), value]) = message.as_tuple() else {
+            return Some(message);
         };
 
-        let call = self.calls.borrow_mut().remove(&number)?;
-        if let Term::Tuple(elements) = message
-            && let Some(value) = elements.into_iter().nth(1)
-        {
-            // The caller may have been dropped.
-            let _closed = call.send(value);
-        }
+        let call = self.calls.borrow_mut().remove(reference)?;
+        // The caller may have been dropped.
+        drop(call.send(value.clone()));
         None
     }
 
@@ -156,27 +148,13 @@ impl Rpc {
         self.calls.borrow_mut().clear();
     }
 
-    fn reference(&self, number: u64) -> Reference {
+    fn new_reference(&self) -> Reference {
+        let number = self.next.get();
+        self.next.set(number.wrapping_add(1));
+
         let [a, b, c, d, e, f, g, h] = number.to_be_bytes();
         // The first word of a reference has only 18 bits.
         let words = vec![0, u32::from_be_bytes([a, b, c, d]), u32::from_be_bytes([e, f, g, h])];
         Reference { node: self.pid.node.clone(), creation: self.pid.creation, words }
-    }
-
-    fn number(&self, reference: &Reference) -> Option<u64> {
-        match *reference.words {
-            [0, high, low] if reference.creation == self.pid.creation => {
-                Some(u64::from(high) << 32 | u64::from(low))
-            }
-            _ => None,
-        }
-    }
-}
-
-/// Returns the reason in `{badrpc, Reason}`.
-fn bad_rpc(value: &Term) -> Option<String> {
-    match value.as_tuple()? {
-        [word, reason] if word.is_atom("badrpc") => Some(reason.summary()),
-        _ => None,
     }
 }

@@ -1,6 +1,7 @@
 //! The subset of the [external term format] that our requests and their results need.
 //!
-//! Binaries, maps, floats, funs, ports and big numbers stay encoded, because we only ever pass them on.
+//! Binaries, maps, floats, funs, ports, big numbers and improper lists stay encoded, because we only ever pass
+//! them on.
 //! Decoding is bounded by [`DEPTH_MAX`], [`TERMS_MAX`] and the size of the input.
 //!
 //! [external term format]: https://www.erlang.org/doc/apps/erts/erl_ext_dist.html
@@ -33,8 +34,6 @@ pub(crate) enum Term {
     Tuple(Vec<Self>),
     /// Proper list.
     List(Vec<Self>),
-    /// A list that doesn't end in `[]`. Recent OTP releases tag their calls with one.
-    Improper(Vec<Self>, Box<Self>),
     /// List of bytes, which is a string in Erlang.
     Text(Vec<u8>),
     Pid(Pid),
@@ -138,7 +137,6 @@ impl fmt::Display for Term {
             Self::Integer(value) => write!(f, "{value}"),
             Self::Tuple(elements) => write!(f, "{{{}}}", join(elements)),
             Self::List(elements) => write!(f, "[{}]", join(elements)),
-            Self::Improper(elements, tail) => write!(f, "[{}|{tail}]", join(elements)),
             Self::Text(bytes) => write!(f, "{:?}", String::from_utf8_lossy(bytes)),
             Self::Pid(pid) => write!(f, "<{}:{}.{}>", pid.node, pid.id, pid.serial),
             Self::Reference(_) => f.write_str("#Ref"),

@@ -29,9 +29,7 @@ fn terms() -> impl Strategy<Value = Term> {
     leaf.prop_recursive(5, 64, 8, |inner| {
         prop_oneof![
             prop::collection::vec(inner.clone(), 0..8).prop_map(Term::Tuple),
-            prop::collection::vec(inner.clone(), 0..8).prop_map(Term::List),
-            (prop::collection::vec(inner, 1..8), "[a-z]{1,9}")
-                .prop_map(|(elements, tail)| Term::Improper(elements, Box::new(Term::Atom(tail)))),
+            prop::collection::vec(inner, 0..8).prop_map(Term::List),
         ]
     })
 }
@@ -72,10 +70,11 @@ fn decodes_atoms_with_all_four_tags() {
     assert_eq!(decode(&[131, 119, 1, 0xf6]), Err(TermError::Malformed));
 }
 
-/// Covers binaries, maps, funs, exports, big numbers and ports.
+/// Covers binaries, maps, funs, exports, big numbers, ports and improper lists.
 #[test]
 fn keeps_the_encoding_of_unsupported_types() {
-    let cases: [&[u8]; 6] = [
+    let cases: [&[u8]; 7] = [
+        &[108, 0, 0, 0, 1, 119, 1, b'a', 97, 2],
         &[109, 0, 0, 0, 2, 1, 2],
         &[116, 0, 0, 0, 1, 97, 1, 97, 2],
         &[112, 0, 0, 0, 6, 1, 2],

@@ -34,14 +34,15 @@ fn refuses_the_frames_of_nodes_with_an_atom_cache() {
 #[test]
 fn parses_frames_from_chunks_of_any_size() {
     let pid = Term::atom("receiver");
-    let control = super::super::control::send(pid.clone());
+    let control = super::super::control::send(&pid);
     let payload = Term::Tuple(vec![Term::Integer(1), Term::text("x")]);
     let bytes = [&TICK[..], &encode(&control, Some(&payload)), &TICK, &encode(&control, None)].concat();
     let frames = fed(&bytes, bytes.len()).unwrap();
     assert_eq!(frames.len(), 4);
     assert_eq!(frames[0], Frame::Tick);
     let Frame::Message { control, payload: Some(found) } = &frames[1] else { panic!("{frames:?}") };
-    assert_eq!((control, found.decode()), (&Control::Send { to: pid }, Ok(payload)));
+    assert!(control.is_send());
+    assert_eq!((&control.fields[1], found.decode()), (&pid, Ok(payload)));
     for chunk in 1..bytes.len() {
         assert_eq!(fed(&bytes, chunk).as_ref(), Ok(&frames), "in pieces of {chunk}");
     }

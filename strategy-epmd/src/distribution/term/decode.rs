@@ -75,16 +75,14 @@ impl Decoder<'_> {
                 Ok(Term::Tuple(self.sequence(arity, depth)?))
             }
             tag::NIL => Ok(Term::List(Vec::new())),
-            tag::STRING => {
-                let length = self.bytes.u16()?.into();
-                Ok(Term::Text(self.bytes.take(length)?.to_vec()))
-            }
+            tag::STRING => Ok(Term::Text(self.bytes.prefixed()?.to_vec())),
             tag::LIST => {
                 let length = self.bytes.length()?;
                 let elements = self.sequence(length, depth)?;
                 match self.term(depth + 1)? {
                     Term::List(tail) if tail.is_empty() => Ok(Term::List(elements)),
-                    tail => Ok(Term::Improper(elements, Box::new(tail))),
+                    // Recent OTP releases tag their calls with an improper list.
+                    _ => Ok(self.encoded_since(before)),
                 }
             }
             tag::NEW_PID => Ok(Term::Pid(self.pid()?)),
@@ -96,10 +94,15 @@ impl Decoder<'_> {
             }
             _ => {
                 self.skip(tag, depth)?;
-                let skipped = before.len().saturating_sub(self.bytes.len());
-                Ok(Term::Other(before.rest().get(..skipped).unwrap_or_default().to_vec()))
+                Ok(self.encoded_since(before))
             }
         }
+    }
+
+    /// Returns the term that began at an earlier position, as it was encoded.
+    fn encoded_since(&self, start: ByteReader<'_>) -> Term {
+        let length = start.len() - self.bytes.len();
+        Term::Other(start.rest().get(..length).unwrap_or_default().to_vec())
     }
 
     /// Decodes `count` terms. The count is untrusted, so the vector grows as they arrive.
@@ -149,47 +152,30 @@ impl Decoder<'_> {
     /// Skips a term that we don't look into. The tags from before `BIG_CREATION` and `NEW_FLOATS` are missing,
     /// because a node never sends them to one with those flags.
     fn skip(&mut self, tag: u8, depth: usize) -> Result<(), TermError> {
-        match tag {
-            70 => self.skip_bytes(8), // NEW_FLOAT
-            tag::BINARY => {
-                let length = self.bytes.length()?;
-                self.skip_bytes(length)
-            }
-            tag::SMALL_BIG => {
-                // The digits follow a byte with the sign.
-                let digits = usize::from(self.bytes.u8()?);
-                self.skip_bytes(digits + 1)
-            }
-            77 | 111 => {
-                // BIT_BINARY and LARGE_BIG: the data follows a byte with the bits or the sign.
-                let length = self.bytes.length()?;
-                self.skip_bytes(1)?;
-                self.skip_bytes(length)
-            }
-            112 => {
-                // NEW_FUN: the size includes its own four bytes.
-                let size = self.bytes.length()?;
-                self.skip_bytes(size.checked_sub(4).ok_or(TermError::Truncated)?)
-            }
-            113 => (0..3).try_for_each(|_| self.term(depth + 1).map(drop)), // EXPORT
+        let rest_bytes = match tag {
+            // NEW_FLOAT
+            70 => 8,
+            tag::BINARY => self.bytes.length()?,
+            // The digits follow a byte with the sign.
+            tag::SMALL_BIG => usize::from(self.bytes.u8()?) + 1,
+            // BIT_BINARY and LARGE_BIG: the data follows a byte with the bits or the sign.
+            77 | 111 => self.bytes.length()?.saturating_add(1),
+            // NEW_FUN: the size includes its own four bytes.
+            112 => self.bytes.length()?.checked_sub(4).ok_or(Truncated)?,
+            // EXPORT: module, function and arity.
+            113 => return self.sequence(3, depth).map(drop),
             tag::MAP => {
                 let pairs = self.bytes.length()?;
-                self.sequence(pairs.saturating_mul(2), depth).map(drop)
+                return self.sequence(pairs.saturating_mul(2), depth).map(drop);
             }
             // NEW_PORT and V4_PORT: an atom, followed by numbers.
-            89 => self.skip_identifier(8),
-            120 => self.skip_identifier(12),
-            other => Err(TermError::Tag(other)),
-        }
-    }
-
-    fn skip_identifier(&mut self, numbers: usize) -> Result<(), TermError> {
-        self.atom()?;
-        self.skip_bytes(numbers)
-    }
-
-    fn skip_bytes(&mut self, length: usize) -> Result<(), TermError> {
-        self.bytes.take(length)?;
+            89 | 120 => {
+                self.atom()?;
+                if tag == 89 { 8 } else { 12 }
+            }
+            other => return Err(TermError::Tag(other)),
+        };
+        self.bytes.take(rest_bytes)?;
         Ok(())
     }
 }

@@ -16,20 +16,25 @@ mod tests;
 
 use std::{
     borrow::Cow,
-    fmt,
+    fmt, io,
     net::Ipv4Addr,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
-use cluster_sdk::{ConfigError, Reason, tls::LenientVerifier};
+use cluster_sdk::{
+    ConfigError, Error, Reason, Result,
+    anyhow::{Context as _, anyhow, bail},
+    tls::LenientVerifier,
+};
 use rustls::{ClientConfig, client::Resumption, crypto::ring, pki_types::ServerName};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
 
-pub(crate) use self::error::TlsError;
+use super::handshake::is_closed;
+use crate::small_file;
 
 /// TLS settings for nodes that run with `-proto_dist inet_tls`. The options are named as in the `client` list
 /// of their `ssl_dist_optfile`.
@@ -93,12 +98,12 @@ pub(crate) enum ServerNameCheck {
 /// shows up in the first read: see [`TlsConfig::explain`].
 ///
 /// # Errors
-/// [`TlsError`]. The connection is closed.
+/// What went wrong, and how to fix it. The connection is closed.
 pub(crate) async fn connect(
     config: &TlsConfig,
     stream: TcpStream,
     node_host: &str,
-) -> Result<TlsStream<TcpStream>, TlsError> {
+) -> Result<TlsStream<TcpStream>> {
     let name = config.expected_name(node_host)?;
     let connector = TlsConnector::from(Arc::new(config.client()?));
     let connected = connector.connect(name, stream).await;
@@ -133,7 +138,7 @@ impl TlsConfig {
     /// Returns a warning if the private key's file is world-readable, or writable by anyone but its owner.
     pub(crate) fn keyfile_exposed(&self) -> Option<Reason> {
         let (option, path) = self.key()?;
-        let mode = files::mode(path)?;
+        let mode = small_file::mode(path)?;
         let what = match mode {
             _ if mode & 0o022 != 0 => "change",
             _ if mode & 0o004 != 0 => "read",
@@ -146,12 +151,20 @@ impl TlsConfig {
     }
 
     /// Returns the TLS error inside an I/O error, if there is one.
-    pub(crate) fn explain(&self, error: &std::io::Error) -> Option<TlsError> {
-        TlsError::of_tls(error, self.cacertfile.as_deref(), self.certfile.as_deref())
+    pub(crate) fn explain(&self, error: &io::Error) -> Option<Error> {
+        let cause = error.get_ref()?.downcast_ref::<rustls::Error>()?;
+        Some(error::explain(cause, self.cacertfile.as_deref(), self.certfile.as_deref()))
     }
 
-    fn handshake_error(&self, error: std::io::Error) -> TlsError {
-        self.explain(&error).unwrap_or_else(|| TlsError::of_tcp(error))
+    fn handshake_error(&self, error: io::Error) -> Error {
+        match self.explain(&error) {
+            Some(explained) => explained,
+            None if is_closed(&error) => anyhow!(
+                "the node closed the connection during the TLS handshake; check that it runs with -proto_dist \
+                 inet_tls, and read its log"
+            ),
+            None => Error::new(error).context("the connection failed during the TLS handshake"),
+        }
     }
 
     /// Returns the option that names the private key's file, and its path.
@@ -163,7 +176,7 @@ impl TlsConfig {
         }
     }
 
-    fn expected_name(&self, node_host: &str) -> Result<ServerName<'static>, TlsError> {
+    fn expected_name(&self, node_host: &str) -> Result<ServerName<'static>> {
         // The unspecified address is a placeholder. It is neither sent nor compared.
         let placeholder = || ServerName::from(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED));
         let name = match &self.server_name_indication {
@@ -172,18 +185,21 @@ impl TlsConfig {
             ServerNameCheck::Any => return Ok(placeholder()),
         };
         match ServerName::try_from(name.to_owned()) {
-            Ok(name) => Ok(name),
             // Nothing is verified, so it doesn't matter that no certificate could contain this name.
             Err(_) if self.verify == Verify::None => Ok(placeholder()),
-            Err(source) => Err(TlsError::Name { name: name.to_owned(), source }),
+            parsed => parsed.with_context(|| {
+                format!(
+                    "{name:?} is neither a DNS name nor an IP address; set server_name_indication to the name in the \
+                     certificate"
+                )
+            }),
         }
     }
 
-    fn client(&self) -> Result<ClientConfig, TlsError> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+    fn client(&self) -> Result<ClientConfig> {
+        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(TlsError::Setup)?;
+            .context("cannot set up TLS (this is a bug)")?;
         let builder = match (self.verify, &self.server_name_indication) {
             (Verify::None, _) => builder
                 .dangerous()
@@ -203,9 +219,16 @@ impl TlsConfig {
             (Some(certfile), Some((option, keyfile))) => {
                 let chain = files::certificates("certfile", certfile)?;
                 let key = files::private_key(option, keyfile)?;
-                builder
-                    .with_client_auth_cert(chain, key)
-                    .map_err(|err| TlsError::of_identity(err, certfile, keyfile))?
+                match builder.with_client_auth_cert(chain, key) {
+                    Err(rustls::Error::InconsistentKeys(_)) => bail!(
+                        "the private key in {keyfile:?} does not belong to the first certificate in {certfile:?}"
+                    ),
+                    built => built.with_context(|| {
+                        format!(
+                            "the certificate in {certfile:?} or the private key in {keyfile:?} is not usable"
+                        )
+                    })?,
+                }
             }
             _ => builder.with_no_client_auth(),
         };
@@ -216,8 +239,9 @@ impl TlsConfig {
         Ok(config)
     }
 
-    fn authorities(&self) -> Result<files::Authorities, TlsError> {
-        files::authorities(self.cacertfile.as_deref().ok_or(TlsError::NoCacertfile)?)
+    fn authorities(&self) -> Result<files::Authorities> {
+        let cacertfile = self.cacertfile.as_deref();
+        files::authorities(cacertfile.context("cacertfile is not set, but required with verify_peer")?)
     }
 }
 

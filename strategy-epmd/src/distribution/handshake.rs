@@ -8,9 +8,10 @@ mod tests;
 
 use std::io;
 
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{
+    connection::Stream,
     flags::Flags,
     handshake_message::{self, Challenge, HandshakeMessageError, MESSAGE_BYTES_MAX, Status, is_equal, proof},
 };
@@ -83,15 +84,12 @@ pub(crate) enum HandshakeError {
 ///
 /// # Errors
 /// [`HandshakeError`].
-pub(crate) async fn initiate<S>(
-    stream: &mut S,
+pub(crate) async fn initiate(
+    stream: &mut impl Stream,
     length: Length,
     hello: Hello<'_>,
     expected: &str,
-) -> Result<u32, HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+) -> Result<u32, HandshakeError> {
     let mut messages = Messages { stream, length };
     match messages.introduce(hello.name).await? {
         Status::Ok => {}
@@ -110,7 +108,7 @@ where
         return Err(HandshakeError::Flags(flags));
     }
 
-    let our_challenge = random()?;
+    let our_challenge = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
     messages.send(&handshake_message::encode_reply(our_challenge, &proof(hello.cookie, challenge))).await?;
     let ack = match messages.receive().await {
         // The protocol has no message for a wrong cookie. The node just hangs up.
@@ -127,10 +125,7 @@ where
 ///
 /// # Errors
 /// [`HandshakeError`].
-pub(crate) async fn request_flags<S>(stream: &mut S, name: &str) -> Result<Flags, HandshakeError>
-where
-    S: AsyncRead + AsyncWrite + Unpin,
-{
+pub(crate) async fn request_flags(stream: &mut impl Stream, name: &str) -> Result<Flags, HandshakeError> {
     let mut messages = Messages { stream, length: Length::Two };
     match messages.introduce(name).await? {
         Status::Ok => Ok(Challenge::decode(&messages.receive().await?)?.flags),
@@ -140,11 +135,7 @@ where
     }
 }
 
-fn random() -> Result<u32, HandshakeError> {
-    getrandom::u32().map_err(|error| HandshakeError::Io(io::Error::other(error.to_string())))
-}
-
-impl<S: AsyncRead + AsyncWrite + Unpin> Messages<'_, S> {
+impl<S: Stream> Messages<'_, S> {
     /// Sends our name, and returns the node's answer.
     async fn introduce(&mut self, name: &str) -> Result<Status, HandshakeError> {
         self.send(&handshake_message::encode_name(Flags::OURS, UNREGISTERED_CREATION, name)).await?;
@@ -158,35 +149,40 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Messages<'_, S> {
             Length::Two => [&length.to_be_bytes()[..], message].concat(),
             Length::Four => [&u32::from(length).to_be_bytes()[..], message].concat(),
         };
-        self.stream.write_all(&frame).await.map_err(io_error)?;
-        self.stream.flush().await.map_err(io_error)
+        self.stream.write_all(&frame).await?;
+        Ok(self.stream.flush().await?)
     }
 
     async fn receive(&mut self) -> Result<Vec<u8>, HandshakeError> {
         let length = match self.length {
             Length::Two => {
-                let length = self.stream.read_u16().await.map_err(io_error)?;
+                let length = self.stream.read_u16().await?;
                 if length.to_be_bytes() == TLS_ALERT {
                     return Err(HandshakeError::TlsRequired);
                 }
                 usize::from(length)
             }
-            Length::Four => self.stream.read_u32().await.map_err(io_error)?.try_into().unwrap_or(usize::MAX),
+            Length::Four => self.stream.read_u32().await?.try_into().unwrap_or(usize::MAX),
         };
         if length > MESSAGE_BYTES_MAX {
             return Err(HandshakeError::TooLong(length));
         }
         let mut message = vec![0; length];
-        self.stream.read_exact(&mut message).await.map_err(io_error)?;
+        self.stream.read_exact(&mut message).await?;
         Ok(message)
     }
 }
 
-fn io_error(error: io::Error) -> HandshakeError {
-    match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
-            HandshakeError::Closed
-        }
-        _ => HandshakeError::Io(error),
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> Self {
+        if is_closed(&error) { Self::Closed } else { Self::Io(error) }
     }
+}
+
+/// Whether an error means that the other node has hung up.
+pub(super) fn is_closed(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe
+    )
 }

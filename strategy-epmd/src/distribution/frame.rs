@@ -105,19 +105,14 @@ impl Frame {
 
 /// Encodes a message as one frame.
 pub(crate) fn encode(control: &Term, payload: Option<&Term>) -> Vec<u8> {
-    // Start with a length of zero, and fill it in at the end.
-    let mut bytes = TICK.to_vec();
-    bytes.push(PASS_THROUGH);
+    let mut bytes = vec![PASS_THROUGH];
     control.encode_versioned(&mut bytes);
     if let Some(payload) = payload {
         payload.encode_versioned(&mut bytes);
     }
 
-    let length = u32::try_from(bytes.len().saturating_sub(TICK.len())).unwrap_or(u32::MAX);
-    if let Some(head) = bytes.first_chunk_mut() {
-        *head = length.to_be_bytes();
-    }
-    bytes
+    let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+    [&length.to_be_bytes()[..], &bytes].concat()
 }
 
 impl Payload {

@@ -39,11 +39,11 @@ pub(crate) const NET_TICKTIME: Duration = Duration::from_secs(60);
 #[derive(Debug, Clone)]
 pub(crate) struct TickTime(Rc<Cell<Duration>>);
 
-/// Sends messages. The connection closes when the last clone is dropped.
-#[derive(Debug, Clone)]
+/// Sends messages. The connection closes when this is dropped.
+#[derive(Debug)]
 pub(crate) struct Writer {
     queue: mpsc::Sender<Vec<u8>>,
-    _tasks: Rc<Tasks>,
+    tasks: [AbortHandle; 2],
 }
 
 /// Receiver of the events of a connection.
@@ -57,19 +57,7 @@ pub(crate) enum ConnectionEvent {
 }
 
 /// The connection has ended, or the other node reads too slowly.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the connection is closed, or its queue is full")]
-pub(crate) struct SendError;
-
-/// A connection's tasks, which are aborted on drop.
-#[derive(Debug)]
-struct Tasks([AbortHandle; 2]);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.iter().for_each(AbortHandle::abort);
-    }
-}
+pub(crate) type SendError = mpsc::error::TrySendError<Vec<u8>>;
 
 impl TickTime {
     pub(crate) fn new(net_ticktime: Duration) -> Self {
@@ -96,7 +84,13 @@ impl Writer {
     /// # Errors
     /// [`SendError`].
     pub(crate) fn send(&self, control: &Term, payload: Option<&Term>) -> Result<(), SendError> {
-        self.queue.try_send(frame::encode(control, payload)).map_err(|_full_or_ended| SendError)
+        self.queue.try_send(frame::encode(control, payload))
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
 
@@ -109,7 +103,7 @@ pub(crate) fn start(stream: impl Stream + 'static, tick_time: TickTime) -> (Writ
 
     let reader = Reader {
         stream: reading,
-        ticks: queue.downgrade(),
+        ticks: queue.clone(),
         events: sender.clone(),
         written: Rc::clone(&written),
     };
@@ -120,13 +114,13 @@ pub(crate) fn start(stream: impl Stream + 'static, tick_time: TickTime) -> (Writ
     });
 
     let writer = spawn_local(write(writing, queued, written));
-    let tasks = Rc::new(Tasks([reader.abort_handle(), writer.abort_handle()]));
-    (Writer { queue, _tasks: tasks }, events)
+    let tasks = [reader.abort_handle(), writer.abort_handle()];
+    (Writer { queue, tasks }, events)
 }
 
 /// Writes the queued frames. Errors need no reporting, because the reader runs into them too.
-async fn write<S: AsyncWrite + Unpin>(
-    mut stream: WriteHalf<S>,
+async fn write(
+    mut stream: WriteHalf<impl Stream>,
     mut queued: mpsc::Receiver<Vec<u8>>,
     written: Rc<Cell<Instant>>,
 ) {
@@ -144,8 +138,8 @@ async fn write<S: AsyncWrite + Unpin>(
 
 struct Reader<S> {
     stream: ReadHalf<S>,
-    /// Weak, so that the reader alone does not keep the connection open.
-    ticks: mpsc::WeakSender<Vec<u8>>,
+    /// The writer's queue.
+    ticks: mpsc::Sender<Vec<u8>>,
     events: mpsc::Sender<ConnectionEvent>,
     written: Rc<Cell<Instant>>,
 }
@@ -206,10 +200,8 @@ impl<S: AsyncRead> Reader<S> {
     }
 
     fn tick(&self) {
-        if let Some(queue) = self.ticks.upgrade() {
-            // If the queue is full, its content has the same effect as a tick.
-            let _full = queue.try_send(TICK.to_vec());
-        }
+        // If the queue is full, its content has the same effect as a tick.
+        let _full = self.ticks.try_send(TICK.to_vec());
     }
 }
 

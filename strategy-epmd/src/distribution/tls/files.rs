@@ -1,0 +1,58 @@
+//! Reads certificates and private keys from PEM files.
+
+use std::path::Path;
+
+use cluster_sdk::{
+    Result,
+    anyhow::{Context as _, bail, ensure},
+};
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject},
+};
+
+use crate::small_file;
+
+/// Trusted CA certificates, as they are in the file and as trust anchors.
+pub(super) struct Authorities {
+    pub(super) certificates: Vec<CertificateDer<'static>>,
+    pub(super) roots: RootCertStore,
+}
+
+/// Reads the trusted CA certificates.
+pub(super) fn authorities(path: &Path) -> Result<Authorities> {
+    let certificates = certificates("cacertfile", path)?;
+    let mut roots = RootCertStore::empty();
+    for (number, certificate) in (1..).zip(&certificates) {
+        roots.add(certificate.clone()).with_context(|| {
+            format!("certificate number {number} in cacertfile {path:?} is not usable as a CA certificate")
+        })?;
+    }
+    Ok(Authorities { certificates, roots })
+}
+
+/// Reads the certificates in the file that `option` names.
+pub(super) fn certificates(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {
+    let pem = read(option, path)?;
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
+    let certificates = certificates.with_context(|| format!("{option} {path:?} is not valid PEM"))?;
+    ensure!(!certificates.is_empty(), "{option} {path:?} contains no PEM certificate");
+    Ok(certificates)
+}
+
+/// Reads the private key in the file that `option` names.
+pub(super) fn private_key(option: &str, path: &Path) -> Result<PrivateKeyDer<'static>> {
+    let pem = read(option, path)?;
+    match PrivateKeyDer::from_pem_slice(&pem) {
+        // Both formats of encrypted keys contain this word.
+        Err(_) if pem.windows(9).any(|window| window == b"ENCRYPTED") => bail!(
+            "the private key in {option} {path:?} is encrypted; decrypt it with 'openssl pkey -in KEYFILE -out PLAIN'"
+        ),
+        Err(pem::Error::NoItemsFound) => bail!("{option} {path:?} contains no private key; set keyfile"),
+        key => key.with_context(|| format!("{option} {path:?} is not valid PEM")),
+    }
+}
+
+fn read(option: &str, path: &Path) -> Result<Vec<u8>> {
+    small_file::read(path).with_context(|| format!("cannot read {option} {path:?}"))
+}
