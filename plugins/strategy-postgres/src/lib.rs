@@ -2,8 +2,7 @@
 //!
 //! The SDK decides when to write and when to read: see [`cluster_sdk::Registry`]. `store` caches the entries it has
 //! read, so that each list only needs to read the changes. `table` has the SQL, and `connection` handles the connection
-//! and its notifications. `survey` makes an `observation` of every address of every host, and `hosts` picks one of them
-//! by the rules in `timeline`.
+//! and its notifications. `hosts` picks the server to connect to.
 //!
 //! A connection string means the same as it does to libpq: `connection_string` parses it, `settings` adds the
 //! environment and the options, and `tls` decides how to verify the server's certificate. If TLS fails, `algorithms`
@@ -17,16 +16,12 @@ mod connection;
 mod connection_string;
 mod error;
 mod hosts;
-mod observation;
 mod options;
 mod password_file;
-mod plain_hosts;
 mod platform;
 mod settings;
 mod store;
-mod survey;
 mod table;
-mod timeline;
 mod tls;
 
 pub use options::{PostgresConfig, SslMode};

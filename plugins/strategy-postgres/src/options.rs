@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use cluster_sdk::{ConfigDuration, ConfigError, Secret, schemars::JsonSchema, serde::Deserialize};
 
-use crate::{plain_hosts::PlainHosts, table::TableName, timeline::History};
+use crate::table::TableName;
 
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -16,7 +16,7 @@ const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub struct PostgresConfig {
     /// Connection string in `psql` or Ecto syntax, such as `"postgres://app@db.internal/app"` or
     /// `{ env = "DATABASE_URL" }`. `PG*` variables fill in missing parameters. With several hosts, the first
-    /// writable one is used, unless another was promoted later.
+    /// writable one is used.
     pub url: Secret,
     /// Password. A file is re-read for each connection. Default: the one in `url`, `PGPASSWORD` or
     /// `~/.pgpass`.
@@ -43,12 +43,6 @@ pub struct PostgresConfig {
     /// Interoperate with `libcluster_postgres` nodes on this channel. Its default there is the Erlang cookie,
     /// with `_` for anything but letters and digits, so treat it as a secret.
     pub channel_name: Option<Secret>,
-    /// State, not an option. It lives here because only a registry's config outlasts a connection.
-    #[serde(skip)]
-    pub(crate) history: History,
-    /// This is state too.
-    #[serde(skip)]
-    pub(crate) plain_hosts: PlainHosts,
 }
 
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.

@@ -203,11 +203,9 @@ impl Server {
     }
 
     /// Returns this host at one of the addresses it resolved to. TLS still uses the name.
-    pub(crate) fn at(&self, address: Option<IpAddr>) -> Self {
+    pub(crate) fn at(&self, address: IpAddr) -> Self {
         let mut server = self.clone();
-        if let Some(address) = address {
-            server.config.hostaddr(address);
-        }
+        server.config.hostaddr(address);
         server
     }
 }

@@ -20,8 +20,7 @@ use tokio_postgres::{
 
 use crate::{
     connection::{Channels, Connection, Parameter},
-    error,
-    hosts::Hosts,
+    error, hosts,
     options::PostgresConfig,
     settings::Settings,
     table::{IDENTIFIER_BYTES_MAX, TableName},
@@ -37,7 +36,6 @@ const SWEEPS_PER_INTERVAL: f64 = 8.0;
 #[derive(Debug)]
 pub struct Postgres {
     connection: Connection,
-    hosts: Hosts,
     table: TableName,
     cluster: String,
     /// The `libcluster_postgres` channel.
@@ -100,7 +98,7 @@ impl Registry for Postgres {
         let names =
             [Some(changes.clone()), channel.clone(), channel.as_ref().map(|name| name.to_lowercase())];
         let channels = Channels { changes, cluster: cluster.to_owned(), heartbeats: channel.clone() };
-        let (hosts, connection) = Hosts::connect(config, &channels).await?;
+        let connection = hosts::connect(&Settings::read(config)?, &channels).await?;
         let mut is_notified = true;
         for name in names.iter().flatten() {
             // A standby rejects `LISTEN`.
@@ -114,7 +112,6 @@ impl Registry for Postgres {
         }
         Ok(Self {
             connection,
-            hosts,
             table,
             cluster: cluster.to_owned(),
             channel: channel.map(Secret::inline),
@@ -183,7 +180,6 @@ impl Registry for Postgres {
     }
 
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
-        self.hosts.review(&self.connection).await?;
         // Only renewals mark expired entries, and there may be no other node renewing its entry.
         let is_complete = self.partial_lists == 0 || !self.has_announced;
         let changes = self.connection.changes();
@@ -233,7 +229,7 @@ impl Registry for Postgres {
     }
 
     fn checks(&self) -> Vec<Check> {
-        self.hosts.checks()
+        self.connection.fallback.iter().cloned().collect()
     }
 }
 

@@ -266,7 +266,6 @@ fn another_host_takes_over() {
     wait_until("the second to be used", || {
         second.has_table("cluster_nodes") && second.run("SELECT name FROM cluster_nodes") == "a@h"
     });
-    wait_for_reason(&host, "a host could not be compared", "start that host");
 }
 
 /// After an outage, all entries have expired. In a large cluster, some are renewed before any node marks
