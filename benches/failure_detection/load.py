@@ -315,6 +315,7 @@ class Trio:
 
     def config(self, name, host):
         return f"""
+cluster = "load"
 node.name = "{name}@127.0.0.{host}"
 failure_detector.bind = "127.0.0.{host}"
 topologies.trio = {{ seeds = ["127.0.0.1", "127.0.0.2"], connect = "none" }}

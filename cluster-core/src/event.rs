@@ -11,8 +11,9 @@ use crate::{
 
 /// A change of the cluster. It contains the complete new state of the member or the topology, so that
 /// [`Snapshot::apply`](crate::Snapshot::apply) needs nothing else.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, typed_builder::TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct Event {
     /// Number of the event. It grows by one with each event.
     pub revision: u64,
@@ -24,7 +25,7 @@ pub struct Event {
     /// The member after the change; `None` (null in JSON) if it was removed.
     pub member: Option<Arc<Member>>,
     /// For [`EventKind::NodeUpdated`], the member's keys that differ from before: `state`, `reason`, `incarnation`,
-    /// `addresses`, `topologies`, `evidence` or `attributes.KEY`. An empty list is absent.
+    /// `addresses`, `topologies`, `answers` or `attributes.KEY`. An empty list is absent.
     #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Vec::is_empty"))]
     pub changed: Vec<String>,
     /// Topology that caused the change.
@@ -43,9 +44,18 @@ pub struct Event {
     pub at: SystemTime,
 }
 
+impl Event {
+    /// Returns the event with its member [as the HTTP API shows it](Member::published).
+    #[must_use]
+    pub fn published(&self) -> Self {
+        Self { member: self.member.as_ref().map(|member| Arc::new(member.published())), ..self.clone() }
+    }
+}
+
 /// Kind of an [`Event`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum EventKind {
     /// A strategy reports a new node.
     NodeDiscovered,

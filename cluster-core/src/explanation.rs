@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 
 use serde::{Deserialize, Serialize};
+use typed_builder::TypedBuilder;
 
 use crate::{
     member::{ConnectionState, Member},
@@ -17,8 +18,9 @@ use crate::{
 
 /// Everything that the membership knows about a node. Returned by
 /// [`Membership::explain`](crate::Membership::explain).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct Explanation {
     /// Name of the node.
     pub name: NodeName,
@@ -52,8 +54,9 @@ pub struct Explanation {
 }
 
 /// Report of a node by one topology.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct ReportDetails {
     /// Name of the topology.
     pub topology: TopologyName,
@@ -73,8 +76,9 @@ pub struct ReportDetails {
 }
 
 /// Connection to a node by one connector.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct ConnectionDetails {
     /// Name of the connector.
     pub connector: Arc<str>,
@@ -97,8 +101,9 @@ pub struct ConnectionDetails {
 }
 
 /// Attempt to connect to a node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct Attempt {
     /// Time of the result.
     #[serde(with = "crate::Rfc3339")]

@@ -316,6 +316,7 @@ mod tests {
             silent: false,
         };
         let member = Member {
+            answers: None,
             name: "a@h".parse().unwrap(),
             is_self: false,
             state: MemberState::Down,

@@ -89,6 +89,9 @@ mod view;
 #[cfg(feature = "serde")]
 pub use self::json::{Rfc3339, Rfc3339Option};
 #[cfg(feature = "membership")]
+#[doc(hidden)]
+pub use self::member::{Origins, SavedDrain, SavedEvidence};
+#[cfg(feature = "membership")]
 pub use self::{
     address::{host_and_port, is_loopback_host, with_port},
     cursor::{Cursor, CursorError, Epoch},
@@ -96,7 +99,7 @@ pub use self::{
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
-    member::{ConnectionState, Member, MemberState, MemberTopology, Origins, SavedDrain, SavedEvidence},
+    member::{ConnectionState, Member, MemberState, MemberTopology},
     member_map::MemberMap,
     membership::Membership,
     name_set::NameSet,

@@ -9,6 +9,7 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use typed_builder::TypedBuilder;
 
 use crate::{
     attributes::{Attributes, SERVICE_ATTRIBUTE},
@@ -19,8 +20,9 @@ use crate::{
 };
 
 /// A node that the cluster tracks. It never changes: each change creates a new value.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct Member {
     /// Name of the node.
     pub name: NodeName,
@@ -45,8 +47,16 @@ pub struct Member {
     /// Why the member is not up.
     #[serde(flatten, with = "crate::json::ReasonFields")]
     pub reason: Option<Reason>,
-    /// Evidence that a restart of the daemon needs. It is absent if all its values have their defaults.
+    /// Whether the member's daemon answers, however its application is doing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schemars", schemars(with = "bool"))]
+    #[builder(default, setter(skip))]
+    pub(crate) answers: Option<bool>,
+    /// What the daemon needs to carry on after a restart. This is not part of the API, and may change in any release.
+    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "crate::json::is_default")]
+    #[cfg_attr(feature = "schemars", schemars(skip))]
+    #[builder(default)]
     pub evidence: SavedEvidence,
 }
 
@@ -54,7 +64,6 @@ pub struct Member {
 /// continues with it after a restart. A key with its default is absent.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct SavedEvidence {
     /// Whether this incarnation of the node has answered the failure detector.
@@ -91,7 +100,6 @@ pub struct SavedEvidence {
 
 /// Identifies the start of the application that a drain belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct SavedDrain {
     /// Inode numbers of the sockets that listen at the application's port.
     pub sockets: BTreeSet<u64>,
@@ -101,7 +109,6 @@ pub struct SavedDrain {
 
 /// The parts of a member that come from the lists of its topologies, and those that come from the node itself.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 #[non_exhaustive]
 pub struct Origins {
     /// Addresses in each list that does not have all addresses of the member.
@@ -116,8 +123,9 @@ pub struct Origins {
 }
 
 /// A topology that reports a member, and the connection there.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct MemberTopology {
     /// Name of the topology.
     pub name: TopologyName,
@@ -144,6 +152,7 @@ pub struct MemberTopology {
 /// State of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum MemberState {
     /// The node is reported, and has never been up.
     Discovered,
@@ -160,6 +169,7 @@ pub enum MemberState {
 /// State of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum ConnectionState {
     /// The topology has no connector.
     None,
@@ -192,6 +202,10 @@ impl Member {
     /// Whether the member's daemon answers, however its application is doing. Such a member is a *peer*.
     #[must_use]
     pub fn answers(&self) -> bool {
+        if let Some(answers) = self.answers {
+            return answers;
+        }
+
         match self.reason_code() {
             _ if self.is_self || self.is_up() => true,
             _ if self.evidence.liveness.is_some() => false,
@@ -201,6 +215,13 @@ impl Member {
             // The other reasons come from a source or a connector, and say nothing about the daemon.
             _ => self.evidence.answered,
         }
+    }
+
+    /// Returns the member as the HTTP API and hooks show it: with the key `answers`, and without the daemon's private
+    /// records.
+    #[must_use]
+    pub fn published(&self) -> Self {
+        Self { answers: Some(self.answers()), evidence: SavedEvidence::default(), ..self.clone() }
     }
 
     /// Returns the stable code of the reason for the state, if there is one.
@@ -254,7 +275,7 @@ impl Member {
             ("incarnation", self.incarnation != old.incarnation),
             ("addresses", self.addresses != old.addresses),
             ("topologies", self.topologies != old.topologies),
-            ("evidence", self.evidence != old.evidence),
+            ("answers", self.answers() != old.answers()),
         ];
         let mut changed = Vec::new();
         for (key, differs) in fields {

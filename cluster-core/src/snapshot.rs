@@ -19,7 +19,9 @@ use crate::{
 /// Members and topologies at one revision.
 ///
 /// A clone takes constant time, and later changes do not affect it.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, typed_builder::TypedBuilder)]
+#[builder(field_defaults(default))]
+#[non_exhaustive]
 pub struct Snapshot {
     /// Revision of the last event that the snapshot includes.
     pub revision: u64,

@@ -3,6 +3,7 @@
 use std::{fmt, time::SystemTime};
 
 use serde::{Deserialize, Serialize};
+use typed_builder::TypedBuilder;
 
 use crate::{
     health::Health,
@@ -11,8 +12,9 @@ use crate::{
 };
 
 /// Status of a topology.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct TopologyStatus {
     /// Health of the topology.
     pub health: Health,
@@ -64,8 +66,9 @@ names!(MissingCause {
 } else NotListed);
 
 /// A node that its strategy does not report any more, and that the topology has not removed yet.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[non_exhaustive]
 pub struct MissingNode {
     /// Name of the node.
     pub name: NodeName,

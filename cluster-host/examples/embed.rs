@@ -8,8 +8,9 @@
 
 use std::{error::Error, time::Duration};
 
-use cluster_core::{Delivery, Event, EventKind, Snapshot, Subscription, TopologyName};
-use cluster_host::{Config, Host, PluginRegistry};
+use cluster_host::{
+    Config, Delivery, Event, EventKind, Host, PluginRegistry, Snapshot, Subscription, TopologyName,
+};
 use serde_json::json;
 use tokio::time::timeout;
 

@@ -7,8 +7,7 @@
 
 use std::{error::Error, time::Duration};
 
-use cluster_core::{ConnectionState, NodeName, Start};
-use cluster_host::{Config, Host, PluginRegistry};
+use cluster_host::{Config, ConnectionState, Host, NodeName, PluginRegistry, Start};
 use serde_json::json;
 use tokio::{net::TcpListener, time::timeout};
 

@@ -99,18 +99,20 @@ fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<End
     let selected = Selected::new(snapshot, instances(query), now)?;
     let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
         let address = addresses.into_iter().next()?;
-        Some(Endpoint {
-            node: member.name.clone(),
-            address: address.to_owned(),
-            attributes: member.attributes.clone(),
-        })
+        Some(
+            Endpoint::builder()
+                .node(member.name.clone())
+                .address(address.to_owned())
+                .attributes(member.attributes.clone())
+                .build(),
+        )
     });
-    Ok(Endpoints {
-        stale: selected.is_stale,
-        isolated: snapshot.is_isolated,
-        incomplete: !selected.is_complete,
-        endpoints: endpoints.collect(),
-    })
+    Ok(Endpoints::builder()
+        .stale(selected.is_stale)
+        .isolated(snapshot.is_isolated)
+        .incomplete(!selected.is_complete)
+        .endpoints(endpoints.collect())
+        .build())
 }
 
 fn instances(query: &ServiceQuery) -> Instances<'_> {

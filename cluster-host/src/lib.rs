@@ -5,12 +5,12 @@
 //! in a Rust service:
 //!
 //! ```no_run
-//! use cluster_host::{Config, Host, PluginRegistry, config::ConfigErrors};
+//! use cluster_host::{Config, Host, PluginRegistry};
 //!
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let registry = PluginRegistry::scan("plugins".as_ref());
 //! let environment = |name: &str| std::env::var(name).ok();
-//! let loaded = Config::load("cluster.toml".as_ref(), &environment).map_err(ConfigErrors::from)?;
+//! let loaded = Config::load("cluster.toml".as_ref(), &environment)?;
 //! let host = Host::builder(loaded.config, registry).start()?;
 //! let mut events = host.subscribe();
 //! while let Some(delivery) = events.next().await {
@@ -49,11 +49,15 @@ mod text;
 pub use cluster_client::{
     Endpoint, Endpoints, Forgotten, Hook, NodeUpdate, Preview, ServiceQuery, Topology, UpdatedNode,
 };
-pub use cluster_core::Unknown;
+pub use cluster_core::{
+    Attributes, ConnectionState, Cursor, Delivery, Event, EventKind, EventLog, Explanation, Health, Member,
+    MemberMap, MemberState, MemberTopology, NodeName, Reason, ReasonCode, Snapshot, Start, Subscription,
+    TopologyName, TopologyStatus, Unknown,
+};
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
 pub use cluster_plugin::{PluginRegistry, connectors};
-pub use config::Config;
+pub use config::{Config, ConfigErrors};
 pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
 #[cfg(all(fuzzing, feature = "dns"))]
 pub use dns::fuzz::query as fuzz_dns_query;

@@ -72,8 +72,7 @@ impl Setup {
         let config = format!(
             "[topologies.bench]\nconnect = \"none\"\nopts = {{ isolation = \"process\" }}\n{topology}\n"
         );
-        let invalid = |errors: Vec<_>| format!("{errors:?}");
-        let loaded = Config::parse(Path::new("bench.toml"), &config, &|_| None).map_err(invalid)?;
+        let loaded = Config::parse(Path::new("bench.toml"), &config, &|_| None)?;
         let registry = PluginRegistry::scan(&self.plugins).with_plugin_process(&self.program);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let host = runtime.block_on(async { Host::builder(loaded.config, registry).start() })?;

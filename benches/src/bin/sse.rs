@@ -180,7 +180,7 @@ impl Host {
         let listener = Listener::bind(&address.parse()?)?;
         let address = listener.address().clone();
         let options = LogOptions { epoch: Epoch(1 << 60), revision: 1_000_000, retention_events_max: 16_384 };
-        let snapshot = Snapshot { revision: options.revision, ..Snapshot::default() };
+        let snapshot = Snapshot::builder().revision(options.revision).build();
         let log = EventLog::new(options, snapshot.clone());
         let (publish, mut wanted) = channel::unbounded_channel();
         let (begin, begun) = mpsc::channel();
@@ -202,18 +202,18 @@ impl Host {
                     std::future::pending(),
                 ));
                 while let Some(reason_bytes) = wanted.recv().await {
-                    let event = Event {
-                        changed: Vec::new(),
-                        revision: publishing.revision() + 1,
-                        kind: EventKind::NodeUp,
-                        node: Some(up.name.clone()),
-                        member: Some(Arc::clone(&up)),
-                        topology: None,
-                        status: None,
-                        reason: (reason_bytes > 0).then(|| "x".repeat(reason_bytes).into()),
-                        at: SystemTime::UNIX_EPOCH,
-                        is_isolated: false,
-                    };
+                    let event = Event::builder()
+                        .changed(Vec::new())
+                        .revision(publishing.revision() + 1)
+                        .kind(EventKind::NodeUp)
+                        .node(Some(up.name.clone()))
+                        .member(Some(Arc::clone(&up)))
+                        .topology(None)
+                        .status(None)
+                        .reason((reason_bytes > 0).then(|| "x".repeat(reason_bytes).into()))
+                        .at(SystemTime::UNIX_EPOCH)
+                        .is_isolated(false)
+                        .build();
                     let snapshot = snapshot.clone();
                     let _gone = begin.send(wall());
                     publishing.publish([event], snapshot);
@@ -407,27 +407,28 @@ impl AsFd for Socket {
 }
 
 fn member(name: &str) -> Result<Member, Box<dyn Error>> {
-    Ok(Member {
-        name: name.parse()?,
-        is_self: false,
-        state: MemberState::Up,
-        incarnation: Some(1_767_225_600),
-        addresses: ["10.0.0.7:9000".to_owned()].into(),
-        attributes: [("role", "api"), ("zone", "eu-1")].into_iter().collect(),
-        topologies: [MemberTopology {
-            name: "office".parse()?,
-            connection: ConnectionState::Up,
-            since: SystemTime::UNIX_EPOCH,
-            reason: None,
-            removed_at: None,
-            readiness: cluster_core::Readiness::Ready,
-            silent: false,
-        }]
-        .into(),
-        since: SystemTime::UNIX_EPOCH,
-        reason: None,
-        evidence: cluster_core::SavedEvidence::default(),
-    })
+    Ok(Member::builder()
+        .name(name.parse()?)
+        .is_self(false)
+        .state(MemberState::Up)
+        .incarnation(Some(1_767_225_600))
+        .addresses(["10.0.0.7:9000".to_owned()].into())
+        .attributes([("role", "api"), ("zone", "eu-1")].into_iter().collect())
+        .topologies(
+            [MemberTopology::builder()
+                .name("office".parse()?)
+                .connection(ConnectionState::Up)
+                .since(SystemTime::UNIX_EPOCH)
+                .reason(None)
+                .removed_at(None)
+                .readiness(cluster_core::Readiness::Ready)
+                .silent(false)
+                .build()]
+            .into(),
+        )
+        .since(SystemTime::UNIX_EPOCH)
+        .reason(None)
+        .build())
 }
 
 /// Data source of the API that has only an event log.

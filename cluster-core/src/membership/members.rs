@@ -168,6 +168,7 @@ impl Membership {
         let topologies =
             topologies.map(|((it, reported), decided)| self.member_topology(it, reported, decided));
         let mut member = Member {
+            answers: None,
             name: name.clone(),
             is_self: local.is_some(),
             state: decision.state,

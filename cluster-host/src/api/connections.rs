@@ -30,7 +30,7 @@ use hyper_util::{
 };
 use parking_lot::Mutex;
 use tokio::{
-    net::{TcpListener, TcpStream, UnixListener},
+    net::{TcpListener, UnixListener},
     sync::watch,
     task::{AbortHandle, JoinSet, yield_now},
 };
@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{
     clock,
-    net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Socket, Tls},
+    net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Tls},
     platform,
 };
 
@@ -146,6 +146,7 @@ struct Connections {
     address: ListenAddress,
     limits: Limits,
     is_overload_logged: bool,
+    /// Always `None` for a Unix socket, which has no access rules.
     tls: Option<Arc<Tls>>,
     /// One task per connection.
     tasks: JoinSet<()>,
@@ -174,14 +175,14 @@ impl Acceptor {
         }
     }
 
-    async fn accept(&self) -> io::Result<Socket> {
+    async fn accept(&self) -> io::Result<BoxedStream> {
         match self {
-            Self::Unix(listener) => Ok(Socket::Unix(listener.accept().await?.0)),
+            Self::Unix(listener) => Ok(Box::new(listener.accept().await?.0)),
             Self::Tcp(listener) => {
                 let stream = listener.accept().await?.0;
                 // Send events immediately rather than waiting to fill a packet.
                 stream.set_nodelay(true)?;
-                Ok(Socket::Tcp(stream))
+                Ok(Box::new(stream))
             }
         }
     }
@@ -217,7 +218,7 @@ impl Connections {
         }
     }
 
-    fn admit(&mut self, socket: Socket) {
+    fn admit(&mut self, socket: BoxedStream) {
         self.clients.retain(|(task, _)| !task.is_finished());
         let is_full = self.clients.len() >= self.limits.connections_max;
         self.log_overload(is_full);
@@ -230,9 +231,9 @@ impl Connections {
             Some(..REJECTIONS_MAX) => Router::new().fallback(too_many_connections),
             Some(_) => return,
         };
-        let client = Arc::new(Mutex::new(match socket {
-            Socket::Unix(_) => Standing::Protected,
-            Socket::Tcp(_) => Standing::Anonymous(clock::now().instant),
+        let client = Arc::new(Mutex::new(match self.address {
+            ListenAddress::Unix(_) => Standing::Protected,
+            ListenAddress::Tcp(_) => Standing::Anonymous(clock::now().instant),
         }));
         let connection = Connection {
             router,
@@ -240,11 +241,9 @@ impl Connections {
             limits: self.limits,
             shutdown: self.shutdown.clone(),
         };
-        let task = match (&self.tls, socket) {
-            (Some(tls), Socket::Tcp(socket)) => {
-                self.tasks.spawn(connection.serve_tls(Arc::clone(tls), socket))
-            }
-            (_, socket) => self.tasks.spawn(connection.serve(socket.into_stream())),
+        let task = match &self.tls {
+            Some(tls) => self.tasks.spawn(connection.serve_tls(Arc::clone(tls), socket)),
+            None => self.tasks.spawn(connection.serve(socket)),
         };
         self.clients.push((task, client));
     }
@@ -303,7 +302,7 @@ impl Connection {
         }
     }
 
-    async fn serve_tls(self, tls: Arc<Tls>, socket: TcpStream) {
+    async fn serve_tls(self, tls: Arc<Tls>, socket: BoxedStream) {
         let accepted = tokio::time::timeout(self.limits.header_read_timeout, tls.accept(socket)).await;
         match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(socket) => self.serve(socket).await,

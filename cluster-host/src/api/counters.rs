@@ -1,8 +1,11 @@
 //! Counts API requests and subscribers.
 
-use std::sync::{
-    Arc, Weak,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use axum::http::StatusCode;
@@ -40,7 +43,7 @@ use tokio::sync::OwnedSemaphorePermit;
 pub struct ApiCounters {
     /// Revision of the last event that each subscriber received. The subscriber owns it, so it expires when that ends.
     subscribers: Mutex<Vec<Weak<AtomicU64>>>,
-    requests: [AtomicU64; Outcome::ALL.len()],
+    requests: Mutex<BTreeMap<Outcome, u64>>,
 }
 
 /// The outcome of a request.
@@ -94,7 +97,8 @@ impl ApiCounters {
     /// Returns the number of requests by outcome.
     #[must_use]
     pub fn requests(&self) -> [(Outcome, u64); Outcome::ALL.len()] {
-        Outcome::ALL.map(|outcome| (outcome, self.counter(outcome).load(Ordering::Relaxed)))
+        let requests = self.requests.lock();
+        Outcome::ALL.map(|outcome| (outcome, requests.get(&outcome).copied().unwrap_or_default()))
     }
 
     /// Registers a subscriber that has received all events up to `revision`.
@@ -107,17 +111,7 @@ impl ApiCounters {
     }
 
     pub(super) fn count(&self, status: StatusCode) {
-        self.counter(Outcome::of(status)).fetch_add(1, Ordering::Relaxed);
-    }
-
-    fn counter(&self, outcome: Outcome) -> &AtomicU64 {
-        let [succeeded, rejected, denied, failed] = &self.requests;
-        match outcome {
-            Outcome::Succeeded => succeeded,
-            Outcome::Rejected => rejected,
-            Outcome::Denied => denied,
-            Outcome::Failed => failed,
-        }
+        *self.requests.lock().entry(Outcome::of(status)).or_default() += 1;
     }
 }
 

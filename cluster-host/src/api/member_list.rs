@@ -35,15 +35,20 @@ enum ListFormat {
 impl MemberList {
     /// Creates the response to `/v1/members`.
     pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
-        let (epoch, revision) = (cursor.epoch, cursor.revision);
-        let (complete, isolated) = (snapshot.is_complete(), snapshot.is_isolated);
-        let [unconfirmed, unwatched] = [&snapshot.unconfirmed, &snapshot.unwatched]
-            .map(|names| names.iter().filter(|name| snapshot.members.contains_key(*name)).cloned().collect());
-        let members = Vec::new();
-        Self::between(
-            &Members { epoch, revision, local_node, complete, isolated, unconfirmed, unwatched, members },
-            snapshot,
-        )
+        let [unconfirmed, unwatched] = [&snapshot.unconfirmed, &snapshot.unwatched].map(|names| {
+            names.iter().filter(|name| snapshot.members.contains_key(name.as_str())).cloned().collect()
+        });
+        let list = Members::builder()
+            .epoch(cursor.epoch)
+            .revision(cursor.revision)
+            .local_node(local_node)
+            .complete(snapshot.is_complete())
+            .isolated(snapshot.is_isolated)
+            .unconfirmed(unconfirmed)
+            .unwatched(unwatched)
+            .members(Vec::new())
+            .build();
+        Self::between(&list, snapshot)
     }
 
     /// Creates a list with one line per member.
@@ -109,7 +114,7 @@ impl ListFormat {
                 if !is_first {
                     chunk.push(b',');
                 }
-                Ok(serde_json::to_writer(chunk, member)?)
+                Ok(serde_json::to_writer(chunk, &member.published())?)
             }
             Self::Text => writeln!(chunk, "{} {}", member.state, member.name),
         }

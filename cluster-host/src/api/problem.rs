@@ -81,14 +81,14 @@ impl Problem {
     /// Returns the JSON body for a request to `path`.
     pub(super) fn json(&self, path: Option<&str>) -> cluster_client::Problem {
         let status = self.kind.status();
-        cluster_client::Problem {
-            kind: [TYPE_PREFIX, self.kind.as_str()].concat(),
-            title: status.canonical_reason().unwrap_or("Error").to_owned(),
-            status: status.as_u16(),
-            detail: self.detail.clone(),
-            help: self.help.map(str::to_owned),
-            instance: path.map(str::to_owned),
-        }
+        cluster_client::Problem::builder()
+            .kind([TYPE_PREFIX, self.kind.as_str()].concat())
+            .title(status.canonical_reason().unwrap_or("Error").to_owned())
+            .status(status.as_u16())
+            .detail(self.detail.clone())
+            .help(self.help.map(str::to_owned))
+            .instance(path.map(str::to_owned))
+            .build()
     }
 
     /// Builds the response for a request to `path`.

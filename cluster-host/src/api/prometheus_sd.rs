@@ -61,7 +61,7 @@ impl TargetsQuery {
         for (key, value) in member.attributes.iter() {
             labels.insert([PREFIX, "attribute_", &label(key)].concat(), value.to_owned());
         }
-        Target { targets: vec![with_port(address, self.port)], labels }
+        Target::builder().targets(vec![with_port(address, self.port)]).labels(labels).build()
     }
 }
 

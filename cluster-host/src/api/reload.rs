@@ -5,17 +5,17 @@ use cluster_client::Reload;
 use crate::controller::Reloaded;
 
 /// Describes what a reload changed, or would change.
-pub(super) fn reload_result(dry_run: bool, reloaded: &Reloaded) -> Reload {
+pub(super) fn reload_result(dry_run: bool, reloaded: Reloaded) -> Reload {
     let Reloaded { changes, plugin_files, warnings, previews } = reloaded;
     let topologies = changes.lists().into_iter().map(|(change, names)| (change.to_owned(), names.to_vec()));
     let hooks = changes.hooks.lists().into_iter().map(|(change, names)| (change.to_owned(), names.to_vec()));
-    Reload {
-        dry_run,
-        topologies: topologies.collect(),
-        hooks: hooks.collect(),
-        tables: changes.tables.iter().map(|table| (*table).to_owned()).collect(),
-        plugin_files: plugin_files.clone(),
-        warnings: warnings.clone(),
-        previews: previews.clone(),
-    }
+    Reload::builder()
+        .dry_run(dry_run)
+        .topologies(topologies.collect())
+        .hooks(hooks.collect())
+        .tables(changes.tables.iter().map(|table| (*table).to_owned()).collect())
+        .plugin_files(plugin_files)
+        .warnings(warnings)
+        .previews(previews)
+        .build()
 }

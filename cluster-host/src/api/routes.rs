@@ -122,49 +122,42 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum MembersFormat {
-    Json,
-    Text,
-}
-
 async fn members(
     state: SharedState,
     Parameters(parameters): Parameters<Vec<(String, String)>>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let (mut format, mut filter) = (MembersFormat::accepted(&headers), MemberFilter::default());
+    let mut wants_text = prefers_text(&headers);
+    let mut filter = MemberFilter::default();
     for (name, value) in &parameters {
         match (name.as_str(), value.as_str()) {
-            ("format", "json") => format = MembersFormat::Json,
-            ("format", "text") => format = MembersFormat::Text,
+            ("format", "json") => wants_text = false,
+            ("format", "text") => wants_text = true,
             ("format", _) => {
                 return Err(bad_request(format!("format {value:?} is not valid; write json or text")));
             }
             _ => filter.add(name, value).map_err(bad_request)?,
         }
     }
+
     let (cursor, mut snapshot) = state.backend.log().latest();
     require_topologies(&snapshot, &filter)?;
     // Unlike JSON, plain text cannot show that the list is incomplete.
-    if format == MembersFormat::Text && matching(&snapshot, &filter).is_empty() {
+    if wants_text && matching(&snapshot, &filter).is_empty() {
         require_known(&snapshot, &filter)?;
     }
     if filter != MemberFilter::default() {
         snapshot.members = matching(&snapshot, &filter).into_iter().cloned().collect();
     }
-    match format {
-        MembersFormat::Json => {
-            Ok(respond(JSON, MemberList::json(cursor, snapshot, state.backend.node()).into_body()))
-        }
-        MembersFormat::Text => {
-            let mut response = respond(TEXT, MemberList::text(snapshot).into_body());
-            if let Ok(cursor) = HeaderValue::try_from(cursor.to_string()) {
-                response.headers_mut().insert(X_CURSOR, cursor);
-            }
-            Ok(response)
-        }
+
+    if !wants_text {
+        return Ok(respond(JSON, MemberList::json(cursor, snapshot, state.backend.node()).into_body()));
     }
+    let mut response = respond(TEXT, MemberList::text(snapshot).into_body());
+    if let Ok(cursor) = HeaderValue::try_from(cursor.to_string()) {
+        response.headers_mut().insert(X_CURSOR, cursor);
+    }
+    Ok(response)
 }
 
 fn require_topologies(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Problem> {
@@ -190,18 +183,16 @@ fn require_known(snapshot: &Snapshot, filter: &MemberFilter) -> Result<(), Probl
     scope.unknown(snapshot, clock::now().instant).map_or(Ok(()), |unknown| Err(unknown.into()))
 }
 
-impl MembersFormat {
-    /// Picks the format from the `accept` header: text only if it lists text but not JSON.
-    fn accepted(headers: &HeaderMap) -> Self {
-        let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-        let types: Vec<_> = accepted
-            .flat_map(|list| list.split(','))
-            .filter_map(|range| range.split(';').next())
-            .map(str::trim)
-            .collect();
-        let contains = |name: &str| types.iter().any(|range| range.eq_ignore_ascii_case(name));
-        if contains("text/plain") && !contains(JSON) { Self::Text } else { Self::Json }
-    }
+/// Whether the `accept` header lists plain text, but not JSON.
+fn prefers_text(headers: &HeaderMap) -> bool {
+    let accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
+    let types: Vec<_> = accepted
+        .flat_map(|list| list.split(','))
+        .filter_map(|range| range.split(';').next())
+        .map(str::trim)
+        .collect();
+    let contains = |name: &str| types.iter().any(|range| range.eq_ignore_ascii_case(name));
+    contains("text/plain") && !contains(JSON)
 }
 
 async fn explain(
@@ -210,8 +201,9 @@ async fn explain(
     _: Parameters<NoParameters>,
 ) -> Result<Response, Problem> {
     let name = node_name(name)?;
-    let explanation = state.backend.explain(name.clone()).await;
-    respond_json(&explanation.ok_or_else(|| unknown_node(&name))?)
+    let mut explanation = state.backend.explain(name.clone()).await.ok_or_else(|| unknown_node(&name))?;
+    explanation.member = explanation.member.map(|member| member.published().into());
+    respond_json(&explanation)
 }
 
 async fn status(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
@@ -264,7 +256,7 @@ async fn update_node(
         bad_request(format!("the body is not valid: {error}"))
             .with_help(r#"send JSON such as {"draining": true} or {"attributes": {"role": "api"}}"#)
     })?;
-    let updated = state.backend.update_node(update).await.map_err(|error| {
+    let mut updated = state.backend.update_node(update).await.map_err(|error| {
         let kind = match error {
             UpdateError::NoNode => ProblemKind::LocalNode,
             UpdateError::Invalid(_) => ProblemKind::BadRequest,
@@ -272,6 +264,7 @@ async fn update_node(
         };
         Problem::of(kind, error)
     })?;
+    updated.member = updated.member.published().into();
     respond_json(&updated)
 }
 
@@ -291,12 +284,14 @@ async fn plugins(state: SharedState, _: Parameters<NoParameters>) -> Result<Resp
 
 async fn topologies(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     let Cursor { epoch, revision } = state.backend.log().cursor();
-    respond_json(&Topologies { epoch, revision, topologies: state.backend.topologies() })
+    respond_json(
+        &Topologies::builder().epoch(epoch).revision(revision).topologies(state.backend.topologies()).build(),
+    )
 }
 
 async fn hooks(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
     let Cursor { epoch, revision } = state.backend.log().cursor();
-    respond_json(&Hooks { epoch, revision, hooks: state.backend.hooks() })
+    respond_json(&Hooks::builder().epoch(epoch).revision(revision).hooks(state.backend.hooks()).build())
 }
 
 #[derive(Debug, Deserialize)]
@@ -311,7 +306,7 @@ async fn reload(
     Parameters(ReloadQuery { dry_run }): Parameters<ReloadQuery>,
 ) -> Result<Response, Problem> {
     match state.backend.reload(dry_run).await {
-        Ok(reloaded) => respond_json(&reload_result(dry_run, &reloaded)),
+        Ok(reloaded) => respond_json(&reload_result(dry_run, reloaded)),
         Err(error) => {
             let kind = match &error {
                 ReloadError::Problems(_) | ReloadError::Plugin(_) => ProblemKind::InvalidConfiguration,

@@ -229,7 +229,8 @@ fn write_events(
 }
 
 fn write_event(chunk: &mut Vec<u8>, epoch: Epoch, event: &Event) {
-    let message = EventMessage::new(epoch, event);
+    let published = event.published();
+    let message = EventMessage::new(epoch, &published);
     let written = write!(chunk, "id: {}\nevent: {}\ndata: ", message.cursor, event.kind)
         .and_then(|()| Ok(serde_json::to_writer(&mut *chunk, &message)?));
     chunk.extend_from_slice(b"\n\n");

@@ -58,7 +58,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
             "that is normal just after a start; otherwise, see the conditions in [ready]",
         ));
     }
-    Status { services, checks: checks.0 }
+    Status::builder().services(services).checks(checks.0).build()
 }
 
 fn services(snapshot: &Snapshot) -> Vec<Service> {
@@ -68,13 +68,15 @@ fn services(snapshot: &Snapshot) -> Vec<Service> {
     for (name, instances) in by_service(snapshot.members.values()) {
         let selected = Selected::new(snapshot, Instances::Service { name: &name, tag: None }, now).ok();
         let not_up = Vec::from_iter(instances.iter().filter(|it| !it.is_up()).map(|it| it.name.clone()));
-        services.push(Service {
-            up: instances.len() - not_up.len(),
-            not_up,
-            endpoints: selected.as_ref().map(|it| it.endpoints.len()),
-            stale: selected.is_some_and(|it| it.is_stale),
-            name,
-        });
+        services.push(
+            Service::builder()
+                .up(instances.len() - not_up.len())
+                .not_up(not_up)
+                .endpoints(selected.as_ref().map(|it| it.endpoints.len()))
+                .stale(selected.is_some_and(|it| it.is_stale))
+                .name(name)
+                .build(),
+        );
     }
     services
 }
@@ -91,7 +93,15 @@ impl Checks {
             _ => Verdict::Pass,
         };
         let Check { name, message, help, .. } = check;
-        self.0.push(StatusCheck { name, topology: topology.cloned(), result, message, help });
+        self.0.push(
+            StatusCheck::builder()
+                .name(name)
+                .topology(topology.cloned())
+                .result(result)
+                .message(message)
+                .help(help)
+                .build(),
+        );
     }
 
     fn add_disconnect(&mut self, obstacles: &[Obstacle]) {
@@ -123,7 +133,8 @@ impl Checks {
             }
         }
 
-        for conflict in backend.counters().name_conflicts() {
+        let conflicts = backend.counters().name_conflicts.lock().clone();
+        for conflict in conflicts {
             self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
         }
 

@@ -336,7 +336,7 @@ fn print_connection(out: &mut dyn Write, connection: &ConnectionDetails, now: Sy
     if let Some(reason) = &connection.retained_reason {
         writeln!(out, "    the connector keeps the connection: {}", plain(reason.message()))?;
     }
-    for Attempt { at, failure } in connection.attempts.iter().rev() {
+    for Attempt { at, failure, .. } in connection.attempts.iter().rev() {
         let outcome = failure.as_ref().map_or_else(|| "succeeded".to_owned(), |why| format!("failed: {why}"));
         writeln!(out, "    {:>5} ago  {}", age(*at, now), plain(&outcome))?;
         if let Some(help) = failure.as_ref().and_then(Reason::help) {

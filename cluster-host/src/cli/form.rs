@@ -22,7 +22,7 @@ use cluster_core::{NodeName, formation::Step, host_and_port};
 use cluster_sdk::ConfigDuration;
 use futures_util::future::select_all;
 use record::{Record, find_data};
-use survey::{Survey, ballot_of, is_healthy, publish, replace};
+use survey::{Survey, ballot_of, publish, replace};
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{sleep, timeout},
@@ -275,19 +275,19 @@ impl Formation {
     /// Makes sure that the daemon can tell whether this program runs, and that no other directory is using it.
     async fn claim_daemon(&mut self) -> Result<(), CommandError> {
         let client = self.args.api.client().await?;
-        let local = async || Ok::<_, CommandError>(client.update_node(&NodeUpdate::default()).await?.member);
+        let no_change = NodeUpdate::default();
 
         let deadline = clock::now().instant + STALE_CHECK_MAX;
-        let mut member = local().await?;
+        let mut local = client.update_node(&no_change).await?;
         // The companion may have missed that the last run passed its check.
-        if is_healthy(&member)
-            && ballot_of(&member).is_some_and(|it| it.started && it.disk == self.record.ballot.disk)
+        if local.healthy
+            && ballot_of(&local.member).is_some_and(|it| it.started && it.disk == self.record.ballot.disk)
         {
             self.record.establish();
             self.record.write(&self.args.data)?;
         }
-        while is_healthy(&member) {
-            let problem = format!("{} is healthy, although this program isn't running", member.name);
+        while local.healthy {
+            let problem = format!("{} is healthy, although this program isn't running", local.member.name);
             if clock::now().instant >= deadline {
                 let fix = "give the node a `check` that only this program passes; if it belongs to another program, add a \
                            table in [services], and pass --instance SERVICE";
@@ -295,11 +295,11 @@ impl Formation {
             }
             self.report(format!("waiting, because {problem}"));
             sleep(POLL_INTERVAL).await;
-            member = local().await?;
+            local = client.update_node(&no_change).await?;
         }
 
         // If that ballot isn't just a leftover, its owner restores it, and `publish` then fails.
-        if ballot_of(&member).is_some_and(|other| other.disk != self.record.ballot.disk) {
+        if ballot_of(&local.member).is_some_and(|other| other.disk != self.record.ballot.disk) {
             replace(&client, None).await?;
             sleep(companion::INTERVAL * 5 / 2).await;
         }

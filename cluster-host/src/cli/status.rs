@@ -44,13 +44,15 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
 
     for daemon in &daemons {
         if let Err(error) = &daemon.node {
-            checks.push(StatusCheck {
-                name: daemon.label(),
-                topology: None,
-                result: Verdict::Warn,
-                message: format!("its daemon doesn't answer: {}", error.message),
-                help: Some(daemon.advice(error)),
-            });
+            checks.push(
+                StatusCheck::builder()
+                    .name(daemon.label())
+                    .topology(None)
+                    .result(Verdict::Warn)
+                    .message(format!("its daemon doesn't answer: {}", error.message))
+                    .help(Some(daemon.advice(error)))
+                    .build(),
+            );
             continue;
         }
 

@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use url::Url;
 
-use super::diagnostic::Problems;
+use super::problems::Problems;
 
 /// Anything shorter would only add load.
 const TIME_MIN: Duration = Duration::from_millis(10);
@@ -120,7 +120,7 @@ impl CheckConfig {
             let path = key_path("headers", name);
             match name.parse::<HeaderName>() {
                 Ok(name) if HEADERS_RESERVED.contains(&name) => {
-                    errors.add(path, "is set by the check; remove it")
+                    errors.add(path, "is set by the check; remove it");
                 }
                 Ok(_) => {}
                 Err(_) => errors.add(path, "is not a valid header name"),

@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    ops::Deref,
     path::{Path, PathBuf},
 };
 
@@ -35,7 +36,7 @@ pub struct Diagnostic {
     pub severity: Severity,
     /// Whether the cause is in the configuration or in a plugin.
     pub origin: DiagnosticOrigin,
-    /// The file's path, as it was given.
+    /// The file's path, as it was given. Empty for [`Config::from_json`].
     pub file: PathBuf,
     /// The 1-based line number, or `None` if this is about the whole file.
     pub line: Option<usize>,
@@ -70,19 +71,17 @@ pub enum DiagnosticOrigin {
     Network,
 }
 
-/// The errors in a configuration, one per line.
-///
-/// [`Config::load`] returns a [`Diagnostic`] for each error; `map_err(ConfigErrors::from)?` combines them.
+/// The errors in a configuration. It prints one per line, and dereferences to their [`Diagnostic`]s.
 ///
 /// ```
 /// use cluster_host::Config;
 ///
 /// let errors = Config::from_json(serde_json::json!({ "cluster": 1, "on_event": [{}] })).unwrap_err();
-/// assert_eq!(errors.lines().len(), 2);
+/// assert_eq!(errors.len(), 2);
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}", .0.join("\n"))]
-pub struct ConfigErrors(Vec<String>);
+#[error("{}", joined(.0, "\n"))]
+pub struct ConfigErrors(pub(crate) Vec<Diagnostic>);
 
 /// A configuration, along with the line number of each key.
 ///
@@ -92,7 +91,7 @@ pub struct ConfigErrors(Vec<String>);
 /// use cluster_host::{Config, config::ConfigErrors};
 ///
 /// let text = "[topologies.office]\nstrategy = 'gossip'\nconfig = { port = 45892 }\n";
-/// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None).map_err(ConfigErrors::from)?;
+/// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None)?;
 /// assert_eq!(loaded.config.topologies.len(), 1);
 /// assert_eq!(loaded.line_of("topologies.office.config.port"), Some(3));
 /// // A key that isn't in the file falls back to its table's line.
@@ -115,10 +114,6 @@ pub struct LoadedConfig {
 
 /// The line number and byte offset of each key.
 pub(super) type SpanMap = BTreeMap<String, (usize, usize)>;
-
-/// Collects errors or warnings by key. [`LoadedConfig::locate`] adds their line numbers.
-#[derive(Debug, Default)]
-pub(super) struct Problems(pub(super) Vec<ConfigError>);
 
 impl Diagnostic {
     /// Creates an error about the whole file.
@@ -156,7 +151,9 @@ impl Diagnostic {
 impl fmt::Display for Diagnostic {
     /// Writes a single line. Control characters in a plugin's message become spaces.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}: ", self.file.display(), prefixed(":", self.line))?;
+        if !self.file.as_os_str().is_empty() {
+            write!(f, "{}{}: ", self.file.display(), prefixed(":", self.line))?;
+        }
         if self.severity == Severity::Warning {
             f.write_str("warning: ")?;
         }
@@ -171,23 +168,11 @@ fn one_line(text: &str) -> String {
     joined(text.split(char::is_control).filter(|part| !part.is_empty()), " ")
 }
 
-impl ConfigErrors {
-    /// Returns one line per error.
-    #[must_use]
-    pub fn lines(&self) -> &[String] {
+impl Deref for ConfigErrors {
+    type Target = [Diagnostic];
+
+    fn deref(&self) -> &[Diagnostic] {
         &self.0
-    }
-}
-
-impl From<Vec<ConfigError>> for ConfigErrors {
-    fn from(errors: Vec<ConfigError>) -> Self {
-        Self(errors.iter().map(ToString::to_string).collect())
-    }
-}
-
-impl From<Vec<Diagnostic>> for ConfigErrors {
-    fn from(errors: Vec<Diagnostic>) -> Self {
-        Self(errors.iter().map(ToString::to_string).collect())
     }
 }
 
@@ -247,28 +232,6 @@ impl LoadedConfig {
     pub(super) fn plugin_error(&self, path: &str, reason: &Reason) -> Diagnostic {
         let help = reason.help().map(str::to_owned);
         Diagnostic { origin: DiagnosticOrigin::Plugin, help, ..self.error(path, reason.message()) }
-    }
-}
-
-impl Problems {
-    pub(super) fn add(&mut self, path: impl Into<String>, message: impl Into<String>) {
-        self.0.push(ConfigError::new(path, message));
-    }
-
-    pub(super) fn add_with_help(&mut self, path: impl Into<String>, message: impl Into<String>, help: &str) {
-        self.0.push(ConfigError::new(path, message).with_help(help));
-    }
-
-    /// Adds problems whose keys are relative to `table`.
-    pub(super) fn add_all(&mut self, table: &str, problems: impl IntoIterator<Item = ConfigError>) {
-        self.0.extend(problems.into_iter().map(|problem| problem.within(table)));
-    }
-
-    /// Runs a check whose keys are relative to `table`.
-    pub(super) fn within(&mut self, table: &str, check: impl FnOnce(&mut Self)) {
-        let mut found = Self::default();
-        check(&mut found);
-        self.add_all(table, found.0);
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
-use super::diagnostic::Problems;
+use super::problems::Problems;
 
 /// RFC 1035, section 2.3.4, allows 253 characters. The rest is left for the names within the domain.
 const DOMAIN_CHARS_MAX: usize = 128;

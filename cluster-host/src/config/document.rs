@@ -4,10 +4,7 @@ use cluster_sdk::config::key_path;
 use serde_json::{Map, Number, Value};
 use toml::de::{DeTable, DeValue};
 
-use super::{
-    diagnostic::{Problems, SpanMap},
-    expand::Expander,
-};
+use super::{diagnostic::SpanMap, expand::Expander, problems::Problems};
 
 /// A parsed file, along with the errors in individual values.
 #[derive(Debug, Default)]

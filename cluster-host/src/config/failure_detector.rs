@@ -16,7 +16,7 @@ use cluster_sdk::{
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::diagnostic::Problems;
+use super::problems::Problems;
 
 /// Close to Serf's port, and below the ephemeral range that kernels use for outgoing connections.
 const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();

@@ -18,7 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 use serde_json::Value;
 
-use super::{diagnostic::Problems, node::is_word, options::Retry};
+use super::{node::is_word, options::Retry, problems::Problems};
 
 /// The maximum number of hooks.
 pub const HOOKS_MAX: usize = 64;
@@ -158,7 +158,7 @@ impl HookConfig {
         match (&self.command, &self.post) {
             (None, None) => errors.add("", "the hook does nothing; set `command` or `post`"),
             (Some(_), Some(_)) => {
-                errors.add("post", "a hook has either `post` or `command`; write two hooks")
+                errors.add("post", "a hook has either `post` or `command`; write two hooks");
             }
             (Some(command), None) => self.check_command(command, errors),
             (None, Some(_)) => self.check_post(errors),

@@ -4,7 +4,7 @@ use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 use nix::unistd::User;
 
-use super::{Config, LoadedConfig, diagnostic::Problems, settings::SYSTEM_DIRECTORY};
+use super::{Config, LoadedConfig, problems::Problems, settings::SYSTEM_DIRECTORY};
 use crate::platform;
 
 const MAIN_FILE: &str = "cluster.toml";
@@ -37,10 +37,10 @@ pub(crate) fn copied(loaded: &LoadedConfig) -> Option<Copied> {
 pub(super) fn warn_about_installation(loaded: &LoadedConfig, warnings: &mut Problems) {
     match copied(loaded) {
         Some(Copied::Name) => {
-            warnings.add_with_help("node", format!("is the same node as in {MAIN_FILE}"), COPY_HELP)
+            warnings.add_with_help("node", format!("is the same node as in {MAIN_FILE}"), COPY_HELP);
         }
         Some(Copied::Address) => {
-            warnings.add_with_help("node.port", format!("is the same port as in {MAIN_FILE}"), COPY_HELP)
+            warnings.add_with_help("node.port", format!("is the same port as in {MAIN_FILE}"), COPY_HELP);
         }
         None => {}
     }

@@ -6,9 +6,9 @@ use cluster_sdk::ConfigError;
 
 use super::{
     Config, ConnectConfig, Diagnostic, LoadedConfig, TopologyConfig,
-    diagnostic::Problems,
     installation::warn_about_installation,
     node::{ROLE_HELP, role_like_tag},
+    problems::Problems,
     secrets::warn_about_secrets,
     topology,
 };
@@ -21,7 +21,7 @@ use crate::net::{ListenAddress, host_and_port, is_absent};
 /// ```
 /// use cluster_host::{Config, config::{ConfigErrors, warnings}};
 ///
-/// let loaded = Config::parse("cluster.toml".as_ref(), "cluster = 'shop'", &|_| None).map_err(ConfigErrors::from)?;
+/// let loaded = Config::parse("cluster.toml".as_ref(), "cluster = 'shop'", &|_| None)?;
 /// let warnings = warnings(&loaded);
 /// let lines: Vec<_> = warnings.iter().map(ToString::to_string).collect();
 /// assert_eq!(lines, ["cluster.toml:1: warning: topologies: without a topology, no node is discovered"]);

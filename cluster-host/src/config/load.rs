@@ -20,10 +20,11 @@ use serde_json::{Map, Value};
 use super::{
     Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, TopologyConfig,
     address::AddressHints,
-    diagnostic::{Problems, contains},
+    diagnostic::contains,
     document::Document,
     failure_detector::SECRETS_MAX,
     hooks,
+    problems::Problems,
     short_form::{self, Expansion},
     topology, validate,
 };
@@ -50,21 +51,21 @@ impl Config {
     /// Loads a config file. `env` looks up environment variables.
     ///
     /// ```
-    /// use cluster_host::{Config, config::ConfigErrors};
+    /// use cluster_host::Config;
     ///
     /// let directory = tempfile::tempdir()?;
     /// let file = directory.path().join("cluster.toml");
     /// std::fs::write(&file, "[node]\nname = \"app@${POD_IP}\"\n")?;
     /// let environment = |name: &str| (name == "POD_IP").then(|| "10.0.0.7".to_owned());
-    /// let loaded = Config::load(&file, &environment).map_err(ConfigErrors::from)?;
+    /// let loaded = Config::load(&file, &environment)?;
     /// assert_eq!(loaded.config.node.unwrap().name.as_str(), "app@10.0.0.7");
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
     /// # Errors
     /// Returns the errors in the file, sorted by line.
-    pub fn load(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        load_service(path, None, env, None)
+    pub fn load(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<LoadedConfig, ConfigErrors> {
+        load_service(path, None, env, None).map_err(ConfigErrors)
     }
 
     /// Parses a config file's text. `path` names the file in errors, and relative paths are resolved against its
@@ -76,8 +77,9 @@ impl Config {
         path: &Path,
         text: &str,
         env: &dyn Fn(&str) -> Option<String>,
-    ) -> Result<LoadedConfig, Vec<Diagnostic>> {
-        load(path, parse_document(path, text, None, env)?, env, None)
+    ) -> Result<LoadedConfig, ConfigErrors> {
+        let document = parse_document(path, text, None, env).map_err(ConfigErrors)?;
+        load(path, document, env, None).map_err(ConfigErrors)
     }
 
     /// Creates a configuration from JSON that has the same keys as the config file.
@@ -106,7 +108,14 @@ impl Config {
         let mut parser = ConfigParser::default();
         match parser.config(value) {
             Some(config) if parser.errors.0.is_empty() => Ok(config),
-            _ => Err(parser.distinct_errors().into()),
+            _ => {
+                let without_file = |ConfigError { path, message, help, .. }| Diagnostic {
+                    path,
+                    help,
+                    ..Diagnostic::about_file(Path::new(""), None, message)
+                };
+                Err(ConfigErrors(parser.distinct_errors().into_iter().map(without_file).collect()))
+            }
         }
     }
 }
@@ -134,8 +143,8 @@ pub fn check(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
     registry: &mut PluginRegistry,
-) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    load_service(path, None, env, Some(registry))
+) -> Result<LoadedConfig, ConfigErrors> {
+    load_service(path, None, env, Some(registry)).map_err(ConfigErrors)
 }
 
 /// Loads a file for the daemon of `[services.SERVICE]`, or else for the unnamed one. With a registry, this works like

@@ -43,6 +43,7 @@ mod lints;
 mod load;
 mod node;
 mod options;
+mod problems;
 mod ready;
 mod secrets;
 mod services;

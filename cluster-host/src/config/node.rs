@@ -7,7 +7,7 @@ use cluster_sdk::{LocalNode, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
-use super::{CheckConfig, diagnostic::Problems};
+use super::{CheckConfig, problems::Problems};
 use crate::net::{ListenAddress, host_and_port, is_loopback_host};
 
 /// Suggested fix for a [`role_like_tag`].

@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use super::diagnostic::Problems;
+use super::problems::Problems;
 
 /// `[ready]`: conditions for `/ready` and `cluster-host ready`. In addition, the local node must pass its check
 /// and must not be draining.

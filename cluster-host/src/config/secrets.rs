@@ -8,8 +8,7 @@ use cluster_sdk::{
 };
 
 use super::{
-    LoadedConfig, diagnostic::Problems, failure_detector::default_cookie, settings::SYSTEM_DIRECTORY,
-    topology,
+    LoadedConfig, failure_detector::default_cookie, problems::Problems, settings::SYSTEM_DIRECTORY, topology,
 };
 
 /// 128 bits. A single captured datagram is enough to guess a shorter secret offline.

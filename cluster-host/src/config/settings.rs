@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::{
     DnsConfig, FailureDetectorConfig, HookConfig, NodeConfig, PluginsConfig, ReadyConfig, StateConfig,
-    TopologyConfig, diagnostic::Problems, node,
+    TopologyConfig, node, problems::Problems,
 };
 use crate::net::{AccessConfig, ListenAddress, TlsConfig, host_and_port};
 

@@ -10,8 +10,8 @@ use serde_json::{Map, Value, json};
 
 use super::{
     address::{AddressHints, DerivedAddress},
-    diagnostic::Problems,
     node::{address_error, is_service_name},
+    problems::Problems,
 };
 use crate::{
     net::{InterfaceAddress, host_and_port, with_port},

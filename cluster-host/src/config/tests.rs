@@ -13,6 +13,7 @@ use super::*;
 fn parse(text: &str) -> Result<LoadedConfig, Vec<Diagnostic>> {
     let env = HashMap::from([("POD_IP", "10.0.0.7"), ("SECRET", "hunter2")]);
     Config::parse(Path::new("host.toml"), text, &|name| env.get(name).map(|value| (*value).to_owned()))
+        .map_err(|errors| errors.0)
 }
 
 fn lines(errors: &[Diagnostic]) -> String {
@@ -326,7 +327,7 @@ fn reports_why_a_file_cannot_be_read() {
         if let Some(content) = content {
             std::fs::write(&path, content).unwrap();
         }
-        let errors = Config::load(&path, &|_| None).err().unwrap_or_default();
+        let errors = Config::load(&path, &|_| None).map_or_else(|errors| errors.0, |_| Vec::new());
         lines(&errors).replace(&scratch.path().display().to_string(), "DIR")
     };
     expect![[r#"

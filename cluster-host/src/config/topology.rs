@@ -11,9 +11,9 @@ use serde_json::Value;
 
 use super::{
     connect::{ConnectConfig, ConnectorConfig, PluginConfig},
-    diagnostic::Problems,
     node::address_error,
     options::{Options, Prune},
+    problems::Problems,
 };
 use crate::net::{host_and_port, is_loopback_host};
 

@@ -8,8 +8,8 @@ use cluster_plugin::{
 use cluster_sdk::{ConfigError, ExportKind, Secret, host::PluginError};
 
 use super::{
-    Config, Diagnostic, LoadedConfig, PluginRef, TopologyConfig, diagnostic::Problems,
-    failure_detector::default_cookie, secrets, topology,
+    Config, Diagnostic, LoadedConfig, PluginRef, TopologyConfig, failure_detector::default_cookie,
+    problems::Problems, secrets, topology,
 };
 
 /// Loads the plugins that a configuration needs, and returns the errors they find in their options.
@@ -23,7 +23,7 @@ use super::{
 /// use cluster_host::{Config, PluginRegistry, config::{ConfigErrors, validate}, connectors};
 ///
 /// let text = "[topologies.office]\nstrategy = 'epmd'\nconfig = { hosts = ['a'] }\nconnect = { tcp = {} }\n";
-/// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None).map_err(ConfigErrors::from)?;
+/// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None)?;
 /// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?.with_builtin(strategy_epmd::plugin())?;
 /// let errors = validate(&loaded, &registry);
 /// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(3), Some(4)]);

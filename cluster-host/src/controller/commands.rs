@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_client::{Forgotten, NodeUpdate, SecretHolder, UpdatedNode};
-use cluster_core::{Explanation, NodeName};
+use cluster_core::{Explanation, MemberState, NodeName, Readiness};
 use tokio::sync::oneshot;
 
 use super::{
@@ -118,10 +118,19 @@ impl Controller {
 
         let snapshot = self.membership.snapshot();
         let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
-        Ok(UpdatedNode {
-            member: Arc::clone(member.ok_or(UpdateError::NoNode)?),
-            announced: self.detector.is_some() || self.active.topologies.values().any(|it| it.has_heartbeats),
-        })
+        let member = member.ok_or(UpdateError::NoNode)?;
+
+        let evidence = &member.evidence;
+        let is_drained = member.state == MemberState::Leaving && evidence.readiness == Readiness::Leaving;
+        let is_healthy = member.is_up() || (is_drained && evidence.failure.is_none() && !evidence.unlisted);
+        let is_announced =
+            self.detector.is_some() || self.active.topologies.values().any(|it| it.has_heartbeats);
+
+        Ok(UpdatedNode::builder()
+            .member(Arc::clone(member))
+            .announced(is_announced)
+            .healthy(is_healthy)
+            .build())
     }
 
     /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.
@@ -140,6 +149,12 @@ impl Controller {
         // A source that still lists the node keeps it around, and the operator needs to know which.
         let after = self.membership.explain(name, now);
         let reported_by = after.into_iter().flat_map(|after| after.reported_by).map(|report| report.topology);
-        Some(Forgotten { name: name.clone(), removed_from: topologies, reported_by: reported_by.collect() })
+        Some(
+            Forgotten::builder()
+                .name(name.clone())
+                .removed_from(topologies)
+                .reported_by(reported_by.collect())
+                .build(),
+        )
     }
 }

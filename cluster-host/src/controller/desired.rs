@@ -30,7 +30,7 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The configuration names a strategy or connector that no plugin provides. (operator)
+    /// The configuration names a strategy or connector that no plugin provides.
     #[error("topology {topology}: {error}")]
     Lookup {
         /// Topology that uses the strategy or connector.
@@ -39,7 +39,7 @@ pub enum StartError {
         #[source]
         error: LookupError,
     },
-    /// A plugin could not be loaded. (operator)
+    /// A plugin could not be loaded.
     #[error("topology {topology}: {error}")]
     Load {
         /// Topology that uses the plugin.
@@ -48,7 +48,7 @@ pub enum StartError {
         #[source]
         error: LoadError,
     },
-    /// A built-in plugin rejected its options. Other plugins only reject theirs when they start. (operator)
+    /// A built-in plugin rejected its options. Other plugins only reject theirs when they start.
     #[error("topology {topology}: {}", errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
     Options {
         /// Topology with the wrong options.
@@ -56,13 +56,13 @@ pub enum StartError {
         /// One error for each wrong option.
         errors: Vec<ConfigError>,
     },
-    /// The strategy's plugin isn't allowed to receive the cluster secret. (operator)
+    /// The strategy's plugin isn't allowed to receive the cluster secret.
     #[error("topology {0}: {1}; {help}", help = .1.help().unwrap_or_default())]
     NotShipped(TopologyName, Reason),
-    /// The failure detector cannot read its secret, or open its port. (operator)
+    /// The failure detector cannot read its secret, or open its port.
     #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
     FailureDetector(Reason),
-    /// The DNS interface cannot open its port. (operator)
+    /// The DNS interface cannot open its port.
     #[error("cannot listen for DNS on {address}: {error}; set another `listen` in [dns]")]
     Dns {
         /// The configured `listen` address.
@@ -70,7 +70,7 @@ pub enum StartError {
         /// The operating system's error.
         error: std::io::Error,
     },
-    /// The state directory cannot be used. (operator)
+    /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
     /// The system has run out of threads or open files.

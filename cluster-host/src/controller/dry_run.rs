@@ -33,7 +33,7 @@ pub(crate) async fn dry_run(
         let before = members_of(&snapshot, name);
         let allow = topology.config.allow();
         let excluded = Vec::from_iter(before.iter().filter(|name| !allow.contains(name.host())).cloned());
-        let unknown = Preview { leaves: excluded, partial: true, ..Preview::default() };
+        let unknown = Preview::builder().leaves(excluded).partial(true).build();
         let Some(strategy) = topology.instance(name) else { return (name.clone(), unknown) };
         let preview = match discover(strategy, desired.config.local_node(0)).await {
             // Seeds aren't members, and changing them removes none.
@@ -42,14 +42,14 @@ pub(crate) async fn dry_run(
                 discovered.nodes.retain(|name, _| allow.contains(name.host()));
                 compare(&before, discovered, local)
             }
-            Err(error) => Preview { error: Some(error), ..Preview::default() },
+            Err(error) => Preview::builder().error(Some(error)).build(),
         };
         (name.clone(), preview)
     });
 
     let removed = diff.removed.iter().map(|name| {
         let leaves = members_of(&snapshot, name).into_iter().collect();
-        (name.clone(), Preview { leaves, ..Preview::default() })
+        (name.clone(), Preview::builder().leaves(leaves).build())
     });
     join_all(previews).await.into_iter().chain(removed).collect()
 }
@@ -67,7 +67,12 @@ fn compare(before: &BTreeSet<NodeName>, discovered: Discovered, local: Option<&N
 
     // A partial result says nothing about the nodes that it omits.
     let leaves = if partial { Vec::new() } else { before.difference(&after).cloned().collect() };
-    Preview { joins: after.difference(before).cloned().collect(), leaves, partial, error: None }
+    Preview::builder()
+        .joins(after.difference(before).cloned().collect())
+        .leaves(leaves)
+        .partial(partial)
+        .error(None)
+        .build()
 }
 
 /// Runs one topology's strategy until its first result.

@@ -26,7 +26,6 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
         EventKind::NodeDown if is_leaving(event, after) => info!(topology, node, reason, "node down"),
         EventKind::NodeDown => warn!(topology, node, reason, help, "node down"),
         EventKind::NodeLeft => info!(topology, node, reason, "node left"),
-        EventKind::NodeUpdated | EventKind::Other => debug!(topology, node, reason, "node updated"),
         EventKind::ConnectFailed => warn!(topology, node, err = reason, help, "cannot connect; trying again"),
         EventKind::TopologyChanged => {
             let status = event.topology.as_ref().and_then(|name| after.topologies.get(name));
@@ -44,6 +43,7 @@ pub(crate) fn log_event(event: &Event, after: &Snapshot) {
                 }
             }
         }
+        _ => debug!(topology, node, reason, "node updated"),
     }
 }
 

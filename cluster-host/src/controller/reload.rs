@@ -105,13 +105,13 @@ pub struct Reloaded {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReloadError {
-    /// The configuration has errors. (operator)
+    /// The configuration has errors.
     #[error("the configuration cannot be used:\n{}", joined(.0, "\n"))]
     Problems(Vec<Diagnostic>),
-    /// A plugin cannot be used. (operator)
+    /// A plugin cannot be used.
     #[error(transparent)]
     Plugin(#[from] StartError),
-    /// Some of the changed keys need a daemon restart. (operator)
+    /// Some of the changed keys need a daemon restart.
     #[error("{} cannot be changed by a reload; restart cluster-host", .0.join(", "))]
     RestartRequired(Vec<&'static str>),
     /// The host was started by a Rust program, without a configuration file.

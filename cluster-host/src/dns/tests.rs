@@ -69,17 +69,17 @@ impl Zone {
     }
 
     fn topology(&mut self, name: &str) -> &mut TopologyStatus {
-        let status = TopologyStatus {
-            health: Health::Running,
-            reason: None,
-            since: std::time::UNIX_EPOCH,
-            answered: true,
-            includes_self: false,
-            seeds_answer: None,
-            heartbeat_timeout_ms: None,
-            missing: Vec::new(),
-            unmanaged: Vec::new(),
-        };
+        let status = TopologyStatus::builder()
+            .health(Health::Running)
+            .reason(None)
+            .since(std::time::UNIX_EPOCH)
+            .answered(true)
+            .includes_self(false)
+            .seeds_answer(None)
+            .heartbeat_timeout_ms(None)
+            .missing(Vec::new())
+            .unmanaged(Vec::new())
+            .build();
         Arc::make_mut(
             Arc::make_mut(&mut self.snapshot.topologies)
                 .entry(name.parse().unwrap())

@@ -79,7 +79,7 @@ impl CloudEvent {
             ("CLUSTER_REASON", event.reason.as_ref().map(Reason::message)),
             ("CLUSTER_REASON_CODE", event.reason.as_ref().and_then(Reason::code).map(ReasonCode::as_str)),
         ];
-        attributes.into_event(EventMessage::new(cursor.epoch, event), &variables)
+        attributes.into_event(EventMessage::new(cursor.epoch, &event.published()), &variables)
     }
 
     /// Creates the document that replaces missed events. It lists all members.
@@ -90,7 +90,7 @@ impl CloudEvent {
         origin: EventOrigin<'_>,
         time: SystemTime,
     ) -> Result<Self, serde_json::Error> {
-        let members = snapshot.members.values().cloned().collect();
+        let members = snapshot.members.values().map(|member| member.published().into()).collect();
         let data = Resync::new(cursor, members, Some(reason.to_owned()), time).with_status(snapshot);
         let attributes = EventAttributes { cursor, kind: RESYNC, origin, subject: None, time };
         attributes.into_event(data, &[("CLUSTER_REASON", Some(reason))])

@@ -310,7 +310,7 @@ impl Worker {
             let wait = spec.backoff.wait(failures, fastrand::f64()).max(failure.retry_after());
             self.update_info(|info| {
                 info.failed = info.failed.saturating_add(1);
-                info.last_failure = Some(HookFailure { at: now.wall, reason });
+                info.last_failure = Some(HookFailure::builder().at(now.wall).reason(reason).build());
                 info.next_attempt = Some(now.wall + wait);
             });
             let since = *first_failure.get_or_insert(now.instant);

@@ -58,17 +58,14 @@ impl Backend for HostHandle {
             let mut member_versions = self.request(Command::Versions).await.unwrap_or_default();
             let members = self.members().members;
             member_versions.retain(|name, _| members.contains_key(name));
-            Daemon {
-                version: env!("CARGO_PKG_VERSION").to_owned(),
-                config_file: self.reloader.as_ref().and_then(|reloader| absolute(&reloader.config)),
-                plugin_directories: self
-                    .registry
-                    .directories()
-                    .iter()
-                    .filter_map(|it| absolute(it))
-                    .collect(),
-                member_versions,
-            }
+            Daemon::builder()
+                .version(env!("CARGO_PKG_VERSION").to_owned())
+                .config_file(self.reloader.as_ref().and_then(|reloader| absolute(&reloader.config)))
+                .plugin_directories(
+                    self.registry.directories().iter().filter_map(|it| absolute(it)).collect(),
+                )
+                .member_versions(member_versions)
+                .build()
         })
     }
 

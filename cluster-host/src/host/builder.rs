@@ -50,7 +50,7 @@ const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("cluster.toml");
 /// std::fs::write(&file, "cluster = \"shop\"\n")?;
-/// let loaded = Config::load(&file, &|_| None).map_err(cluster_host::config::ConfigErrors::from)?;
+/// let loaded = Config::load(&file, &|_| None)?;
 /// let address = ListenAddress::parse(&format!("unix:{}/api.sock", directory.path().display()))?;
 /// let builder = Host::builder(loaded.config, PluginRegistry::new());
 /// let host = builder.listen(Listener::bind(&address)?).reload_from(&file).start()?;
@@ -152,7 +152,7 @@ impl HostBuilder {
         let new_epoch = Epoch(random.u64(..));
         let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
         let members = members.into_iter().map(Arc::new).collect();
-        let saved = SavedState { state, snapshot: Snapshot { members, ..Snapshot::default() }, new_epoch };
+        let saved = SavedState { state, snapshot: Snapshot::builder().members(members).build(), new_epoch };
         let local_node = saved.local_node(&desired, self.incarnation, self.is_sidecar, self.update);
         let ctx = Context {
             mailbox: Arc::new(Mailbox::default()),

@@ -220,23 +220,25 @@ impl HostHandle {
         let topologies = stats.filter_map(|(name, stats)| {
             let unwatched = snapshot.unwatched.iter().filter_map(|node| snapshot.members.get(node));
             let unwatched = unwatched.filter(|member| member.topologies.iter().any(|it| it.name == name));
-            Some(Topology {
-                strategy: stats.strategy,
-                plugin: stats.plugin,
-                plugin_version: stats.plugin_version,
-                isolation: stats.isolation,
-                connector: stats.connector,
-                connector_isolation: stats.connector_isolation,
-                status: snapshot.topologies.get(&name)?.as_ref().clone(),
-                members: members.get(&name).copied().unwrap_or_default(),
-                unwatched: unwatched.take(UNWATCHED_MAX).map(|member| member.name.clone()).collect(),
-                counters: stats.counters,
-                restarts: stats.restarts,
-                last_report: stats.last_report,
-                last_success: stats.last_success,
-                errors: stats.errors,
-                name,
-            })
+            Some(
+                Topology::builder()
+                    .strategy(stats.strategy)
+                    .plugin(stats.plugin)
+                    .plugin_version(stats.plugin_version)
+                    .isolation(stats.isolation)
+                    .connector(stats.connector)
+                    .connector_isolation(stats.connector_isolation)
+                    .status(snapshot.topologies.get(&name)?.as_ref().clone())
+                    .members(members.get(&name).copied().unwrap_or_default())
+                    .unwatched(unwatched.take(UNWATCHED_MAX).map(|member| member.name.clone()).collect())
+                    .counters(stats.counters)
+                    .restarts(stats.restarts)
+                    .last_report(stats.last_report)
+                    .last_success(stats.last_success)
+                    .errors(stats.errors)
+                    .name(name)
+                    .build(),
+            )
         });
         topologies.collect()
     }

@@ -102,7 +102,7 @@ fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check>
     let fails =
         |reason: &dyn std::fmt::Display, help| risk(format!("the daemon would not start: {reason}"), help);
     let loaded = config::load_service(file, active.service.as_deref(), &platform::variable, None);
-    let mut loaded = loaded.map_err(|errors| fails(&ConfigErrors::from(errors), CHECK_HELP))?;
+    let mut loaded = loaded.map_err(|errors| fails(&ConfigErrors(errors), CHECK_HELP))?;
     // Some warnings depend on what the strategies say about themselves, and asking them again would be expensive.
     for (name, topology) in &mut loaded.config.topologies {
         topology.properties = active.topologies.get(name).map(|it| it.properties.clone()).unwrap_or_default();

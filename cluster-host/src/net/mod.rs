@@ -24,7 +24,7 @@ pub(crate) use self::{
     interfaces::{InterfaceAddress, ip_address, local_hosts},
     listener::ListeningSocket,
     neighbor_table::neighbor_table_warning,
-    socket::{BoxedStream, Socket, bind_socket, bind_udp_and_tcp, is_absent},
+    socket::{BoxedStream, bind_socket, bind_udp_and_tcp, is_absent},
     tls::Tls,
     tls_client::TlsClient,
 };

@@ -6,10 +6,7 @@ use std::{
 };
 
 use socket2::{Domain, Type};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpStream, UnixStream},
-};
+use tokio::io::{AsyncRead, AsyncWrite};
 
 /// How many connections the kernel queues while the daemon is busy or paused.
 pub(super) const BACKLOG: i32 = 1024;
@@ -17,28 +14,12 @@ pub(super) const BACKLOG: i32 = 1024;
 /// the same time, and nginx sends two DNS queries per member at once.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
 
-/// A connection that the API has accepted, before any TLS handshake.
-#[derive(Debug)]
-pub(crate) enum Socket {
-    Unix(UnixStream),
-    Tcp(TcpStream),
-}
-
 /// A connection of any kind.
 pub(crate) type BoxedStream = Box<dyn Stream>;
 
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-impl Socket {
-    pub(crate) fn into_stream(self) -> BoxedStream {
-        match self {
-            Self::Unix(stream) => Box::new(stream),
-            Self::Tcp(stream) => Box::new(stream),
-        }
-    }
-}
 
 /// Listens for both UDP and TCP at one address. The sockets are non-blocking.
 pub(crate) fn bind_udp_and_tcp(address: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {

@@ -9,7 +9,6 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     server::{NoServerSessionStorage, WebPkiClientVerifier},
 };
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use super::{
@@ -46,7 +45,7 @@ impl Tls {
     }
 
     /// Performs the handshake with a client. If the files have become invalid, their previous content is used.
-    pub(crate) async fn accept(&self, socket: TcpStream) -> io::Result<BoxedStream> {
+    pub(crate) async fn accept(&self, socket: BoxedStream) -> io::Result<BoxedStream> {
         Ok(Box::new(TlsAcceptor::from(self.server()).accept(socket).await?))
     }
 

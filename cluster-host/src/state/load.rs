@@ -212,8 +212,7 @@ impl StateReader<'_> {
         let mut lines = Lines::new(&bytes);
         let header = self.header(&mut lines, FileKind::Snapshot)?;
 
-        let mut snapshot =
-            Snapshot { revision: header.revision, is_isolated: header.isolated, ..Snapshot::default() };
+        let mut snapshot = Snapshot::builder().revision(header.revision).is_isolated(header.isolated).build();
         for line in lines.by_ref() {
             let member = serde_json::from_slice(line).map_err(damaged)?;
             snapshot.members.insert(self.interner.member(member));

@@ -65,59 +65,60 @@ fn event(revision: u64) -> Event {
             ConnectionState::Unknown,
         ];
         let states = [MemberState::Discovered, MemberState::Up, MemberState::Down, MemberState::Leaving];
-        let report = MemberTopology {
-            name: "t".parse().unwrap(),
-            connection: connections[pick(5)],
-            since: at(revision),
-            reason: reason.clone(),
-            removed_at: None,
-            readiness: cluster_core::Readiness::Ready,
-            silent: false,
-        };
+        let report = MemberTopology::builder()
+            .name("t".parse().unwrap())
+            .connection(connections[pick(5)])
+            .since(at(revision))
+            .reason(reason.clone())
+            .removed_at(None)
+            .readiness(cluster_core::Readiness::Ready)
+            .silent(false)
+            .build();
         let revision_text = revision.to_string();
         let attributes: Attributes = [("zone", "eu"), ("at", revision_text.as_str())].into_iter().collect();
-        Arc::new(Member {
-            name: node.clone(),
-            is_self: revision.is_multiple_of(7),
-            state: states[pick(4)],
-            incarnation: revision.is_multiple_of(2).then_some(u64::MAX - revision),
-            addresses: vec![format!("10.0.0.{}", revision % 7)].into(),
-            attributes,
-            topologies: vec![report].into(),
-            since: at(revision),
-            reason: reason.clone(),
-            evidence: cluster_core::SavedEvidence::default(),
-        })
+        Arc::new(
+            Member::builder()
+                .name(node.clone())
+                .is_self(revision.is_multiple_of(7))
+                .state(states[pick(4)])
+                .incarnation(revision.is_multiple_of(2).then_some(u64::MAX - revision))
+                .addresses(vec![format!("10.0.0.{}", revision % 7)].into())
+                .attributes(attributes)
+                .topologies(vec![report].into())
+                .since(at(revision))
+                .reason(reason.clone())
+                .build(),
+        )
     });
     if revision.is_multiple_of(11) {
         let topology = Some("t".parse().unwrap());
         let kind = EventKind::TopologyChanged;
-        return Event {
-            changed: Vec::new(),
-            revision,
-            kind,
-            node: None,
-            member: None,
-            topology,
-            status: None,
-            reason,
-            at: at(revision),
-            is_isolated: false,
-        };
+        return Event::builder()
+            .changed(Vec::new())
+            .revision(revision)
+            .kind(kind)
+            .node(None)
+            .member(None)
+            .topology(topology)
+            .status(None)
+            .reason(reason)
+            .at(at(revision))
+            .is_isolated(false)
+            .build();
     }
     let kind = if is_gone { EventKind::NodeLeft } else { EventKind::NodeUpdated };
-    Event {
-        changed: Vec::new(),
-        revision,
-        kind,
-        node: Some(node),
-        member,
-        topology: None,
-        status: None,
-        reason,
-        at: at(revision),
-        is_isolated: false,
-    }
+    Event::builder()
+        .changed(Vec::new())
+        .revision(revision)
+        .kind(kind)
+        .node(Some(node))
+        .member(member)
+        .topology(None)
+        .status(None)
+        .reason(reason)
+        .at(at(revision))
+        .is_isolated(false)
+        .build()
 }
 
 /// Returns the members after a revision.

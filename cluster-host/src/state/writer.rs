@@ -131,9 +131,10 @@ impl EventWriter {
     }
 
     /// Publishes the restored members, combined with the parts of the current snapshot that events don't carry.
-    pub(crate) fn publish_restored(&mut self, current: Snapshot) {
-        let Snapshot { revision, members, .. } = self.latest.clone();
-        self.publish(Vec::new(), Snapshot { revision, members, ..current });
+    pub(crate) fn publish_restored(&mut self, mut current: Snapshot) {
+        current.revision = self.latest.revision;
+        current.members = self.latest.members.clone();
+        self.publish(Vec::new(), current);
     }
 
     /// Sets the fingerprint of each topology's source.

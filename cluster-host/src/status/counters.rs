@@ -89,28 +89,22 @@ pub struct Counters {
     pub(crate) unresolved_hosts: AtomicU64,
     /// Whether a client has requested endpoints. Only then does the daemon test the members' addresses.
     pub(crate) serves_endpoints: AtomicBool,
-    connected: AtomicU64,
-    connect_failed: AtomicU64,
+    dials: Mutex<Dials>,
     /// Whether the last reload was refused.
     pub(crate) is_refused: AtomicBool,
     /// Whether the last search for restart risks found any.
     pub(crate) is_restart_at_risk: AtomicBool,
-    lists: Mutex<Lists>,
+    pub(crate) connector_restarts: Mutex<BTreeMap<String, u64>>,
+    pub(crate) plugin_files: Mutex<Plugins>,
+    /// A description of each node name that two running daemons use.
+    pub(crate) name_conflicts: Mutex<Vec<String>>,
+    /// The last DNS answer that left out instances even over TCP: its description, and when it was sent.
+    incomplete_answer: Mutex<Option<(String, Instant)>>,
 }
 
 /// One counter for each of a fixed list of labels.
 #[derive(Debug)]
 pub(crate) struct Tally(Vec<(&'static str, AtomicU64)>);
-
-#[derive(Debug, Default)]
-struct Lists {
-    connector_restarts: BTreeMap<String, u64>,
-    plugins: Plugins,
-    /// A description of each node name that two running daemons use.
-    name_conflicts: Vec<String>,
-    /// The last DNS answer that left out instances even over TCP: its description, and when it was sent.
-    incomplete_answer: Option<(String, Instant)>,
-}
 
 /// Plugin file counts from the last scan.
 #[derive(Debug, Clone, Default)]
@@ -134,11 +128,13 @@ impl Counters {
             reloads: Tally::new(&["applied", "rejected"]),
             serves_endpoints: AtomicBool::new(false),
             unresolved_hosts: AtomicU64::new(0),
-            connected: AtomicU64::new(0),
-            connect_failed: AtomicU64::new(0),
+            dials: Mutex::default(),
             is_refused: AtomicBool::new(false),
             is_restart_at_risk: AtomicBool::new(false),
-            lists: Mutex::default(),
+            connector_restarts: Mutex::default(),
+            plugin_files: Mutex::default(),
+            name_conflicts: Mutex::default(),
+            incomplete_answer: Mutex::default(),
         }
     }
 
@@ -153,13 +149,12 @@ impl Counters {
 
     /// Sets the number of successful and failed connection attempts.
     pub(crate) fn dialled(&self, dials: Dials) {
-        self.connected.store(dials.connected, Relaxed);
-        self.connect_failed.store(dials.failed, Relaxed);
+        *self.dials.lock() = dials;
     }
 
     /// Counts a connector restart.
     pub(crate) fn connector_restarted(&self, name: &str) {
-        let restarts = &mut self.lists.lock().connector_restarts;
+        let mut restarts = self.connector_restarts.lock();
         if let Some(count) = restarts.get_mut(name) {
             *count = count.saturating_add(1);
         } else if restarts.len() < CONNECTORS_MAX {
@@ -197,28 +192,17 @@ impl Counters {
                 Err(rejected) => *plugins.refused.entry(rejected.reason.label()).or_default() += 1,
             }
         }
-        self.lists.lock().plugins = plugins;
+        *self.plugin_files.lock() = plugins;
     }
 
     pub(crate) fn dials(&self) -> [(&'static str, u64); 2] {
-        [("connected", self.connected.load(Relaxed)), ("failed", self.connect_failed.load(Relaxed))]
-    }
-
-    pub(crate) fn connector_restarts(&self) -> BTreeMap<String, u64> {
-        self.lists.lock().connector_restarts.clone()
-    }
-
-    pub(crate) fn plugin_files(&self) -> Plugins {
-        self.lists.lock().plugins.clone()
-    }
-
-    pub(crate) fn name_conflicts(&self) -> Vec<String> {
-        self.lists.lock().name_conflicts.clone()
+        let dials = *self.dials.lock();
+        [("connected", dials.connected), ("failed", dials.failed)]
     }
 
     /// Describes a recent DNS answer that left out instances even over TCP, if there was one.
     pub(crate) fn incomplete_answer(&self) -> Option<String> {
-        let (details, at) = self.lists.lock().incomplete_answer.clone()?;
+        let (details, at) = self.incomplete_answer.lock().clone()?;
         (clock::now().instant < at + INCOMPLETE_ANSWER_TIME).then_some(details)
     }
 
@@ -227,12 +211,12 @@ impl Counters {
         if self.incomplete_answer().is_none() {
             tracing::warn!(details, help = INCOMPLETE_ANSWER_HELP, "DNS answer truncated");
         }
-        self.lists.lock().incomplete_answer = Some((details, clock::now().instant));
+        *self.incomplete_answer.lock() = Some((details, clock::now().instant));
     }
 
     /// Sets the name conflicts, and returns the previous ones.
     pub(crate) fn replace_name_conflicts(&self, conflicts: Vec<String>) -> Vec<String> {
-        std::mem::replace(&mut self.lists.lock().name_conflicts, conflicts)
+        std::mem::replace(&mut *self.name_conflicts.lock(), conflicts)
     }
 }
 

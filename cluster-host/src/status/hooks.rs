@@ -18,7 +18,11 @@ impl HookStatuses {
         let (epoch, revision) = (log.epoch(), log.revision());
         let lag =
             |cursor: Cursor| if cursor.epoch == epoch { revision.checked_sub(cursor.revision) } else { None };
-        hooks.values().cloned().map(|hook| Hook { lag: lag(hook.cursor), ..hook }).collect()
+        let mut hooks = Vec::from_iter(hooks.values().cloned());
+        for hook in &mut hooks {
+            hook.lag = lag(hook.cursor);
+        }
+        hooks
     }
 
     /// Adds a hook, or changes its action.
@@ -29,20 +33,20 @@ impl HookStatuses {
             known.next_attempt = None;
             return;
         }
-        let hook = Hook {
-            name: name.to_owned(),
-            action,
-            cursor,
-            saved_cursor: None,
-            save_error: None,
-            lag: None,
-            delivered: 0,
-            failed: 0,
-            given_up: 0,
-            last_success: None,
-            last_failure: None,
-            next_attempt: None,
-        };
+        let hook = Hook::builder()
+            .name(name.to_owned())
+            .action(action)
+            .cursor(cursor)
+            .saved_cursor(None)
+            .save_error(None)
+            .lag(None)
+            .delivered(0)
+            .failed(0)
+            .given_up(0)
+            .last_success(None)
+            .last_failure(None)
+            .next_attempt(None)
+            .build();
         hooks.insert(name.to_owned(), hook);
     }
 

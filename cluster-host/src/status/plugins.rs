@@ -24,55 +24,61 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
         topologies.dedup();
         Some(topologies)
     };
-    let builtins = registry.builtins().iter().map(|builtin| Plugin {
-        file: None,
-        identity: Some(identity(&builtin.manifest)),
-        rejected: None,
-        trust: None,
-        used_by: used_by(Source::Builtin(builtin)),
+    let builtins = registry.builtins().iter().map(|builtin| {
+        Plugin::builder()
+            .file(None)
+            .identity(Some(identity(&builtin.manifest)))
+            .rejected(None)
+            .trust(None)
+            .used_by(used_by(Source::Builtin(builtin)))
+            .build()
     });
     let files = registry.files().iter().map(|file| {
         let path = Some(file.path.display().to_string());
         match &file.result {
-            Ok(inspected) => Plugin {
-                file: path,
-                identity: Some(identity(&inspected.manifest)),
-                rejected: None,
-                trust: Some(PluginTrust {
-                    trust: inspected.trust.to_string(),
-                    sha256: inspected.content.map(|content| content.to_string()),
-                }),
-                used_by: used_by(Source::File(inspected)),
-            },
-            Err(rejected) => Plugin {
-                file: path,
-                identity: None,
-                rejected: Some(PluginRejection {
-                    reason: rejected.reason.to_string(),
-                    help: rejected.help(),
-                }),
-                trust: None,
-                used_by: uses.map(|_| Vec::new()),
-            },
+            Ok(inspected) => Plugin::builder()
+                .file(path)
+                .identity(Some(identity(&inspected.manifest)))
+                .rejected(None)
+                .trust(Some(
+                    PluginTrust::builder()
+                        .trust(inspected.trust.to_string())
+                        .sha256(inspected.content.map(|content| content.to_string()))
+                        .build(),
+                ))
+                .used_by(used_by(Source::File(inspected)))
+                .build(),
+            Err(rejected) => Plugin::builder()
+                .file(path)
+                .identity(None)
+                .rejected(Some(
+                    PluginRejection::builder()
+                        .reason(rejected.reason.to_string())
+                        .help(rejected.help())
+                        .build(),
+                ))
+                .trust(None)
+                .used_by(uses.map(|_| Vec::new()))
+                .build(),
         }
     });
-    Plugins {
-        directories: registry.directories().iter().map(|it| it.display().to_string()).collect(),
-        problem: registry.directory_error().map(ToString::to_string),
-        plugins: builtins.chain(files).collect(),
-    }
+    Plugins::builder()
+        .directories(registry.directories().iter().map(|it| it.display().to_string()).collect())
+        .problem(registry.directory_error().map(ToString::to_string))
+        .plugins(builtins.chain(files).collect())
+        .build()
 }
 
 fn identity(manifest: &PluginManifest) -> PluginIdentity {
     let names = |kind| manifest.names(kind).into_iter().map(str::to_owned).collect();
-    PluginIdentity {
-        plugin: manifest.name.clone(),
-        version: manifest.version.clone(),
-        sdk: manifest.sdk.clone(),
-        rustc: manifest.rustc.clone(),
-        target: manifest.target.clone(),
-        abi: manifest.abi(),
-        strategies: names(ExportKind::Strategy),
-        connectors: names(ExportKind::Connector),
-    }
+    PluginIdentity::builder()
+        .plugin(manifest.name.clone())
+        .version(manifest.version.clone())
+        .sdk(manifest.sdk.clone())
+        .rustc(manifest.rustc.clone())
+        .target(manifest.target.clone())
+        .abi(manifest.abi())
+        .strategies(names(ExportKind::Strategy))
+        .connectors(names(ExportKind::Connector))
+        .build()
 }

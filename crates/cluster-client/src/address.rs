@@ -41,7 +41,8 @@ pub enum Address {
 }
 
 /// The error returned when a string is not a valid address.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a valid API address: use unix:PATH, http://HOST:PORT or https://HOST:PORT")]
 pub struct AddressError(String);
 
 /// Identifies one of several daemons on a machine, such as `api` for the systemd unit `cluster-host@api`.
@@ -197,18 +198,6 @@ impl fmt::Display for Address {
         }
     }
 }
-
-impl fmt::Display for AddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?} is not a valid API address: use unix:PATH, http://HOST:PORT or https://HOST:PORT",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for AddressError {}
 
 #[cfg(test)]
 mod tests {

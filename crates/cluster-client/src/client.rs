@@ -74,7 +74,7 @@ impl Client {
         Ok(self)
     }
 
-    /// Sets the TLS configuration to use for an `https://` address.
+    /// Sets the TLS configuration for an `https://` address. By default, the system's certificates are trusted.
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn with_tls(mut self, config: std::sync::Arc<rustls::ClientConfig>) -> Self {

@@ -4,6 +4,7 @@ use cluster_core::{Attributes, NodeName};
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use typed_builder::TypedBuilder;
 
 use crate::url::encode;
 
@@ -20,9 +21,9 @@ pub struct ServiceQuery {
 }
 
 /// Response of `/v1/endpoints/SERVICE`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Endpoints {
     /// Whether some endpoints are only the last known ones: they are lost, or were saved before a restart of the daemon.
     pub stale: bool,
@@ -37,9 +38,9 @@ pub struct Endpoints {
 }
 
 /// An instance that should receive requests.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Endpoint {
     /// Name of the node.
     pub node: NodeName,

@@ -1,11 +1,11 @@
 //! Request errors.
 
-use std::fmt;
+use std::{error::Error as StdError, fmt, sync::Arc};
 
 /// An error from a request to the daemon.
 ///
 /// The message, the cause and the suggested fix are separate fields, so you can present them as you like. `Display`
-/// joins them into one line.
+/// joins them into one line. `source` returns the underlying error of the transport or the JSON parser.
 ///
 /// # Examples
 ///
@@ -24,7 +24,7 @@ use std::fmt;
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Error {
     /// The kind of error, for programs to match on.
@@ -35,6 +35,7 @@ pub struct Error {
     pub cause: Option<String>,
     /// Suggested fix.
     pub help: Option<String>,
+    pub(crate) source: Option<Arc<dyn StdError + Send + Sync>>,
 }
 
 /// The kinds of [`Error`].
@@ -66,7 +67,7 @@ pub enum ErrorKind {
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), cause: None, help: None }
+        Self { kind, message: message.into(), cause: None, help: None, source: None }
     }
 
     pub(crate) fn because(mut self, cause: impl fmt::Display) -> Self {
@@ -79,9 +80,15 @@ impl Error {
         self
     }
 
+    pub(crate) fn with_source(mut self, source: impl StdError + Send + Sync + 'static) -> Self {
+        self.source = Some(Arc::new(source));
+        self
+    }
+
     pub(crate) fn unexpected_response(cause: serde_json::Error) -> Self {
         Self::new(ErrorKind::UnexpectedResponse, "unexpected response")
-            .because(cause)
+            .because(&cause)
+            .with_source(cause)
             .with_help("check that the server is cluster-host, of the same or a neighbouring release")
     }
 
@@ -121,4 +128,8 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl StdError for Error {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        Some(self.source.as_deref()?)
+    }
+}

@@ -13,6 +13,7 @@ use reqwest::{
     redirect,
 };
 use rustls::{ClientConfig, RootCertStore, crypto::ring};
+use rustls_platform_verifier::BuilderVerifierExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sse_stream::{Sse, SseStream};
@@ -71,7 +72,7 @@ impl HttpClient {
         json: Option<&Value>,
     ) -> Result<Response, Error> {
         let body = self.open(method, path, json).await?.bytes().await;
-        Ok(Response(body.map_err(|error| disconnected(&self.address, &error))?.into()))
+        Ok(Response(body.map_err(|error| disconnected(&self.address, &error).with_source(error))?.into()))
     }
 
     pub(crate) async fn open_events(
@@ -109,7 +110,7 @@ impl HttpClient {
             request = request.header(CONTENT_TYPE, "application/json").body(json.to_string());
         }
         let response = timeout(limit, request.send()).await.map_err(|_elapsed| self.timed_out(limit))?;
-        let response = response.map_err(|error| self.failed(&error, limit))?;
+        let response = response.map_err(|error| self.failed(&error, limit).with_source(error))?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -121,15 +122,9 @@ impl HttpClient {
     /// Returns a client for one request, and the base URL to use with it.
     fn client(&self) -> Result<(reqwest::Client, String), Error> {
         let failed = |cause: &dyn fmt::Display| self.unreachable(ErrorKind::ConnectionFailed, cause);
-        let tls = match (&self.tls, &self.address) {
-            (Some(tls), _) => ClientConfig::clone(tls),
-            (None, Address::Https(_)) => return Err(failed(&"no CA certificates are set")),
-            // reqwest needs a TLS configuration even if the address doesn't use TLS.
-            (None, _) => ClientConfig::builder_with_provider(ring::default_provider().into())
-                .with_safe_default_protocol_versions()
-                .map_err(|error| failed(&error))?
-                .with_root_certificates(RootCertStore::empty())
-                .with_no_client_auth(),
+        let tls = match &self.tls {
+            Some(tls) => ClientConfig::clone(tls),
+            None => self.default_tls().map_err(|error| failed(&error))?,
         };
         // Only the daemon may see the token, so use no proxy and follow no redirects.
         let builder = reqwest::Client::builder()
@@ -146,6 +141,17 @@ impl HttpClient {
             address @ (Address::Http(_) | Address::Https(_)) => (builder, address.to_string()),
         };
         Ok((builder.build().map_err(|error| failed(&root_cause(&error)))?, origin))
+    }
+
+    /// Trusts the system's certificates. reqwest needs a configuration even if the address doesn't use TLS.
+    fn default_tls(&self) -> Result<ClientConfig, rustls::Error> {
+        let builder = ClientConfig::builder_with_provider(ring::default_provider().into())
+            .with_safe_default_protocol_versions()?;
+        let builder = match self.address {
+            Address::Https(_) => builder.with_platform_verifier()?,
+            Address::Unix(_) | Address::Http(_) => builder.with_root_certificates(RootCertStore::empty()),
+        };
+        Ok(builder.with_no_client_auth())
     }
 
     /// Builds the error for a request that got no response.
@@ -221,7 +227,8 @@ impl EventStream {
     /// Waits for the next message, or returns `None` once the daemon ends the stream. This method is cancel safe.
     pub(crate) async fn next_message(&mut self) -> Result<Option<Message>, Error> {
         while let Some(event) = self.events.next().await {
-            let Sse { id, event, data, .. } = event.map_err(|error| disconnected(&self.address, &error))?;
+            let Sse { id, event, data, .. } =
+                event.map_err(|error| disconnected(&self.address, &error).with_source(error))?;
             if let Some(data) = data {
                 return Ok(Some(Message {
                     id: id.unwrap_or_default(),
@@ -252,7 +259,7 @@ pub(crate) fn rejected(status: StatusCode, body: &[u8]) -> Error {
     };
     let Problem { kind, detail, help, .. } = problem;
     let problem = kind.strip_prefix(PROBLEM_PREFIX).unwrap_or(&kind).to_owned();
-    Error { kind: ErrorKind::Rejected { status: code, problem }, message: detail, cause: None, help }
+    Error { help, ..Error::new(ErrorKind::Rejected { status: code, problem }, detail) }
 }
 
 fn disconnected(address: &Address, error: &(dyn StdError + 'static)) -> Error {

@@ -8,11 +8,12 @@ use cluster_core::{
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use typed_builder::TypedBuilder;
 
 /// Response of `/v1/members`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Members {
     /// Epoch of the event log.
     pub epoch: Epoch,
@@ -91,9 +92,9 @@ pub enum ResyncKind {
 }
 
 /// Response of `/v1/daemon`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Daemon {
     /// Version of the program, such as `0.1.0`.
     pub version: String,
@@ -107,9 +108,9 @@ pub struct Daemon {
 }
 
 /// An element of `/v1/secrets`: the secrets of one daemon. The local daemon comes first.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct SecretHolder {
     /// Name of the member, or else `watcher at ADDRESS`. A local watcher is just `watcher`.
     pub daemon: String,
@@ -119,9 +120,9 @@ pub struct SecretHolder {
 }
 
 /// Response of `/v1/topologies`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Topologies {
     /// Epoch of the event log.
     pub epoch: Epoch,
@@ -132,9 +133,9 @@ pub struct Topologies {
 }
 
 /// A topology with its plugins, status and counters.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Topology {
     /// Name of the topology.
     pub name: TopologyName,
@@ -186,9 +187,9 @@ pub enum Isolation {
 }
 
 /// Number of errors of the discovery, by kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct DiscoveryErrors {
     /// The strategy became `degraded`. A repeated status counts once.
     pub degraded: u64,
@@ -222,14 +223,18 @@ pub struct NodeUpdate {
 }
 
 /// Response of `PATCH /v1/node`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct UpdatedNode {
     /// The local node after the change.
     pub member: Arc<Member>,
     /// Whether the failure detector or a strategy sends the change to the other nodes.
     pub announced: bool,
+    /// Whether the node passes its check and is ready in its source, as far as it has either. A drain hides that in the
+    /// member's state.
+    #[serde(default)]
+    pub healthy: bool,
 }
 
 impl NodeUpdate {
@@ -260,9 +265,9 @@ impl NodeUpdate {
 }
 
 /// Response of `/v1/hooks`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Hooks {
     /// Epoch of the event log.
     pub epoch: Epoch,
@@ -273,9 +278,9 @@ pub struct Hooks {
 }
 
 /// Status of a hook.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Hook {
     /// Name of the hook.
     pub name: String,
@@ -317,9 +322,9 @@ impl Hook {
 }
 
 /// A failed attempt of a hook.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct HookFailure {
     /// Time of the attempt.
     #[serde(with = "Rfc3339")]
@@ -329,9 +334,9 @@ pub struct HookFailure {
 }
 
 /// Response of `/v1/plugins`: the plugins as of the last start or reload.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Plugins {
     /// Plugin directories.
     pub directories: Vec<String>,
@@ -342,9 +347,9 @@ pub struct Plugins {
 }
 
 /// A plugin file, or a plugin that is built into the daemon.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Plugin {
     /// Path of the file; null for a built-in plugin.
     pub file: Option<String>,
@@ -362,9 +367,9 @@ pub struct Plugin {
 }
 
 /// Name, version and content of a plugin.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct PluginIdentity {
     /// Name of the plugin.
     pub plugin: String,
@@ -385,9 +390,9 @@ pub struct PluginIdentity {
 }
 
 /// How a plugin file was verified.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct PluginTrust {
     /// `unpinned`, `shipped` or `pinned`.
     pub trust: String,
@@ -396,9 +401,9 @@ pub struct PluginTrust {
 }
 
 /// Why a plugin file was rejected.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct PluginRejection {
     /// Why the file cannot be used.
     pub reason: String,
@@ -407,9 +412,9 @@ pub struct PluginRejection {
 }
 
 /// Response of `POST /v1/reload`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Reload {
     /// Whether the reload was only simulated.
     pub dry_run: bool,
@@ -429,9 +434,10 @@ pub struct Reload {
 }
 
 /// Nodes that would join and leave a topology.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[builder(field_defaults(default))]
+#[non_exhaustive]
 pub struct Preview {
     /// Nodes that the topology would add.
     pub joins: Vec<NodeName>,
@@ -444,9 +450,9 @@ pub struct Preview {
 }
 
 /// Response of `POST /v1/members/NODE/forget`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Forgotten {
     /// Name of the node.
     pub name: NodeName,
@@ -457,9 +463,9 @@ pub struct Forgotten {
 }
 
 /// An element of `/v1/prometheus/targets`, in the format of `http_sd_configs`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Target {
     /// `HOST:PORT`
     pub targets: Vec<String>,
@@ -468,9 +474,9 @@ pub struct Target {
 }
 
 /// An error of the API, as in RFC 9457 (`application/problem+json`).
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Problem {
     /// `urn:problem-type:cluster-host:` and an identifier of the kind of the error.
     #[serde(rename = "type", default)]

@@ -16,6 +16,11 @@ mod status;
 mod update;
 mod url;
 
+pub use cluster_core::{
+    Attributes, ConnectionState, Cursor, Epoch, Event, EventKind, Explanation, Health, Member, MemberState,
+    MemberTopology, NodeName, Reason, ReasonCode, TopologyName, TopologyStatus,
+};
+
 #[cfg(feature = "tower")]
 pub use self::discover::discover;
 pub use self::{

@@ -4,11 +4,12 @@ use cluster_core::{NodeName, TopologyName};
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use typed_builder::TypedBuilder;
 
 /// Response of `/v1/status`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Status {
     /// Services in the order of their names.
     pub services: Vec<Service>,
@@ -17,9 +18,9 @@ pub struct Status {
 }
 
 /// A service's instances, and what proxies receive for it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct Service {
     /// The attribute `service` of its instances, in lower case.
     pub name: String,
@@ -34,9 +35,9 @@ pub struct Service {
 }
 
 /// One thing that the daemon has checked.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[cfg_attr(not(feature = "server"), non_exhaustive)]
+#[non_exhaustive]
 pub struct StatusCheck {
     /// Stable name of the check, such as `restart` or `service`. Several checks can have the same one.
     pub name: String,

@@ -89,7 +89,11 @@ impl Attempt<'_> {
         Ok(Login::Writable(connection))
     }
 
-    async fn in_time<T>(&self, server: &Server, step: impl Future<Output = Result<T, Reason>>) -> Result<T, Reason> {
+    async fn in_time<T>(
+        &self,
+        server: &Server,
+        step: impl Future<Output = Result<T, Reason>>,
+    ) -> Result<T, Reason> {
         let result = timeout_at(self.deadline, step).await;
         result.unwrap_or_else(|_| Err(format!("PostgreSQL at {server} did not answer in time").into()))
     }

@@ -79,9 +79,7 @@ fn node_updated_says_what_changed() {
 
     assert_eq!(outcome(&host.cli("attributes zone=b role=api --remove rack")).0, Some(0));
 
-    // The member's `evidence` has the keys that were set at run time.
-    let expected =
-        "node_updated      a@h  up  changed=evidence,attributes.rack,attributes.role,attributes.zone ";
+    let expected = "node_updated      a@h  up  changed=attributes.rack,attributes.role,attributes.zone ";
     host.wait_for(expected, || outcome(&host.cli("events --since 0")).1.contains(expected).then_some(()));
 }
 

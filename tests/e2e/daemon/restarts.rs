@@ -75,10 +75,10 @@ fn assert_restart_is_safe(host: &Host) {
     assert!(checks.iter().all(|check| check["name"] != "restart"), "{checks:#?}");
 }
 
-/// Drains a node, and waits until its daemon has saved the application's sockets.
+/// Drains a node, and waits until its daemon has saved that.
 fn drain(host: &Host, node: &str) {
     assert!(host.cli("drain").status.success());
-    host.wait("the sockets", |view| view.members[node]["evidence"]["drain"].is_object());
+    wait_state(host, node, "leaving");
 }
 
 #[test]

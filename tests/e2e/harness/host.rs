@@ -181,6 +181,13 @@ impl Host {
         self.process.log()
     }
 
+    /// Whether a file in the default state directory contains a text.
+    pub(crate) fn has_saved(&self, text: &str) -> bool {
+        let mut search = Command::new("grep");
+        search.args(["-rqF", text]).arg(state_home(self.scratch.path()));
+        search.status().unwrap().success()
+    }
+
     /// Runs a `cluster-host` command with the API of this daemon. `command` is split at spaces.
     pub(crate) fn cli(&self, command: &str) -> Output {
         let mut arguments: Vec<&str> = command.split(' ').collect();

@@ -68,7 +68,7 @@ fn review(text: &str) -> String {
 
     let (diagnostics, derived) = match config::check(&file, &|_| None, &mut registry) {
         Ok(loaded) => (config::warnings(&loaded), format!("{:?}", loaded.config.topologies)),
-        Err(errors) => (errors, String::new()),
+        Err(errors) => (errors.to_vec(), String::new()),
     };
     let lines = diagnostics.iter().map(|it| format!("{}: {}; {:?}\n", it.path, it.message, it.help));
     lines.chain([derived]).collect()

@@ -6,7 +6,7 @@
 
 use std::{env, hint::black_box, sync::LazyLock, time::Duration};
 
-use cluster_host::config::{Config, ConfigErrors, warnings};
+use cluster_host::config::{Config, warnings};
 use rustix::time::{ClockId, clock_gettime};
 
 /// Limit for one input. CPU time, unlike elapsed time, hardly depends on other processes.
@@ -50,7 +50,7 @@ fn config(input: &[u8]) {
     let environment = |name: &str| (name == "POD_IP").then(|| "10.0.0.1".to_owned());
     match Config::parse("cluster.toml".as_ref(), &String::from_utf8_lossy(input), &environment) {
         Ok(loaded) => drop(black_box(warnings(&loaded))),
-        Err(errors) => drop(black_box(ConfigErrors::from(errors).to_string())),
+        Err(errors) => drop(black_box(errors.to_string())),
     }
 }
 

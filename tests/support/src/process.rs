@@ -145,7 +145,8 @@ impl Process {
         // The other threads keep running until one of them has handled the signal.
         if signal == Signal::STOP {
             let child = WaitId::Pid(Pid::from_child(&self.child()));
-            waitid(child, WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT).unwrap();
+            waitid(child, WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT)
+                .expect("waiting until the process stops");
         }
     }
 

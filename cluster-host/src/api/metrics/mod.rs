@@ -11,7 +11,7 @@
 mod exposition;
 mod topology_view;
 
-use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::SystemTime};
+use std::{sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
 use cluster_core::{Health, Instances, MAINTENANCE_ATTRIBUTE, MissingCause, MissingNode, Selected, Snapshot};
@@ -328,7 +328,7 @@ fn add_events(metrics: &mut Exposition, backend: &dyn Backend) {
 
 fn add_plugins(metrics: &mut Exposition, backend: &dyn Backend, topologies: &[Topology]) {
     let counters = backend.counters();
-    let connectors: BTreeMap<String, u64> = counters.connector_restarts();
+    let connectors = counters.connector_restarts.lock().clone();
     let strategies = topologies.iter().map(|topology| {
         ([("kind", "strategy"), ("name", topology.name.as_str())], u64::from(topology.restarts))
     });
@@ -354,7 +354,7 @@ fn add_plugins(metrics: &mut Exposition, backend: &dyn Backend, topologies: &[To
         "Always 1. The labels have the version of the plugin of a strategy.",
         versions,
     );
-    let files = counters.plugin_files();
+    let files = counters.plugin_files.lock().clone();
     let refused = files.refused.values().sum();
     let states = [("usable", files.usable), ("rejected", refused)];
     metrics.gauge(

@@ -16,7 +16,8 @@ fn full() -> FakeHost {
     this.attributes = [("service", "web")].into_iter().collect();
     let mut fake = FakeHost::new(7, [this, member("n1@10.0.0.7"), bare_member("n2@h", MemberState::Up)]);
     // Counters of different strategies can have the same name. Invalid names are omitted.
-    let mut office = Topology { name: "office".parse().unwrap(), strategy: "watch".to_owned(), ..topology() };
+    let mut office = topology();
+    (office.name, office.strategy) = ("office".parse().unwrap(), "watch".to_owned());
     (office.last_success, office.status.answered) = (None, false);
     office.status.seeds_answer = Some(false);
     office.counters.insert("N1 up".to_owned(), 1);
@@ -81,22 +82,25 @@ fn invalid_counter_names_of_plugins_are_rejected() {
 /// The hash is the beginning of the output of `sha256sum`.
 #[test]
 fn hash_is_the_sha256_of_the_names_that_are_up() {
-    let mesh = [Topology { name: "mesh".parse().unwrap(), ..topology() }];
+    let mut mesh = [topology()];
+    mesh[0].name = "mesh".parse().unwrap();
     let hash = |members: Vec<cluster_core::Member>| {
         let (_, view) = TopologyGauges::all(&snapshot(1, members), &mesh).pop_first().unwrap();
         view.hash()
     };
     let connected = |name: &str, state, connection| {
-        let reported = MemberTopology {
-            name: "mesh".parse().unwrap(),
-            connection,
-            since: at(0),
-            reason: None,
-            removed_at: None,
-            readiness: cluster_core::Readiness::Ready,
-            silent: false,
-        };
-        cluster_core::Member { topologies: [reported].into(), ..bare_member(name, state) }
+        let reported = MemberTopology::builder()
+            .name("mesh".parse().unwrap())
+            .connection(connection)
+            .since(at(0))
+            .reason(None)
+            .removed_at(None)
+            .readiness(cluster_core::Readiness::Ready)
+            .silent(false)
+            .build();
+        let mut member = bare_member(name, state);
+        member.topologies = [reported].into();
+        member
     };
     let mut this = bare_member("a@h", MemberState::Up);
     this.is_self = true;

@@ -38,169 +38,178 @@ pub(crate) fn cursor(revision: u64) -> Cursor {
 
 /// Returns a member with all optional fields.
 pub(crate) fn member(name: &str) -> Member {
-    let reported = |name: &str, connection, reason: Option<&str>| MemberTopology {
-        name: name.parse().unwrap(),
-        connection,
-        since: at(1_000),
-        reason: reason.map(Into::into),
-        removed_at: None,
-        readiness: cluster_core::Readiness::Ready,
-        silent: false,
+    let reported = |name: &str, connection, reason: Option<&str>| {
+        MemberTopology::builder()
+            .name(name.parse().unwrap())
+            .connection(connection)
+            .since(at(1_000))
+            .reason(reason.map(Into::into))
+            .removed_at(None)
+            .readiness(cluster_core::Readiness::Ready)
+            .silent(false)
+            .build()
     };
-    Member {
-        name: name.parse().unwrap(),
-        is_self: false,
-        state: MemberState::Down,
-        incarnation: Some(17),
-        addresses: ["10.0.0.7:9000".to_owned(), "[fd00::7]:9000".to_owned()].into(),
-        attributes: [("zone", "eu-1")].into_iter().collect(),
-        topologies: [
-            reported("gossip", ConnectionState::None, None),
-            reported("mesh", ConnectionState::Down, Some("connection refused")),
-        ]
-        .into(),
-        since: at(1_234),
-        reason: Some("connection lost: \"peer\" reset".into()),
-        evidence: cluster_core::SavedEvidence::default(),
-    }
+    Member::builder()
+        .name(name.parse().unwrap())
+        .is_self(false)
+        .state(MemberState::Down)
+        .incarnation(Some(17))
+        .addresses(["10.0.0.7:9000".to_owned(), "[fd00::7]:9000".to_owned()].into())
+        .attributes([("zone", "eu-1")].into_iter().collect())
+        .topologies(
+            [
+                reported("gossip", ConnectionState::None, None),
+                reported("mesh", ConnectionState::Down, Some("connection refused")),
+            ]
+            .into(),
+        )
+        .since(at(1_234))
+        .reason(Some("connection lost: \"peer\" reset".into()))
+        .build()
 }
 
 /// Returns a member without optional fields.
 pub(crate) fn bare_member(name: &str, state: MemberState) -> Member {
-    Member {
-        name: name.parse().unwrap(),
-        is_self: false,
-        state,
-        incarnation: None,
-        addresses: [].into(),
-        attributes: Attributes::default(),
-        topologies: [].into(),
-        since: at(0),
-        reason: None,
-        evidence: cluster_core::SavedEvidence::default(),
-    }
+    Member::builder()
+        .name(name.parse().unwrap())
+        .is_self(false)
+        .state(state)
+        .incarnation(None)
+        .addresses([].into())
+        .attributes(Attributes::default())
+        .topologies([].into())
+        .since(at(0))
+        .reason(None)
+        .build()
 }
 
 pub(crate) fn snapshot(revision: u64, members: impl IntoIterator<Item = Member>) -> Snapshot {
     let members = members.into_iter().map(Arc::new);
-    Snapshot { revision, members: members.collect(), ..Snapshot::default() }
+    Snapshot::builder().revision(revision).members(members.collect()).build()
 }
 
 pub(crate) fn event(revision: u64, kind: EventKind, member: Option<Member>) -> Event {
-    Event {
-        changed: Vec::new(),
-        revision,
-        kind,
-        node: member.as_ref().map(|member| member.name.clone()),
-        member: member.map(Arc::new),
-        topology: None,
-        status: None,
-        reason: None,
-        at: at(revision),
-        is_isolated: false,
-    }
+    Event::builder()
+        .changed(Vec::new())
+        .revision(revision)
+        .kind(kind)
+        .node(member.as_ref().map(|member| member.name.clone()))
+        .member(member.map(Arc::new))
+        .topology(None)
+        .status(None)
+        .reason(None)
+        .at(at(revision))
+        .is_isolated(false)
+        .build()
 }
 
 pub(crate) fn topology() -> Topology {
-    Topology {
-        name: "gossip".parse().unwrap(),
-        strategy: "gossip".to_owned(),
-        plugin_version: Some("1.2.0".to_owned()),
-        plugin: Some("strategy-gossip".to_owned()),
-        isolation: cluster_client::Isolation::InProcess,
-        connector: "none".to_owned(),
-        connector_isolation: None,
-        status: TopologyStatus {
-            includes_self: false,
-            seeds_answer: None,
-            health: Health::Degraded,
-            reason: Some("no route to host".into()),
-            since: at(5_000),
-            answered: true,
-            heartbeat_timeout_ms: None,
-            missing: vec![missing("b@h")],
-            unmanaged: vec!["x@h".parse().unwrap()],
-        },
-        members: 2,
-        counters: [("datagrams_bad".to_owned(), 4), ("pages".to_owned(), 2)].into(),
-        unwatched: Vec::new(),
-        restarts: 1,
-        last_report: Some(at(6_000)),
-        last_success: Some(at(6_001)),
-        errors: DiscoveryErrors { degraded: 3, denied: 1, rejected: 0, exited: 2 },
-    }
+    Topology::builder()
+        .name("gossip".parse().unwrap())
+        .strategy("gossip".to_owned())
+        .plugin_version(Some("1.2.0".to_owned()))
+        .plugin(Some("strategy-gossip".to_owned()))
+        .isolation(cluster_client::Isolation::InProcess)
+        .connector("none".to_owned())
+        .connector_isolation(None)
+        .status(
+            TopologyStatus::builder()
+                .includes_self(false)
+                .seeds_answer(None)
+                .health(Health::Degraded)
+                .reason(Some("no route to host".into()))
+                .since(at(5_000))
+                .answered(true)
+                .heartbeat_timeout_ms(None)
+                .missing(vec![missing("b@h")])
+                .unmanaged(vec!["x@h".parse().unwrap()])
+                .build(),
+        )
+        .members(2)
+        .counters([("datagrams_bad".to_owned(), 4), ("pages".to_owned(), 2)].into())
+        .unwatched(Vec::new())
+        .restarts(1)
+        .last_report(Some(at(6_000)))
+        .last_success(Some(at(6_001)))
+        .errors(DiscoveryErrors::builder().degraded(3).denied(1).rejected(0).exited(2).build())
+        .build()
 }
 
 fn missing(name: &str) -> MissingNode {
-    MissingNode {
-        name: name.parse().unwrap(),
-        cause: MissingCause::NotListed,
-        reason: "its strategy does not report it any more".into(),
-        since: at(58_000),
-        removed_at: Some(at(68_000)),
-    }
+    MissingNode::builder()
+        .name(name.parse().unwrap())
+        .cause(MissingCause::NotListed)
+        .reason("its strategy does not report it any more".into())
+        .since(at(58_000))
+        .removed_at(Some(at(68_000)))
+        .build()
 }
 
 /// Returns a hook that has delivered events, and fails now.
 pub(crate) fn hook() -> Hook {
-    Hook {
-        name: "pager".to_owned(),
-        action: "post https://pager.example/events".to_owned(),
-        cursor: cursor(7),
-        saved_cursor: Some(cursor(5)),
-        save_error: None,
-        lag: Some(3),
-        delivered: 7,
-        failed: 2,
-        given_up: 0,
-        last_success: Some(at(1_000)),
-        last_failure: Some(HookFailure { at: at(2_000), reason: "503 Service Unavailable".to_owned() }),
-        next_attempt: Some(at(64_000)),
-    }
+    Hook::builder()
+        .name("pager".to_owned())
+        .action("post https://pager.example/events".to_owned())
+        .cursor(cursor(7))
+        .saved_cursor(Some(cursor(5)))
+        .save_error(None)
+        .lag(Some(3))
+        .delivered(7)
+        .failed(2)
+        .given_up(0)
+        .last_success(Some(at(1_000)))
+        .last_failure(Some(
+            HookFailure::builder().at(at(2_000)).reason("503 Service Unavailable".to_owned()).build(),
+        ))
+        .next_attempt(Some(at(64_000)))
+        .build()
 }
 
 pub(crate) fn explanation(name: &str) -> Explanation {
     let node =
         Node::try_new(name).unwrap().address("10.0.0.7:9000").with_incarnation(17).attribute("zone", "eu-1");
-    let attempt = |milliseconds, failure: Option<&str>| Attempt {
-        at: at(milliseconds),
-        failure: failure.map(Into::into),
+    let attempt = |milliseconds, failure: Option<&str>| {
+        Attempt::builder().at(at(milliseconds)).failure(failure.map(Into::into)).build()
     };
-    Explanation {
-        name: name.parse().unwrap(),
-        member: Some(Arc::new(member(name))),
-        reported_by: vec![ReportDetails {
-            topology: "gossip".parse().unwrap(),
-            node,
-            since: at(0),
-            renewed_at: at(57_000),
-            expires_at: Some(at(87_000)),
-            missing: Some(missing(name)),
-        }],
-        connections: vec![ConnectionDetails {
-            connector: "tcp".into(),
-            state: ConnectionState::Down,
-            since: at(1_000),
-            failures: 2,
-            attempts: vec![
-                attempt(500, None),
-                attempt(2_000, Some("connection refused")),
-                attempt(9_000, Some("no route to host")),
-            ],
-            next_attempt: Some(at(72_000)),
-            awaits_heartbeat: false,
-            retained_reason: Some("it would cost others".into()),
-        }],
-        failure_detector: None,
-        failure_detector_address: None,
-        answers_only_by_tcp: false,
-        daemon_version: None,
-        is_version_unsupported: false,
-        suspicion: None,
-        disconnect: None,
-        disconnect_obstacles: None,
-        damped_until: None,
-    }
+    Explanation::builder()
+        .name(name.parse().unwrap())
+        .member(Some(Arc::new(member(name))))
+        .reported_by(vec![
+            ReportDetails::builder()
+                .topology("gossip".parse().unwrap())
+                .node(node)
+                .since(at(0))
+                .renewed_at(at(57_000))
+                .expires_at(Some(at(87_000)))
+                .missing(Some(missing(name)))
+                .build(),
+        ])
+        .connections(vec![
+            ConnectionDetails::builder()
+                .connector("tcp".into())
+                .state(ConnectionState::Down)
+                .since(at(1_000))
+                .failures(2)
+                .attempts(vec![
+                    attempt(500, None),
+                    attempt(2_000, Some("connection refused")),
+                    attempt(9_000, Some("no route to host")),
+                ])
+                .next_attempt(Some(at(72_000)))
+                .awaits_heartbeat(false)
+                .retained_reason(Some("it would cost others".into()))
+                .build(),
+        ])
+        .failure_detector(None)
+        .failure_detector_address(None)
+        .answers_only_by_tcp(false)
+        .daemon_version(None)
+        .is_version_unsupported(false)
+        .suspicion(None)
+        .disconnect(None)
+        .disconnect_obstacles(None)
+        .damped_until(None)
+        .build()
 }
 
 /// A host without a controller.
@@ -271,11 +280,13 @@ impl Backend for FakeHost {
         let (_, snapshot) = self.log.snapshot();
         let topologies = |names: &[&str]| names.iter().map(|name| name.parse().unwrap()).collect();
         let forgotten = |removed_from, reported_by| {
-            Some(Forgotten {
-                name: name.clone(),
-                removed_from: topologies(removed_from),
-                reported_by: topologies(reported_by),
-            })
+            Some(
+                Forgotten::builder()
+                    .name(name.clone())
+                    .removed_from(topologies(removed_from))
+                    .reported_by(topologies(reported_by))
+                    .build(),
+            )
         };
         let forgotten = if name == self.node {
             forgotten(&[], &[])
@@ -302,7 +313,7 @@ impl Backend for FakeHost {
     /// A dry run returns a change. A real reload is rejected.
     fn reload(&self, dry_run: bool) -> BoxFuture<'_, Result<Reloaded, ReloadError>> {
         let name = || "office".parse().unwrap();
-        let preview = Preview { joins: vec!["b@h".parse().unwrap()], ..Preview::default() };
+        let preview = Preview::builder().joins(vec!["b@h".parse().unwrap()]).build();
         let reloaded = Reloaded {
             changes: ConfigDiff {
                 added: vec![name()],

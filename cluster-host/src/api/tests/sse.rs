@@ -16,7 +16,7 @@ async fn event_stream_has_cursors_as_ids() {
     expect![[r#"
         id: 0192a5c7d1e8f402:8
         event: node_up
-        data: {"epoch":"0192a5c7d1e8f402","cursor":"0192a5c7d1e8f402:8","revision":8,"type":"node_up","node":"n2@h","member":{"name":"n2@h","self":false,"state":"up","incarnation":null,"addresses":[],"attributes":{},"topologies":[],"since":"2026-01-01T00:00:00.000000Z","reason":null},"topology":null,"reason":null,"at":"2026-01-01T00:00:00.008000Z"}
+        data: {"epoch":"0192a5c7d1e8f402","cursor":"0192a5c7d1e8f402:8","revision":8,"type":"node_up","node":"n2@h","member":{"name":"n2@h","self":false,"state":"up","incarnation":null,"addresses":[],"attributes":{},"topologies":[],"since":"2026-01-01T00:00:00.000000Z","reason":null,"answers":true},"topology":null,"reason":null,"at":"2026-01-01T00:00:00.008000Z"}
 
     "#]].assert_eq(body);
 }

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, sync::Arc};
 use anyhow::anyhow;
 use cluster_client::{Client, MemberFilter, NodeUpdate, UpdatedNode};
 use cluster_core::{
-    Member, MemberState, NodeName, Readiness, SERVICE_ATTRIBUTE,
+    Member, MemberState, NodeName, SERVICE_ATTRIBUTE,
     formation::{Ballot, DiskId, Outlook, Step},
     host_and_port,
 };
@@ -67,13 +67,6 @@ pub(super) async fn publish(client: &Client, ballot: &Ballot) -> Result<UpdatedN
 
 pub(super) fn ballot_of(member: &Member) -> Option<Ballot> {
     serde_json::from_str(member.attributes.get(BALLOT_ATTRIBUTE)?).ok()
-}
-
-/// Whether the local node passes its check and is ready in its source, as far as it has either. A drain hides that.
-pub(super) fn is_healthy(local: &Member) -> bool {
-    let evidence = &local.evidence;
-    let is_drained = local.state == MemberState::Leaving && evidence.readiness == Readiness::Leaving;
-    local.is_up() || (is_drained && evidence.failure.is_none() && !evidence.unlisted)
 }
 
 impl Survey {
@@ -149,7 +142,7 @@ impl Survey {
 
     /// Whether the local program passes its check.
     pub(super) fn is_healthy(&self) -> bool {
-        is_healthy(&self.local.member)
+        self.local.healthy
     }
 
     /// Returns the addresses of the instances that were up, and whose daemons have stopped answering.

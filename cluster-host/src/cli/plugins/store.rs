@@ -265,7 +265,7 @@ impl PluginStore {
                 problems.is_empty(),
                 "nothing was changed, because {shown} wouldn't work any more:\n{}\nif that file has to change too, pass \
                  its next version with --config, from outside /etc/cluster-host, and the daemon's name with --instance",
-                ConfigErrors::from(problems)
+                ConfigErrors(problems)
             );
             print_error(&format_args!(
                 "warning: {shown} doesn't work after this change; put the new file in its place before the next restart"

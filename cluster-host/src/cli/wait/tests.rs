@@ -58,16 +58,18 @@ fn up(name: &str) -> Member {
 
 /// Returns a member that is up, with this connection in a topology.
 fn connected(name: &str, topology: &str, connection: ConnectionState) -> Member {
-    let reported = MemberTopology {
-        name: topology.parse().unwrap(),
-        connection,
-        since: at(0),
-        reason: None,
-        removed_at: None,
-        readiness: cluster_core::Readiness::Ready,
-        silent: false,
-    };
-    Member { topologies: [reported].into(), ..bare_member(name, MemberState::Up) }
+    let reported = MemberTopology::builder()
+        .name(topology.parse().unwrap())
+        .connection(connection)
+        .since(at(0))
+        .reason(None)
+        .removed_at(None)
+        .readiness(cluster_core::Readiness::Ready)
+        .silent(false)
+        .build();
+    let mut member = bare_member(name, MemberState::Up);
+    member.topologies = [reported].into();
+    member
 }
 
 /// Longest time that a step may take on a slow machine. Only a failure takes so long.

@@ -67,7 +67,7 @@ impl FailureDetector {
                 }
                 secrets.extend(known.iter().position(|it| *it == fingerprint).map(|index| index + 1));
             }
-            SecretHolder { daemon, secrets }
+            SecretHolder::builder().daemon(daemon).secrets(secrets).build()
         };
 
         let local = detector.name().as_str().trim_end_matches("@nohost");

@@ -43,6 +43,7 @@ fn event_about_a_node() {
             "epoch": "0192a5c7d1e8f402",
             "member": {
               "addresses": [],
+              "answers": false,
               "attributes": {},
               "incarnation": null,
               "name": "n1@10.0.0.7",
@@ -135,6 +136,7 @@ fn resync_with_all_members() {
                 "members": [
                   {
                     "addresses": [],
+                    "answers": true,
                     "attributes": {},
                     "incarnation": null,
                     "name": "a@h",
@@ -146,6 +148,7 @@ fn resync_with_all_members() {
                   },
                   {
                     "addresses": [],
+                    "answers": false,
                     "attributes": {},
                     "incarnation": null,
                     "name": "b@h",

@@ -62,17 +62,17 @@ fn the_status_counts_members_and_names_unhealthy_topologies() {
     let all = [Health::Degraded, Health::Running, Health::Denied, Health::Stopped, Health::Starting];
     for (index, health) in all.into_iter().enumerate() {
         let name: TopologyName = format!("t{index}").parse().unwrap();
-        let status = TopologyStatus {
-            includes_self: false,
-            seeds_answer: None,
-            health,
-            reason: None,
-            since: at(0),
-            answered: true,
-            heartbeat_timeout_ms: None,
-            missing: Vec::new(),
-            unmanaged: Vec::new(),
-        };
+        let status = TopologyStatus::builder()
+            .includes_self(false)
+            .seeds_answer(None)
+            .health(health)
+            .reason(None)
+            .since(at(0))
+            .answered(true)
+            .heartbeat_timeout_ms(None)
+            .missing(Vec::new())
+            .unmanaged(Vec::new())
+            .build();
         Arc::make_mut(&mut shown.topologies).insert(name, Arc::new(status));
     }
     assert_eq!(

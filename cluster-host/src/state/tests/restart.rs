@@ -94,17 +94,17 @@ fn writes_nothing_when_only_topologies_change() {
 }
 
 fn status() -> cluster_core::TopologyStatus {
-    cluster_core::TopologyStatus {
-        includes_self: false,
-        seeds_answer: None,
-        health: cluster_core::Health::Running,
-        reason: None,
-        since: at(1),
-        answered: true,
-        heartbeat_timeout_ms: None,
-        missing: Vec::new(),
-        unmanaged: Vec::new(),
-    }
+    cluster_core::TopologyStatus::builder()
+        .includes_self(false)
+        .seeds_answer(None)
+        .health(cluster_core::Health::Running)
+        .reason(None)
+        .since(at(1))
+        .answered(true)
+        .heartbeat_timeout_ms(None)
+        .missing(Vec::new())
+        .unmanaged(Vec::new())
+        .build()
 }
 
 #[track_caller]

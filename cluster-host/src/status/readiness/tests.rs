@@ -13,7 +13,8 @@ fn ready(min_members: u32, once: bool) -> ReadyConfig {
 
 /// Returns a topology without a report.
 fn unreported(name: &str) -> Topology {
-    let mut unreported = Topology { name: name.parse().unwrap(), last_success: None, ..topology() };
+    let mut unreported = topology();
+    (unreported.name, unreported.last_success) = (name.parse().unwrap(), None);
     (unreported.status.health, unreported.status.answered) = (Health::Denied, false);
     unreported
 }
@@ -36,17 +37,19 @@ fn check_at(
             Some('?') => (MemberState::Up, ConnectionState::Unknown),
             _ => (MemberState::Up, ConnectionState::Up),
         };
-        let reported = MemberTopology {
-            name: "mesh".parse().unwrap(),
-            connection,
-            since: at(0),
-            reason: None,
-            removed_at: None,
-            readiness: Readiness::Ready,
-            silent: false,
-        };
+        let reported = MemberTopology::builder()
+            .name("mesh".parse().unwrap())
+            .connection(connection)
+            .since(at(0))
+            .reason(None)
+            .removed_at(None)
+            .readiness(Readiness::Ready)
+            .silent(false)
+            .build();
         let name = format!("{}@h", member.trim_end_matches(['-', '?']));
-        Member { topologies: [reported].into(), ..bare_member(&name, state) }
+        let mut member = bare_member(&name, state);
+        member.topologies = [reported].into();
+        member
     });
     let (snapshot, node) = (snapshot(1, members), "a@h".parse().unwrap());
     let inputs = ReadinessInputs {

@@ -101,9 +101,9 @@ fn as_root_rejects_the_default_socket_of_another_user() {
     let _listener = UnixListener::bind(&path).unwrap();
     let explicit = HttpClient::new(Address::Unix(path.clone()));
     let default = HttpClient { is_default: true, ..explicit.clone() };
-    assert_eq!(default.check_owner(&path), Ok(()));
+    default.check_owner(&path).unwrap();
 
     std::os::unix::fs::chown(&path, Some(12_345), None).unwrap();
     assert_eq!(default.check_owner(&path).unwrap_err().kind, ErrorKind::UntrustedSocket);
-    assert_eq!(explicit.check_owner(&path), Ok(()));
+    explicit.check_owner(&path).unwrap();
 }

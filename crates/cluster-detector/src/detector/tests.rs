@@ -47,9 +47,11 @@ fn cluster(size: u32) -> (Detector, Instant) {
     (detector, now)
 }
 
-/// Returns how many messages are waiting to be sent, and removes them.
-fn take_sent(detector: &mut Detector) -> usize {
-    detector.outputs.drain(..).filter(|output| matches!(output, Output::Send(..))).count()
+/// Returns how many pings are waiting to be sent, and removes all outputs.
+fn take_pings(detector: &mut Detector) -> usize {
+    let is_ping =
+        |output: &Output| matches!(output, Output::Send(_, Message { body: Some(Body::Ping(_)), .. }));
+    detector.outputs.drain(..).filter(is_ping).count()
 }
 
 #[test]
@@ -61,20 +63,20 @@ fn of_two_daemons_that_hear_each_other_only_one_pings_at_once_and_the_other_foll
         detector
     };
     let (lower, higher) = if id(0) < id(1) { (0, 1) } else { (1, 0) };
-    assert_eq!(take_sent(&mut hear(describe(lower), higher)), 1);
+    assert_eq!(take_pings(&mut hear(describe(lower), higher)), 1);
     for other in 0..20 {
-        assert_eq!(take_sent(&mut hear(Description::of_watcher(), other)), 1, "nobody pings a watcher");
+        assert_eq!(take_pings(&mut hear(Description::of_watcher(), other)), 1, "nobody pings a watcher");
     }
 
     let mut pinged = hear(describe(higher), lower);
-    assert_eq!(take_sent(&mut pinged), 0);
+    assert_eq!(take_pings(&mut pinged), 0);
     let ping = Ping { number: first.clock.number(now), relay_to: None };
     receive(&mut pinged, lower, Body::Ping(ping), now);
-    assert_eq!(take_sent(&mut pinged), 2, "an ack and its own ping");
+    assert_eq!(take_pings(&mut pinged), 1, "it now pings back");
 
     let mut unheard = hear(describe(higher), lower);
     let deadline = now + PROBE_INTERVAL;
-    while take_sent(&mut unheard) == 0 {
+    while take_pings(&mut unheard) == 0 {
         now = unheard.poll_timeout();
         assert!(now < deadline);
         unheard.handle_timeout(now);

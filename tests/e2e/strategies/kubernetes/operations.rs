@@ -48,7 +48,7 @@ fn a_terminating_pod_leaves_when_its_daemon_stops() {
         site.api.apply(service().endpoints([pod(A), terminating(B), pod(C)]));
         ending.wait("the change", |view| view.state(C).is_some());
         ending.terminate();
-        observer.wait("the leave message", |view| view.members[B]["evidence"]["readiness"] == "left");
+        observer.wait_for("the leave message", || observer.has_saved(r#""readiness":"left""#).then_some(()));
         assert_eq!(observer.view().members[B]["reason_code"], "terminating");
     });
 }
