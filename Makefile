@@ -27,9 +27,15 @@ endif
 
 include scripts/make/tests.mk scripts/make/lint.mk scripts/make/reliability.mk scripts/make/bench.mk scripts/make/release.mk
 
+# The README goes on to use this build, so target/demo/ gets the layout of an installation.
 .PHONY: demo
+demo: DEMO_PLUGINS = "$(TARGET)"/debug/deps/libstrategy_{gossip,basic}.$(SO)
 demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
 	$(CARGO) build --locked --bin cluster-host --example demo-plugins
+	umask 022; mkdir -p "$(TARGET)"/demo/{bin,lib/cluster-host/plugins}
+	install -m 755 "$(TARGET)/debug/cluster-host" "$(TARGET)/demo/bin/"
+	scripts/shipped-list.sh "$(TARGET)/demo/lib/cluster-host" $(DEMO_PLUGINS)
+	install -m 644 $(DEMO_PLUGINS) "$(TARGET)/demo/lib/cluster-host/plugins/"
 	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 # One call of Cargo builds all packages, so that each dependency has one set of features, and is compiled once.

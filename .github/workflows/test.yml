@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        set: [test, lint, semver, test-long, test-real, sim-small, clippy-macos, test-elixir, test-upgrade]
+        set: [test, lint, docs, semver, test-long, test-real, sim-small, clippy-macos, test-elixir, test-upgrade]
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90

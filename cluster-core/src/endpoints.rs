@@ -8,7 +8,7 @@
 //! falls back on lost instances, because a former primary must not get requests.
 //!
 //! DNS, the API, the metrics and the library all return the result of one pure function, [`Selected::new`]. Its `match`
-//! is the table in `docs/guides/proxies.md`.
+//! is the table in `docs/explanation/endpoints.md`.
 
 use std::{
     collections::BTreeSet,

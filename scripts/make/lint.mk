@@ -54,5 +54,11 @@ workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micr
 	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint .github/workflows/*.yml cluster-host/templates/release.yml
 
 .PHONY: reference
-reference: ## Generate docs/reference/configuration.md
-	UPDATE_EXPECT=1 $(CARGO) test --lib -- the_reference_is_up_to_date
+reference: ## Generate configuration.md and cli.md in docs/reference/
+	UPDATE_EXPECT=1 $(CARGO) test --lib --test e2e -- reference_is_up_to_date
+
+.PHONY: docs
+docs: ## Build the documentation site into target/site/, and check its links. Needs micromamba
+	scripts/setup/tests.sh docs
+	"$(TARGET)/real/docs/bin/mdbook" build --dest-dir "$(abspath $(TARGET))/site"
+	scripts/site/check_links.py "$(TARGET)/site"

@@ -90,7 +90,7 @@ def traffic(proxy):
 def install(machines, files):
     """Install the package, and run three services from one file"""
     config = block("services.md", "[services.web]") + WORKER + block("services.md", "[topologies.hosted]")
-    config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("proxies.md", "[[on_event]]")
+    config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("nginx.md", "[[on_event]]")
     machines[0].copy(*files)
     machines[0].run("dpkg --extract cluster-host_0.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done")
 
@@ -105,7 +105,7 @@ def install(machines, files):
 
         machine.write("/srv/application.py", APPLICATION)
         machine.write("/etc/systemd/system/web.service", unit("/usr/bin/python3 /srv/application.py"))
-        machine.write("/etc/systemd/system/web.service.d/drain.conf", block("services.md", "ExecStop="))
+        machine.write("/etc/systemd/system/web.service.d/drain.conf", block("drain.md", "ExecStop="))
         machine.write("/etc/systemd/system/worker.service", unit("/bin/sleep infinity"))
         machine.write("/srv/cluster.toml", config)
         machine.run(block("services.md", "dpkg --install") + "systemctl enable --now web worker")
@@ -121,7 +121,7 @@ def install(machines, files):
 def set_up_nginx(machines):
     """Debian's nginx follows a service"""
     for machine in machines:
-        machine.run(block("proxies.md", "update-nginx.path"))
+        machine.run(block("nginx.md", "update-nginx.path"))
         machine.wait_for("test -e /etc/nginx/conf.d/upstream-web.conf")
         # nginx must not hide a failure by trying another instance.
         site = f"server {{ listen {NGINX_PORT}; location / {{ proxy_pass http://web; proxy_next_upstream off; }} }}\n"
@@ -141,7 +141,7 @@ def check_resolver(machine):
 def set_up_resolver(machines):
     """systemd-resolved finds services, next to a global server"""
     for machine in machines:
-        machine.run(block("proxies.md", "cluster-dns.service"))
+        machine.run(block("resolvers.md", "cluster-dns.service"))
         check_resolver(machine)
 
 

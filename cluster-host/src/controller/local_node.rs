@@ -6,7 +6,7 @@
 //!
 //! The tracker also has the node's roles, and its *drain*: a request to show the node as leaving, so that
 //! traffic moves away. A drain ends when the application restarts, unless an operator *holds* it for
-//! maintenance. See `docs/guides/services.md`.
+//! maintenance. See `docs/reference/node.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -3,4 +3,5 @@
 mod discover;
 mod doctor;
 mod exit_codes;
+mod reference;
 mod status;

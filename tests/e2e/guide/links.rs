@@ -86,11 +86,11 @@ fn links_lead_to_existing_files_and_headings() {
 
 #[test]
 fn the_contents_list_every_page() {
-    let contents = fs::read_to_string(repository().join("docs/README.md")).unwrap();
+    let contents = fs::read_to_string(repository().join("docs/SUMMARY.md")).unwrap();
     let linked: BTreeSet<String> = targets(&prose(&contents)).into_iter().collect();
     for page in markdown_files("docs") {
         let name = page.strip_prefix("docs/").unwrap();
-        assert!(name == "README.md" || linked.contains(name), "docs/README.md has no link to {name}");
+        assert!(name == "SUMMARY.md" || linked.contains(name), "docs/SUMMARY.md has no link to {name}");
     }
 }
 

@@ -33,6 +33,10 @@ mount -t tmpfs tmpfs /opt
     ip netns exec other /opt/shop/bin/shop daemon
 )
 
-# The reader starts in the checkout, and sets this variable there.
+# The reader starts in a checkout, and sets this variable there. This one keeps the page from writing to the real
+# target/, and the installed files stand in for those of `make demo`.
 unset CLUSTER_HOST_SDK
-cd "$GUIDE_SOURCE"
+install -d ~/checkout/target
+ln -s "$GUIDE_SOURCE/crates" ~/checkout/
+cp --archive --link ~/.local ~/checkout/target/demo
+cd ~/checkout

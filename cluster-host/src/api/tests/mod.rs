@@ -162,7 +162,7 @@ async fn members_are_sorted_and_have_a_cursor() {
     let server = Server::start(FakeHost::new(7, [up("n2@h")]), Limits::default());
     let body = get(&server, "/v1/members").await.unwrap();
     expect![[r#"
-        {"epoch":"0192a5c7d1e8f402","revision":7,"self":"a@h","complete":true,"isolated":false,"members":[{"name":"n2@h","self":false,"state":"up","incarnation":null,"addresses":[],"attributes":{},"topologies":[],"since":"2026-01-01T00:00:00.000000Z","reason":null}]}
+        {"epoch":"0192a5c7d1e8f402","revision":7,"self":"a@h","complete":true,"isolated":false,"members":[{"name":"n2@h","self":false,"state":"up","incarnation":null,"addresses":[],"attributes":{},"topologies":[],"since":"2026-01-01T00:00:00.000000Z","reason":null,"answers":true}]}
     "#]].assert_eq(&format!("{}\n", str::from_utf8(body.bytes()).unwrap()));
 }
 

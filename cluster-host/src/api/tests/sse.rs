@@ -29,7 +29,8 @@ async fn stream_without_a_cursor_begins_with_a_resync() {
     assert_eq!((&*resync.kind, resync.id), ("resync", cursor(7).to_string()));
     let resync: Resync = serde_json::from_str(&resync.data).unwrap();
     let (_, expected) = server.log.snapshot();
-    assert!(resync.members.iter().eq(expected.members.values()));
+    let published = expected.members.values().map(|member| member.published().into());
+    assert_eq!(resync.members, published.collect::<Vec<std::sync::Arc<_>>>());
     assert_eq!(resync.reason, None);
     for revision in 8..20 {
         publish_up(&server);

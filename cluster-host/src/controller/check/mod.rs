@@ -2,7 +2,7 @@
 //!
 //! Restarts matter because of *draining*: an operator or a stop hook marks the node as leaving, and the node
 //! should get traffic again once the application has restarted. See "How a restart is detected" in
-//! `docs/guides/services.md`.
+//! `docs/reference/node.md`.
 
 mod http;
 mod keep_alive;

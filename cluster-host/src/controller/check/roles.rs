@@ -1,7 +1,7 @@
 //! Runs the checks that give the local node its roles.
 //!
 //! A *role*, such as `primary`, marks the node that clients should use for something that fails over. A node
-//! holds it while the role's check passes: see "Roles" in `docs/guides/proxies.md`.
+//! holds it while the role's check passes: see "Roles" in `docs/reference/node.md`.
 //!
 //! During a failover, the old and the new holder shouldn't both be listed. So a node loses a role at the
 //! first failed check, but needs two passes in a row to gain it. As long as two nodes never pass at the same

@@ -70,7 +70,7 @@ fn json_output_has_the_documented_keys() {
     assert_eq!((code, errors.as_str()), (Some(0), ""));
     let members: serde_json::Value = serde_json::from_str(&members).unwrap();
     assert_eq!(keys(&members), "complete epoch isolated members revision self");
-    let member = "addresses attributes incarnation name reason self since state topologies";
+    let member = "addresses answers attributes incarnation name reason self since state topologies";
     assert_eq!(keys(&members["members"][0]), member);
     assert_eq!(keys(&members["members"][1]["topologies"][0]), "connection name reason removed_at since");
 
