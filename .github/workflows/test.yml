@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        set: [test, lint, docs, semver, test-long, test-real, sim-small, clippy-macos, test-elixir, test-upgrade]
+        set: [test, lint, docs, semver, test-long, test-real, sim-small, faults, check-fuzz, clippy-macos, test-elixir, test-upgrade]
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90
@@ -28,6 +28,8 @@ jobs:
         with: { persist-credentials: false, fetch-depth: 0 }
       - uses: ./.github/actions/debian
       - run: git config --global --add safe.directory "$PWD"
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
+        with: { key: "${{ matrix.set }}" }
       - run: make ${{ matrix.set }} STRICT=1
 
   macos:
@@ -36,6 +38,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: make test-portable
       - run: make demo
 
@@ -45,6 +48,7 @@ jobs:
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: make oldest-rust
 
   otp:
@@ -65,5 +69,6 @@ jobs:
           otp-version: ${{ matrix.otp }}
           elixir-version: ${{ matrix.elixir }}
           rebar3-version: ${{ matrix.rebar3 }}
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
       - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make test-elixir MIX_TEST_OPTIONS="--include rebar3 ${{ matrix.options }}"

@@ -15,6 +15,12 @@ fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each tar
 	scripts/setup/tests.sh fuzz
 	scripts/fuzz.py
 
+# The code for the fuzzers is hidden from other builds. Nothing is linked here, so libFuzzer needn't be compiled.
+.PHONY: check-fuzz
+check-fuzz: export CUSTOM_LIBFUZZER_PATH = /nonexistent/libfuzzer.a
+check-fuzz: ## Check that the fuzz targets compile
+	RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/tests/fuzz/instrument.sh" $(CARGO) check --locked --package fuzz --features libfuzzer
+
 # These tests start so many processes that they would distort the times that the others measure, so they run afterwards.
 BUSY_FAULTS := reliability::restarts:: reliability::patroni::
 

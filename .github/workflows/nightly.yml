@@ -1,0 +1,28 @@
+# The long runs behind docs/reference/reliability.md, and the other suites that take too long for each commit.
+name: Nightly
+
+on:
+  schedule:
+    - cron: "47 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  linux:
+    strategy:
+      fail-fast: false
+      matrix:
+        set: [sim, fuzz, soak, test-deploys, test-each-crate, dialyzer]
+    runs-on: ubuntu-24.04
+    container: { image: "rust:1.95-bookworm", options: --privileged --init }
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - uses: ./.github/actions/debian
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
+        with: { key: "${{ matrix.set }}" }
+      - run: make ${{ matrix.set }} STRICT=1
