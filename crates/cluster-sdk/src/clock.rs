@@ -3,7 +3,7 @@
 #[cfg(feature = "testing")]
 mod fake;
 
-use std::{future::Future, io, time::Duration};
+use std::{io, time::Duration};
 
 use tokio::{
     runtime::{Builder, Runtime},
@@ -42,7 +42,7 @@ impl Clock {
             #[cfg(feature = "testing")]
             Self::Fake(clock) => clock.now(),
         };
-        now.checked_add(within).unwrap_or_else(|| now.checked_add(FAR).unwrap_or(now))
+        now.checked_add(within).unwrap_or_else(|| now + FAR)
     }
 
     /// Creates a runtime that uses this clock.

@@ -48,7 +48,7 @@ use self::{
     explanation::InvalidConfig,
     path::{Step, render, steps_of_ignored},
     schema::Subschemas,
-    serde_error::SerdeError,
+    serde_error::steps_of_error,
 };
 
 /// The most errors that [`parse`] returns. Only unknown keys can reach this limit.
@@ -97,7 +97,7 @@ pub fn parse<T: DeserializeOwned + JsonSchema>(value: Value) -> Result<T, Vec<Co
         ignored.iter().take(ERRORS_MAX - 1).map(|steps| config.unknown_key(steps, &[])).collect();
 
     // A misspelled required key is both skipped and missing, but should be reported once.
-    if let Some(error) = failure.map(|text| config.explain(SerdeError::new(&text, &track.path())))
+    if let Some(error) = failure.map(|text| config.explain(&text, steps_of_error(&track.path())))
         && !errors.contains(&error)
     {
         errors.push(error);

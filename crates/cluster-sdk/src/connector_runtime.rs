@@ -1,6 +1,6 @@
 //! Runs a connector and its operations.
 
-use std::{cell::RefCell, collections::HashMap, rc::Rc, sync::Arc, time::Duration};
+use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
 use cluster_core::Reason;
 use tokio::{
@@ -14,14 +14,23 @@ use crate::{
     connector::{Connector, ConnectorContext, Operation, Outcome},
     context::Context,
     error_reason::error_reason,
-    lifecycle::{Ended, stop_requested, until_stopped},
+    lifecycle::{Ended, until_stopped},
 };
 
 /// A request to a connector.
 #[derive(Debug)]
 pub(crate) enum ConnectorRequest {
-    Submit { op: u64, operation: Operation, allowed: Duration, deadline: Instant },
+    Submit(Submitted),
     Cancel { op: u64 },
+}
+
+/// An operation, with its ID and its time limit.
+#[derive(Debug)]
+pub(crate) struct Submitted {
+    pub(crate) op: u64,
+    pub(crate) operation: Operation,
+    pub(crate) allowed: Duration,
+    pub(crate) deadline: Instant,
 }
 
 /// The operations in flight, by ID.
@@ -33,14 +42,14 @@ pub(crate) async fn serve<C: Connector>(
     context: Context,
     mut requests: mpsc::UnboundedReceiver<ConnectorRequest>,
 ) -> Ended {
-    let shared = Arc::clone(context.shared());
-    let ctx = ConnectorContext::new(context);
+    let shared = context.shared();
+    let ctx = ConnectorContext::new(context.clone());
     let mut started = None;
     let start = async {
         started = Some(C::start(config, ctx.clone()).await?);
         Ok(())
     };
-    let ended = until_stopped(&shared, start).await;
+    let ended = until_stopped(shared, start).await;
     let Some(connector) = started.map(Rc::new) else {
         return ended;
     };
@@ -49,12 +58,9 @@ pub(crate) async fn serve<C: Connector>(
     let stop = loop {
         tokio::select! {
             biased;
-            stop = stop_requested(&shared) => break stop,
+            stop = shared.stop_requested() => break stop,
             Some(request) = requests.recv() => match request {
-                ConnectorRequest::Submit { op, operation, allowed, deadline } => {
-                    let work = Submitted { op, operation, allowed, deadline };
-                    begin(&connector, &ctx, &in_flight, work);
-                }
+                ConnectorRequest::Submit(work) => begin(&connector, &ctx, &in_flight, work),
                 ConnectorRequest::Cancel { op } => {
                     if let Some(task) = in_flight.borrow_mut().remove(&op) {
                         task.abort();
@@ -75,13 +81,6 @@ pub(crate) async fn serve<C: Connector>(
     Ended::Stopped(stopped.is_err().then(|| "not done at the deadline".into()))
 }
 
-struct Submitted {
-    op: u64,
-    operation: Operation,
-    allowed: Duration,
-    deadline: Instant,
-}
-
 fn begin<C: Connector>(connector: &Rc<C>, ctx: &ConnectorContext, in_flight: &InFlight, work: Submitted) {
     if in_flight.borrow().contains_key(&work.op) {
         return; // Duplicate request: the first one sends the result.
@@ -89,29 +88,22 @@ fn begin<C: Connector>(connector: &Rc<C>, ctx: &ConnectorContext, in_flight: &In
     let (op, connector, ctx) = (work.op, Rc::clone(connector), ctx.clone());
     let ended = Rc::clone(in_flight);
     let task = spawn_local(async move {
-        let (outcome, reason) = operate(&*connector, &ctx, &work).await;
+        let performed = guarded_future(perform(&*connector, &ctx, &work.operation));
+        let (outcome, reason) = match timeout_at(work.deadline, performed).await {
+            Ok(Ok(result)) => result,
+            Ok(Err(panicked)) => {
+                (OutcomeCode::UNREACHABLE, Some(format!("connector panicked: {panicked}").into()))
+            }
+            Err(_elapsed) => {
+                (OutcomeCode::UNREACHABLE, Some(format!("no answer within {:?}", work.allowed).into()))
+            }
+        };
+
         // Remove it before sending the result, after which the daemon may reuse the ID.
         ended.borrow_mut().remove(&op);
         ctx.host().completed(op, outcome, reason.as_ref());
     });
     in_flight.borrow_mut().insert(op, task.abort_handle());
-}
-
-async fn operate<C: Connector>(
-    connector: &C,
-    ctx: &ConnectorContext,
-    work: &Submitted,
-) -> (OutcomeCode, Option<Reason>) {
-    let result = timeout_at(work.deadline, guarded_future(perform(connector, ctx, &work.operation))).await;
-    match result {
-        Ok(Ok(result)) => result,
-        Ok(Err(panicked)) => {
-            (OutcomeCode::UNREACHABLE, Some(format!("connector panicked: {panicked}").into()))
-        }
-        Err(_elapsed) => {
-            (OutcomeCode::UNREACHABLE, Some(format!("no answer within {:?}", work.allowed).into()))
-        }
-    }
 }
 
 async fn perform<C: Connector>(
@@ -128,8 +120,7 @@ async fn perform<C: Connector>(
         }
         Operation::List => match connector.list().await {
             Ok(Some(nodes)) => {
-                let newest = ctx.newest_generation();
-                ctx.host().connections(newest, &nodes);
+                ctx.host().connections(ctx.newest_generation(), &nodes);
                 Outcome::Done
             }
             Ok(None) => return (OutcomeCode::UNSUPPORTED, None),

@@ -3,9 +3,8 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    future::Future,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -21,6 +20,7 @@ use crate::{
     abi::{host_client::HostClient, table::HealthCode},
     error_reason::error_reason,
     local::LocalNode,
+    mutex::lock,
     report_error::ReportError,
 };
 
@@ -248,7 +248,7 @@ impl Context {
     /// Counters are sent to the daemon at most once a second, and exported as `cluster_plugin_counts_total`. This is
     /// cheap enough to call for every incoming datagram.
     pub fn count(&self, counter: &'static str, add: u64) {
-        let mut status = self.shared.status();
+        let mut status = lock(&self.shared.status);
         if let Some(count) = status.counters.get_mut(counter) {
             *count = count.saturating_add(add);
         } else if status.counters.len() < COUNTERS_MAX {
@@ -267,13 +267,8 @@ impl Context {
     /// dropped immediately.
     pub fn stopping(&self) -> impl Future<Output = StopReason> + Send + use<> {
         self.shared.awaits_stop.store(true, Ordering::SeqCst);
-        let mut stop = self.shared.stop.subscribe();
-        async move {
-            match stop.wait_for(Option::is_some).await.map(|stop| *stop) {
-                Ok(Some(stop)) => stop.reason,
-                Ok(None) | Err(_) => std::future::pending().await,
-            }
-        }
+        let shared = Arc::clone(&self.shared);
+        async move { shared.stop_requested().await.reason }
     }
 }
 
@@ -315,31 +310,36 @@ impl SharedState {
         self.local.send_modify(|current| *current = (current.0.wrapping_add(1), local));
     }
 
+    /// Waits until the instance is asked to stop.
+    pub(crate) async fn stop_requested(&self) -> Stop {
+        let mut stop = self.stop.subscribe();
+        match stop.wait_for(Option::is_some).await.map(|stop| *stop) {
+            Ok(Some(stop)) => stop,
+            Ok(None) | Err(_) => std::future::pending().await,
+        }
+    }
+
     /// Sends the counters if any have changed.
     pub(crate) fn send_counters(&self) {
-        let mut status = self.status();
+        let mut status = lock(&self.status);
         if !status.counters_sent {
             self.send_status(&mut status);
         }
     }
 
-    fn status(&self) -> MutexGuard<'_, Status> {
-        self.status.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn defer_health(&self) {
-        self.status().is_deferring = true;
+        lock(&self.status).is_deferring = true;
     }
 
     /// Undoes [`Self::defer_health`], and returns the latest health that was set in the meantime.
     pub(crate) fn take_deferred_health(&self) -> Option<(HealthCode, Option<Reason>)> {
-        let mut status = self.status();
+        let mut status = lock(&self.status);
         status.is_deferring = false;
         status.deferred.take()
     }
 
     pub(crate) fn set_health(&self, health: HealthCode, reason: Option<Reason>) {
-        let mut status = self.status();
+        let mut status = lock(&self.status);
         if status.is_deferring {
             status.deferred = Some((health, reason));
         } else if status.health != health || status.reason != reason {

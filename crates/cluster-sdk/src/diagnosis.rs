@@ -3,7 +3,7 @@
 //! During a diagnosis, an instance calls `diagnose` instead of `run` or `start`, so it doesn't announce or connect
 //! anything. It returns the checks as JSON in its exit reason.
 
-use std::{collections::BTreeMap, fmt, future::Future, sync::Arc};
+use std::{collections::BTreeMap, fmt};
 
 use anyhow::Result;
 use cluster_core::{Node, NodeError};
@@ -178,10 +178,7 @@ impl DiagnosisContext {
 }
 
 /// Runs the checks until they are done or the instance is stopped.
-pub(crate) async fn run(
-    shared: &Arc<SharedState>,
-    checks: impl Future<Output = Result<Vec<Check>>>,
-) -> Ended {
+pub(crate) async fn run(shared: &SharedState, checks: impl Future<Output = Result<Vec<Check>>>) -> Ended {
     let mut json = String::new();
     let work = async {
         let mut checks = checks.await?;

@@ -1,6 +1,6 @@
 //! The trait for strategies that poll their source, and the polling loop.
 
-use std::{future::Future, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use cluster_core::{Backoff, NodeName, Reason, View};

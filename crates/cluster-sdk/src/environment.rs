@@ -106,8 +106,10 @@ impl Environment<'_> {
 impl std::fmt::Debug for Environment<'_> {
     /// Omits the values, which may be secrets.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (env, pass_env) = (self.env.keys(), self.pass_env);
-        f.debug_struct("Environment").field("env", &env).field("pass_env", &pass_env).finish()
+        f.debug_struct("Environment")
+            .field("env", &self.env.keys())
+            .field("pass_env", &self.pass_env)
+            .finish()
     }
 }
 

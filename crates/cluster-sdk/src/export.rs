@@ -1,6 +1,6 @@
 //! The strategies and connectors that a plugin exports, with their types erased.
 
-use std::{fmt, future::Future, pin::Pin};
+use std::{fmt, pin::Pin};
 
 use anyhow::anyhow;
 use schemars::{JsonSchema, SchemaGenerator};
@@ -14,7 +14,7 @@ use crate::{
     connector::Connector,
     connector_runtime::{ConnectorRequest, serve},
     context::Context,
-    diagnosis::{self, DiagnosisContext},
+    diagnosis::{Check, DiagnosisContext},
     discover::{self, Discover},
     lifecycle::{Ended, until_stopped},
     local::LocalNode,
@@ -56,8 +56,8 @@ pub struct ExportDef {
     pub(crate) validate: fn(Value, &LocalNode) -> Vec<ConfigError>,
     /// Returns `None` for a connector, or for an invalid config.
     pub(crate) properties: fn(Value, &LocalNode) -> Option<StrategyProperties>,
-    pub(crate) run: fn(Value, Context, mpsc::UnboundedReceiver<ConnectorRequest>) -> Work,
-    pub(crate) diagnose: fn(Value, Context, DiagnosisContext) -> Work,
+    pub(crate) run: fn(Value, Context, mpsc::UnboundedReceiver<ConnectorRequest>) -> Work<Ended>,
+    pub(crate) diagnose: fn(Value, LocalNode, DiagnosisContext) -> Checks,
 }
 
 /// Lists a plugin's strategies and connectors. [`export_plugin!`](crate::export_plugin) and [`plugin!`](crate::plugin)
@@ -67,7 +67,8 @@ pub trait Plugin: 'static {
     const EXPORTS: &'static [ExportDef];
 }
 
-pub(crate) type Work = Pin<Box<dyn Future<Output = Ended>>>;
+type Work<T> = Pin<Box<dyn Future<Output = T>>>;
+type Checks = Work<anyhow::Result<Vec<Check>>>;
 
 impl ExportDef {
     /// Exports a [`Strategy`].
@@ -76,22 +77,16 @@ impl ExportDef {
         Self {
             kind: ExportKind::Strategy,
             name: S::NAME,
-            describe: || {
-                announcing(describe::<S::Config>(ExportKind::Strategy, S::NAME), S::ANNOUNCES_LOCAL_NODE)
-            },
-            validate: |config, local| validate::<S::Config>(config, local, S::validate),
+            describe: || describe_strategy::<S::Config>(S::NAME, S::ANNOUNCES_LOCAL_NODE),
+            validate: |config, local| validate(config, local, S::validate),
             properties: |config, local| Some(S::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
-                    let shared = std::sync::Arc::clone(ctx.shared());
-                    until_stopped(&shared, async { S::run(parse(config)?, ctx).await }).await
+                    until_stopped(ctx.shared(), async { S::run(parse(config)?, ctx.clone()).await }).await
                 })
             },
-            diagnose: |config, ctx, _| {
-                Box::pin(async move {
-                    let work = async { Ok(S::diagnose(&parse(config)?, &ctx.local()).await) };
-                    diagnosis::run(ctx.shared(), work).await
-                })
+            diagnose: |config, local, _| {
+                Box::pin(async move { Ok(S::diagnose(&parse(config)?, &local).await) })
             },
         }
     }
@@ -102,20 +97,19 @@ impl ExportDef {
         Self {
             kind: ExportKind::Strategy,
             name: D::NAME,
-            describe: || describe::<D::Config>(ExportKind::Strategy, D::NAME),
-            validate: |config, local| validate::<D::Config>(config, local, D::validate),
+            describe: || describe_strategy::<D::Config>(D::NAME, false),
+            validate: |config, local| validate(config, local, D::validate),
             properties: |config, local| Some(D::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
-                    let shared = std::sync::Arc::clone(ctx.shared());
-                    until_stopped(&shared, async { discover::poll::<D>(parse(config)?, ctx).await }).await
+                    until_stopped(ctx.shared(), async {
+                        discover::poll::<D>(parse(config)?, ctx.clone()).await
+                    })
+                    .await
                 })
             },
-            diagnose: |config, ctx, _| {
-                Box::pin(async move {
-                    let work = async { Ok(D::diagnose(&parse(config)?, &ctx.local()).await) };
-                    diagnosis::run(ctx.shared(), work).await
-                })
+            diagnose: |config, local, _| {
+                Box::pin(async move { Ok(D::diagnose(&parse(config)?, &local).await) })
             },
         }
     }
@@ -126,20 +120,19 @@ impl ExportDef {
         Self {
             kind: ExportKind::Strategy,
             name: R::NAME,
-            describe: || announcing(describe::<R::Config>(ExportKind::Strategy, R::NAME), true),
-            validate: |config, local| validate::<R::Config>(config, local, R::validate),
+            describe: || describe_strategy::<R::Config>(R::NAME, true),
+            validate: |config, local| validate(config, local, R::validate),
             properties: |config, local| Some(R::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
-                    let shared = std::sync::Arc::clone(ctx.shared());
-                    until_stopped(&shared, async { registry::run::<R>(parse(config)?, ctx).await }).await
+                    until_stopped(ctx.shared(), async {
+                        registry::run::<R>(parse(config)?, ctx.clone()).await
+                    })
+                    .await
                 })
             },
-            diagnose: |config, ctx, _| {
-                Box::pin(async move {
-                    let work = async { Ok(registry::diagnose::<R>(parse(config)?, ctx.local()).await) };
-                    diagnosis::run(ctx.shared(), work).await
-                })
+            diagnose: |config, local, _| {
+                Box::pin(async move { Ok(registry::diagnose::<R>(parse(config)?, local).await) })
             },
         }
     }
@@ -151,17 +144,16 @@ impl ExportDef {
             kind: ExportKind::Connector,
             name: C::NAME,
             describe: || {
-                let mut export = describe::<C::Config>(ExportKind::Connector, C::NAME);
-                if let Some(export) = export.as_object_mut() {
-                    export.insert("connections_persist".to_owned(), json!(C::CONNECTIONS_PERSIST));
-                    export.insert("uses_addresses".to_owned(), json!(C::USES_ADDRESSES));
-                    export.insert("tracks_local_node".to_owned(), json!(C::TRACKS_LOCAL_NODE));
-                    export.insert("disconnects_dead_nodes".to_owned(), json!(C::DISCONNECTS_DEAD_NODES));
-                    export.insert("uses_attributes".to_owned(), json!(C::USES_ATTRIBUTES));
-                }
-                export
+                let capabilities = json!({
+                    "connections_persist": C::CONNECTIONS_PERSIST,
+                    "uses_addresses": C::USES_ADDRESSES,
+                    "tracks_local_node": C::TRACKS_LOCAL_NODE,
+                    "disconnects_dead_nodes": C::DISCONNECTS_DEAD_NODES,
+                    "uses_attributes": C::USES_ATTRIBUTES,
+                });
+                describe::<C::Config>(ExportKind::Connector, C::NAME, capabilities)
             },
-            validate: |config, local| validate::<C::Config>(config, local, C::validate),
+            validate: |config, local| validate(config, local, C::validate),
             properties: |_, _| None,
             run: |config, ctx, commands| {
                 Box::pin(async move {
@@ -171,26 +163,15 @@ impl ExportDef {
                     }
                 })
             },
-            diagnose: |config, ctx, question| {
+            diagnose: |config, local, question| {
                 Box::pin(async move {
-                    let work = async {
-                        let (config, node) = (parse(config)?, question.node()?);
-                        Ok(C::diagnose(&config, node.as_ref(), &ctx.local()).await)
-                    };
-                    diagnosis::run(ctx.shared(), work).await
+                    let config = parse(config)?;
+                    let node = question.node()?;
+                    Ok(C::diagnose(&config, node.as_ref(), &local).await)
                 })
             },
         }
     }
-}
-
-fn announcing(mut export: Value, announces: bool) -> Value {
-    if let Some(export) = export.as_object_mut()
-        && announces
-    {
-        export.insert("announces_local_node".to_owned(), json!(true));
-    }
-    export
 }
 
 impl fmt::Debug for ExportDef {
@@ -204,10 +185,27 @@ pub(crate) fn describe_all(exports: &[ExportDef]) -> Value {
     exports.iter().map(|export| (export.describe)()).collect()
 }
 
-fn describe<C: JsonSchema>(kind: ExportKind, name: &str) -> Value {
+fn describe_strategy<C: JsonSchema>(name: &str, announces: bool) -> Value {
+    let capabilities = if announces { json!({ "announces_local_node": true }) } else { json!({}) };
+    describe::<C>(ExportKind::Strategy, name, capabilities)
+}
+
+/// Describes an export: the keys that every export has, followed by those in `capabilities`.
+fn describe<C: JsonSchema>(kind: ExportKind, name: &str, capabilities: Value) -> Value {
     let schema = SchemaGenerator::default().into_root_schema_for::<C>();
-    let description = schema.get("description").and_then(Value::as_str).unwrap_or_default().to_owned();
-    json!({ "kind": kind, "name": name, "description": description, "schema": schema, "diagnoses": true })
+    let description = schema.get("description").and_then(Value::as_str).unwrap_or_default();
+    let mut export = json!({
+        "kind": kind,
+        "name": name,
+        "description": description,
+        "schema": schema,
+        "diagnoses": true,
+    });
+
+    if let (Value::Object(export), Value::Object(capabilities)) = (&mut export, capabilities) {
+        export.extend(capabilities);
+    }
+    export
 }
 
 fn validate<C: DeserializeOwned + JsonSchema>(
@@ -215,7 +213,7 @@ fn validate<C: DeserializeOwned + JsonSchema>(
     local: &LocalNode,
     validate: fn(&C, &LocalNode) -> Vec<ConfigError>,
 ) -> Vec<ConfigError> {
-    match config::parse::<C>(config) {
+    match config::parse(config) {
         Ok(config) => validate(&config, local),
         Err(errors) => errors,
     }
@@ -233,20 +231,16 @@ fn parse<C: DeserializeOwned + JsonSchema>(config: Value) -> anyhow::Result<C> {
 /// Formats the exports for the handshake, as `s:NAME c:NAME`. Used by the macros.
 pub(crate) const fn exports_text<const N: usize>(exports: &[ExportDef]) -> [u8; N] {
     let mut text = [0_u8; N];
-    let mut end = 0;
+    let mut free: &mut [u8] = &mut text;
     let mut rest = exports;
     while let [export, after @ ..] = rest {
         check_name(export.name);
-        if end > 0 {
-            end = put(&mut text, end, b' ');
+        if free.len() < N {
+            free = put(free, b" ");
         }
-        end = put(&mut text, end, export.kind.letter());
-        end = put(&mut text, end, b':');
-        let mut name = export.name.as_bytes();
-        while let [letter, letters @ ..] = name {
-            end = put(&mut text, end, *letter);
-            name = letters;
-        }
+        free = put(free, &[export.kind.letter(), b':']);
+        free = put(free, export.name.as_bytes());
+
         let mut others = after;
         while let [other, more @ ..] = others {
             let same = other.kind.letter() == export.kind.letter() && is_equal(other.name, export.name);
@@ -258,11 +252,12 @@ pub(crate) const fn exports_text<const N: usize>(exports: &[ExportDef]) -> [u8; 
     text
 }
 
-#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler; const code has no get_mut")]
-const fn put<const N: usize>(text: &mut [u8; N], at: usize, byte: u8) -> usize {
-    assert!(at < N, "the names of all exports of a plugin do not fit in its handshake");
-    text[at] = byte;
-    at + 1
+/// Writes `bytes` to the start of `free`, and returns the space that is left.
+const fn put<'a>(free: &'a mut [u8], bytes: &[u8]) -> &'a mut [u8] {
+    assert!(bytes.len() <= free.len(), "the names of all exports of a plugin do not fit in its handshake");
+    let (used, left) = free.split_at_mut(bytes.len());
+    used.copy_from_slice(bytes);
+    left
 }
 
 const fn check_name(name: &str) {

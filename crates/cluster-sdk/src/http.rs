@@ -162,7 +162,7 @@ impl HttpClient {
     /// Returns the client's options.
     #[must_use]
     pub fn options(&self) -> &HttpOptions {
-        self.0.options()
+        &self.0.options
     }
 }
 
@@ -174,7 +174,7 @@ impl Default for HttpClient {
 
 impl fmt::Debug for HttpClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpClient").field("options", self.0.options()).finish_non_exhaustive()
+        f.debug_struct("HttpClient").field("options", self.options()).finish_non_exhaustive()
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
     abi::{handshake::ExportKind, host_client::HostClient, table::Code},
     clock::Clock,
     connector::Operation,
-    connector_runtime::ConnectorRequest,
+    connector_runtime::{ConnectorRequest, Submitted},
     context::{SharedState, Stop, StopReason},
     diagnosis::DiagnosisContext,
     export::ExportDef,
@@ -93,7 +93,7 @@ impl Thread {
             return Code::UNKNOWN;
         }
         let deadline = self.clock.deadline(allowed);
-        match self.requests.send(ConnectorRequest::Submit { op, operation, allowed, deadline }) {
+        match self.requests.send(ConnectorRequest::Submit(Submitted { op, operation, allowed, deadline })) {
             Ok(()) => Code::OK,
             Err(_ended) => Code::STOPPING,
         }

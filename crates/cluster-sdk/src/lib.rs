@@ -88,6 +88,7 @@ mod lifecycle;
 mod local;
 mod log;
 mod macros;
+mod mutex;
 #[cfg(feature = "watch")]
 mod platform;
 #[cfg(feature = "process")]

@@ -1,15 +1,12 @@
 //! Runs an instance's work until it finishes or is stopped.
 
-use std::{future::Future, pin::pin, sync::atomic::Ordering};
+use std::{pin::pin, sync::atomic::Ordering};
 
 use anyhow::Result;
 use cluster_core::Reason;
-use tokio::time::sleep_until;
+use tokio::time::timeout_at;
 
-use crate::{
-    context::{SharedState, Stop},
-    error_reason::error_reason,
-};
+use crate::{context::SharedState, error_reason::error_reason};
 
 /// How an instance ended.
 #[derive(Debug)]
@@ -33,22 +30,13 @@ pub(crate) async fn until_stopped(shared: &SharedState, work: impl Future<Output
             let is_stopped = shared.stop.borrow().is_some();
             return if is_stopped { stopped(result) } else { Ended::Returned(result) };
         }
-        stop = stop_requested(shared) => stop,
+        stop = shared.stop_requested() => stop,
     };
     if !shared.awaits_stop.load(Ordering::SeqCst) {
         return Ended::Stopped(None);
     }
-    tokio::select! {
-        biased;
-        result = &mut work => stopped(result),
-        () = sleep_until(stop.deadline) => Ended::Stopped(Some("not done at the deadline".into())),
-    }
-}
-
-pub(crate) async fn stop_requested(shared: &SharedState) -> Stop {
-    let mut stop = shared.stop.subscribe();
-    match stop.wait_for(Option::is_some).await.map(|stop| *stop) {
-        Ok(Some(stop)) => stop,
-        Ok(None) | Err(_) => std::future::pending().await,
+    match timeout_at(stop.deadline, work).await {
+        Ok(result) => stopped(result),
+        Err(_elapsed) => Ended::Stopped(Some("not done at the deadline".into())),
     }
 }

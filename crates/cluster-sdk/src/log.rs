@@ -42,7 +42,7 @@ impl Subscriber for Forwarder {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut message = LogMessage { text: String::new(), fields: String::new() };
+        let mut message = LogMessage::default();
         event.record(&mut message);
         let LogMessage { mut text, fields } = message;
         text.push_str(&fields);
@@ -62,6 +62,7 @@ impl Subscriber for Forwarder {
 }
 
 /// Formats an event on one line: the message, followed by its fields as `key=value`.
+#[derive(Default)]
 struct LogMessage {
     text: String,
     fields: String,

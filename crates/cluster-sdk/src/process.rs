@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
     pin::pin,
     process::{Child, ExitStatus, Stdio},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     thread,
     time::Duration,
 };
@@ -28,7 +28,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{Environment, Reason};
+use crate::{Environment, Reason, mutex::lock};
 
 /// How many bytes to keep from the end of the output, to explain a failure.
 const TAIL_BYTES_MAX: usize = 4 * 1024;
@@ -238,7 +238,7 @@ impl<'a> Command<'a> {
                 biased;
                 read = &mut pipes => {
                     read?;
-                    exited((&mut exit).await)?
+                    (&mut exit).await
                 }
                 status = &mut exit => {
                     match (timeout(OUTPUT_GRACE, pipes).await, purpose) {
@@ -246,10 +246,11 @@ impl<'a> Command<'a> {
                         (Err(_elapsed), Purpose::Output { .. }) => return Err(CommandFailure::OutputHeldOpen),
                         (Err(_elapsed), Purpose::Effect) => {}
                     }
-                    exited(status)?
+                    status
                 }
             }
         };
+        let status = status.map_err(io::Error::other)??;
         if status.success() {
             return Ok(output.bytes);
         }
@@ -349,8 +350,7 @@ impl ProcessGroup {
         mut child: Child,
         purpose: Purpose,
     ) -> io::Result<(Self, oneshot::Receiver<io::Result<ExitStatus>>)> {
-        let leader = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        let leader = leader.ok_or(io::ErrorKind::InvalidData)?;
+        let leader = Pid::from_child(&child);
         let guard = start_guard(leader);
         let is_reaped = Arc::new(Mutex::new(false));
         let group = Self { leader, is_reaped: Arc::clone(&is_reaped) };
@@ -358,7 +358,7 @@ impl ProcessGroup {
         let thread = thread::Builder::new().name("command".to_owned()).stack_size(STACK_BYTES);
         thread.spawn(move || {
             let exited = waitid(WaitId::Pid(leader), WaitIdOptions::EXITED | WaitIdOptions::NOWAIT);
-            let mut is_reaped = is_reaped.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut is_reaped = lock(&is_reaped);
             if purpose != Purpose::Effect {
                 kill(leader);
             }
@@ -376,7 +376,7 @@ impl ProcessGroup {
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        let is_reaped = self.is_reaped.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_reaped = lock(&self.is_reaped);
         if !*is_reaped {
             kill(self.leader);
         }
@@ -394,10 +394,6 @@ fn start_guard(group: Pid) -> io::Result<Child> {
 fn kill(group: Pid) {
     // This can only fail if every process in the group has already exited.
     kill_process_group(group, Signal::KILL).unwrap_or_default();
-}
-
-fn exited(status: Result<io::Result<ExitStatus>, oneshot::error::RecvError>) -> io::Result<ExitStatus> {
-    status.map_err(io::Error::other)?
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use crate::{
     clock::Clock,
     connector_runtime::ConnectorRequest,
     context::{Context, SharedState},
-    diagnosis::DiagnosisContext,
+    diagnosis::{self, DiagnosisContext},
     error_reason::error_reason,
     export::ExportDef,
     lifecycle::Ended,
@@ -47,7 +47,7 @@ pub(crate) fn run(
 ) {
     let own_thread = shared.host.own_thread();
     let forwarding = log::forward(Arc::clone(shared), &settings.log_level);
-    let ended = guarded(|| work(export, config, shared, commands, settings)).and_then(|ended| ended);
+    let ended = guarded(|| work(export, config, shared, commands, settings)).flatten();
     let (kind, reason) = match ended {
         Ok(Ended::Returned(Ok(()))) => (ExitCode::FINISHED, None),
         Ok(Ended::Diagnosed(json)) => (ExitCode::FINISHED, Some(json.into())),
@@ -87,7 +87,10 @@ fn work(
         let ended = settings.clock.run(&runtime, &tasks, async {
             spawn_local(send_counters(Arc::clone(shared)));
             match &settings.diagnose {
-                Some(subject) => (export.diagnose)(config, context, subject.clone()).await,
+                Some(subject) => {
+                    let checks = (export.diagnose)(config, context.local(), subject.clone());
+                    diagnosis::run(shared, checks).await
+                }
                 None => (export.run)(config, context, commands).await,
             }
         });

@@ -106,7 +106,7 @@ impl Secret {
         if value.is_empty() {
             return Err(SecretError::Empty(self.source()));
         }
-        if u64::try_from(value.len()).is_ok_and(|bytes| bytes > SECRET_BYTES_MAX) {
+        if value.len() as u64 > SECRET_BYTES_MAX {
             return Err(SecretError::TooLarge(self.source()));
         }
         Ok(value)

@@ -1,7 +1,5 @@
 //! The trait for strategies that watch a source.
 
-use std::future::Future;
-
 use anyhow::Result;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;

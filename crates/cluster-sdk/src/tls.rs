@@ -26,7 +26,7 @@ use rustls::{
     AlertDescription as Alert, CertificateError as Certificate, ClientConfig, ConfigBuilder, RootCertStore,
     WantsVerifier,
     client::{WantsClientCert, danger::ServerCertVerifier},
-    crypto::{CryptoProvider, ring},
+    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
 };
@@ -108,8 +108,8 @@ impl TlsOptions {
         &self,
         verifier: Arc<dyn ServerCertVerifier>,
     ) -> Result<ClientConfig, TlsError> {
-        let builder = builder(&Arc::new(ring::default_provider()))?;
-        self.read()?.with_client(builder.dangerous().with_custom_certificate_verifier(verifier))
+        let builder = builder()?.dangerous().with_custom_certificate_verifier(verifier);
+        self.read()?.with_client(builder)
     }
 
     /// Returns the certificates in `ca_file`, or `None` if it isn't set.
@@ -132,11 +132,11 @@ impl TlsOptions {
 
 impl TlsFiles {
     pub(crate) fn config(&self) -> Result<ClientConfig, TlsError> {
-        let provider = Arc::new(ring::default_provider());
-        let builder = builder(&provider)?;
+        let builder = builder()?;
         self.with_client(match &self.ca {
             Some(ca) => builder.with_root_certificates(ca.root_certificates()?),
             None => {
+                let provider = Arc::clone(builder.crypto_provider());
                 let verifier = Verifier::new(provider).map_err(TlsError::NoAuthorities)?;
                 builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
             }
@@ -163,26 +163,28 @@ impl TlsFiles {
 /// Returns a suggested fix for a handshake error.
 #[must_use]
 pub fn help(err: &rustls::Error) -> Option<&'static str> {
+    use rustls::Error::{AlertReceived, InvalidCertificate};
+
     let help = match err {
-        rustls::Error::InvalidCertificate(Certificate::UnknownIssuer | Certificate::BadSignature) => {
+        InvalidCertificate(Certificate::UnknownIssuer | Certificate::BadSignature) => {
             "set ca_file to the CA certificate of the server"
         }
-        rustls::Error::InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. }) => {
+        InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. }) => {
             "renew the certificate of the server, or correct the clock of this machine"
         }
-        rustls::Error::InvalidCertificate(
-            Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
-        ) => "use a host name that is in the certificate of the server",
-        rustls::Error::InvalidCertificate(
+        InvalidCertificate(Certificate::NotValidForName | Certificate::NotValidForNameContext { .. }) => {
+            "use a host name that is in the certificate of the server"
+        }
+        InvalidCertificate(
             Certificate::UnsupportedSignatureAlgorithmContext { .. }
             | Certificate::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
         ) => "use certificates with keys of RSA, ECDSA P-256 or P-384, and sign them with SHA-256 or SHA-384",
-        rustls::Error::AlertReceived(Alert::HandshakeFailure) => {
+        AlertReceived(Alert::HandshakeFailure) => {
             "the server may require client_cert, or an algorithm that is not supported: ECDSA P-521, RSA-PSS, Ed448, or \
              a cipher without ECDHE and AEAD; read its log"
         }
-        rustls::Error::AlertReceived(Alert::CertificateRequired) => "set client_cert and client_key",
-        rustls::Error::AlertReceived(_) => "check client_cert: the server may require another CA",
+        AlertReceived(Alert::CertificateRequired) => "set client_cert and client_key",
+        AlertReceived(_) => "check client_cert: the server may require another CA",
         _ => return None,
     };
     Some(help)
@@ -216,12 +218,11 @@ pub(crate) fn message(err: &rustls::Error) -> String {
 /// Returns a configuration for plain HTTP URLs, which needs no CA certificates.
 #[cfg(feature = "http")]
 pub(crate) fn without_certificates() -> Result<ClientConfig, TlsError> {
-    let builder = builder(&Arc::new(ring::default_provider()))?;
-    Ok(builder.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
+    Ok(builder()?.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
 }
 
-fn builder(provider: &Arc<CryptoProvider>) -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
-    let builder = ClientConfig::builder_with_provider(Arc::clone(provider));
+fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
     Ok(builder.with_safe_default_protocol_versions()?)
 }
 

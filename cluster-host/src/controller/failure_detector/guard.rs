@@ -44,9 +44,8 @@ pub(in crate::controller) struct GuardRuntime {
 
 impl GuardRuntime {
     pub(super) fn new(disconnect_after: Duration) -> Self {
-        let guard = Guard::new(disconnect_after);
         Self {
-            guard,
+            guard: Guard::new(disconnect_after),
             visible_nodes: None,
             tests: JoinSet::new(),
             held: BTreeMap::new(),

@@ -102,10 +102,8 @@ pub(crate) struct FailureDetector {
     /// The incarnations of members that were up before the daemon restarted, until their first probe begins.
     restored: BTreeMap<NodeName, Option<u64>>,
     port_tests: JoinSet<(NodeId, Option<PortState>)>,
-    /// Observations that the controller hasn't taken yet.
-    observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
-    /// Members that an operator removed at another daemon, until the controller takes them.
-    forgotten: Vec<NodeName>,
+    /// Observations and forgotten members that the controller hasn't taken yet.
+    pending: Results,
     survey: SecretSurvey,
     refresh_at: Instant,
     /// Members that only answered over TCP at the last refresh.
@@ -125,6 +123,7 @@ pub(super) struct Results {
     /// Each observation comes with the topologies for which its node is a candidate.
     pub(super) observations: Vec<(NodeName, Observation, Vec<TopologyName>)>,
     pub(super) seeds: Vec<(TopologyName, SeedEvent)>,
+    /// Members that an operator removed at another daemon.
     pub(super) forgotten: Vec<NodeName>,
     /// Dials, each with the guard's ruling.
     pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
@@ -154,7 +153,6 @@ impl FailureDetector {
 
         Ok(Self {
             config: config.clone(),
-            forgotten: Vec::new(),
             survey: SecretSurvey { own: network.sessions.fingerprints(), ..SecretSurvey::default() },
             network,
             public_port,
@@ -168,7 +166,7 @@ impl FailureDetector {
             address_tests: AddressTests::default(),
             restored: BTreeMap::new(),
             port_tests: JoinSet::new(),
-            observations: Vec::new(),
+            pending: Results::default(),
             refresh_at: clock::now().instant + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
@@ -406,12 +404,13 @@ impl FailureDetector {
             self.flush();
             let dials =
                 self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
-            let forgotten = std::mem::take(&mut self.forgotten);
-            let is_idle =
-                self.observations.is_empty() && dials.is_empty() && seeds.is_empty() && forgotten.is_empty();
+            let results = Results { seeds, dials, ..std::mem::take(&mut self.pending) };
+            let is_idle = results.observations.is_empty()
+                && results.dials.is_empty()
+                && results.seeds.is_empty()
+                && results.forgotten.is_empty();
             if !is_idle {
-                let observations = std::mem::take(&mut self.observations);
-                return Results { observations, seeds, forgotten, dials, unreachable_hosts: None };
+                return results;
             }
 
             let due = self.detector.as_ref().map_or(self.refresh_at, |detector| {
@@ -505,7 +504,7 @@ impl FailureDetector {
                 }
                 // Too many tests are running. The probe will ask again.
                 Output::Connect(..) => {}
-                Output::Forget(name) => self.forgotten.push(name),
+                Output::Forget(name) => self.pending.forgotten.push(name),
                 Output::Suspicion(node, event, suspicion) => {
                     self.counters.suspicion(event);
                     debug!(%node, details = suspicion.sentences().join("; "), "suspicion {}", event.as_str());
@@ -524,7 +523,7 @@ impl FailureDetector {
                         &observation,
                         clock::now().instant,
                     );
-                    self.observations.push((name, observation, topologies));
+                    self.pending.observations.push((name, observation, topologies));
                 }
             }
         }

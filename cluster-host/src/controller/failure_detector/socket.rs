@@ -29,9 +29,9 @@ impl Sockets {
     /// Listens on the first port that's free for both protocols, on all addresses unless `ip` is given. With
     /// port 0, the kernel picks the ports, and only the UDP one is known.
     pub(super) fn bind(ip: Option<IpAddr>, first_port: u16) -> io::Result<Self> {
-        let has_ipv6 = || net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
         let ip = ip.unwrap_or_else(|| {
-            if has_ipv6() { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
+            let has_ipv6 = net::UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_ok();
+            if has_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() }
         });
 
         // Several daemons can share a machine, and each takes the next free port.

@@ -3,12 +3,12 @@
 use std::{
     any::Any,
     backtrace::{Backtrace, BacktraceStatus},
-    cell::{Cell, RefCell},
-    future::{Future, poll_fn},
+    cell::Cell,
+    future::poll_fn,
     panic::{self, AssertUnwindSafe, PanicHookInfo},
-    pin::{Pin, pin},
+    pin::pin,
     sync::Once,
-    task::{Context, Poll},
+    task::Poll,
     thread,
 };
 
@@ -21,7 +21,7 @@ thread_local! {
     /// How many guards are nested on this thread.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
     /// The message of the last panic inside a guard.
-    static LAST: RefCell<Option<String>> = const { RefCell::new(None) };
+    static LAST: Cell<Option<String>> = const { Cell::new(None) };
 }
 
 /// How many lines of a backtrace to log. Each frame takes up to two.
@@ -39,12 +39,9 @@ pub(crate) fn guarded<T>(call: impl FnOnce() -> T) -> Result<T, Panicked> {
 /// Runs a future, catching any panic.
 pub(crate) async fn guarded_future<T>(future: impl Future<Output = T>) -> Result<T, Panicked> {
     let mut future = pin!(future);
-    poll_fn(|context: &mut Context<'_>| {
-        let poll = guarded(|| Pin::as_mut(&mut future).poll(context));
-        match poll {
-            Ok(poll) => poll.map(Ok),
-            Err(panicked) => Poll::Ready(Err(panicked)),
-        }
+    poll_fn(|context| match guarded(|| future.as_mut().poll(context)) {
+        Ok(poll) => poll.map(Ok),
+        Err(panicked) => Poll::Ready(Err(panicked)),
     })
     .await
 }
@@ -80,11 +77,7 @@ fn note(info: &PanicHookInfo<'_>) {
     };
     tracing::error!("panicked: {text}");
     log_backtrace();
-    LAST.with(|last| {
-        if let Ok(mut last) = last.try_borrow_mut() {
-            *last = Some(text);
-        }
-    });
+    LAST.set(Some(text));
 }
 
 /// Logs the backtrace of a panic, if `RUST_BACKTRACE` is set.
@@ -103,7 +96,7 @@ fn log_backtrace() {
 impl Panicked {
     /// Returns the message that the hook recorded, or the payload if another hook is installed.
     fn take(payload: &(dyn Any + Send)) -> Self {
-        let noted = LAST.with(|last| last.try_borrow_mut().ok().and_then(|mut last| last.take()));
+        let noted = LAST.take();
         let text = || {
             let text = payload.downcast_ref::<&str>().copied();
             text.or_else(|| payload.downcast_ref::<String>().map(String::as_str)).map(str::to_owned)
@@ -117,9 +110,7 @@ struct PanicScope(u32);
 
 impl PanicScope {
     fn enter() -> Self {
-        let depth = DEPTH.get();
-        DEPTH.set(depth.saturating_add(1));
-        Self(depth)
+        Self(DEPTH.replace(DEPTH.get().saturating_add(1)))
     }
 
     fn leave() -> Self {

@@ -359,21 +359,15 @@ impl Reader<'_> {
 
 /// Returns the string before the first NUL.
 fn text(bytes: &[u8]) -> &str {
-    let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
-    bytes.get(..end).and_then(|bytes| str::from_utf8(bytes).ok()).unwrap_or("")
+    let before_padding = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
+    str::from_utf8(before_padding).unwrap_or_default()
 }
 
 /// Pads a string with NUL bytes. Fails to compile if the string is too long.
-#[expect(clippy::indexing_slicing, reason = "evaluated by the compiler; const code has no get_mut")]
 const fn padded<const N: usize>(text: &str) -> [u8; N] {
+    assert!(text.len() <= N, "name or version of the crate does not fit in the handshake");
     let mut bytes = [0; N];
-    let mut rest = text.as_bytes();
-    let mut at = 0;
-    while let [byte, after @ ..] = rest {
-        assert!(at < N, "name or version of the crate does not fit in the handshake");
-        bytes[at] = *byte;
-        at += 1;
-        rest = after;
-    }
+    let (used, _padding) = bytes.split_at_mut(text.len());
+    used.copy_from_slice(text.as_bytes());
     bytes
 }

@@ -8,7 +8,7 @@ use std::{
     marker::PhantomData,
     ptr,
     sync::{
-        Mutex, PoisonError,
+        Mutex,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -19,7 +19,7 @@ use super::table::{
     Bytes, CHUNK_BYTES_MAX, Code, CompletenessCode, ExitCode, Flag, HealthCode, HostCtx, HostTable_Ref,
     LevelCode, OutcomeCode, RawReason, ReportCode, SectionCode, StartArgs, TTL_NONE,
 };
-use crate::{local::LocalReport, report_error::ReportError};
+use crate::{local::LocalReport, mutex::lock, report_error::ReportError};
 
 /// The bit in `gate` that forbids further calls. The other bits count the calls in flight.
 const CLOSED: usize = 1 << (usize::BITS - 1);
@@ -90,22 +90,18 @@ impl HostClient {
     }
 
     pub(crate) fn report(&self, report: &Report) -> Result<(), ReportError> {
-        let (kind, completeness, ttl) = match report {
-            Report::Reset(view) => (ReportCode::RESET, view.completeness, view.ttl),
-            Report::Apply(changes) => (ReportCode::APPLY, Completeness::Partial, changes.ttl),
+        let (kind, completeness, ttl, part) = match report {
+            Report::Reset(view) => (ReportCode::RESET, view.completeness, view.ttl, &view.part),
+            Report::Apply(changes) => (ReportCode::APPLY, Completeness::Partial, changes.ttl, &changes.part),
         };
         let completeness = match completeness {
             Completeness::Complete => CompletenessCode::COMPLETE,
             Completeness::Partial => CompletenessCode::PARTIAL,
         };
         let ttl_ms = ttl.map_or(TTL_NONE, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(TTL_NONE));
-        let _one_at_a_time = self.composing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = lock(&self.composing);
         // SAFETY: as in `keep_alive`.
         self.checked(|table, ctx| unsafe { table.report_begin()(ctx, kind, completeness, ttl_ms) })?;
-        let part = match report {
-            Report::Reset(view) => view.part.as_deref(),
-            Report::Apply(changes) => changes.part.as_deref(),
-        };
         if let Some(part) = part {
             self.chunk(SectionCode::PART, part.as_bytes())?;
         }
@@ -159,7 +155,7 @@ impl HostClient {
         for node in nodes {
             Node::new(node.clone()).encode(&mut records);
         }
-        let _one_at_a_time = self.composing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = lock(&self.composing);
         // SAFETY: as in `keep_alive`.
         let begun = self.checked(|table, ctx| unsafe { table.connections_begin()(ctx, generation) });
         let sent = begun.and_then(|()| {

@@ -50,8 +50,8 @@ fn compare(
     };
     // `abi_stable` also compares crate versions, so SDK 0.2 would reject 0.1. Only the layout matters here.
     let is_real = |err: &&AbiInstability| !matches!(err, AbiInstability::PackageVersion(_));
-    let mut real = found.errors.iter().filter_map(|err| Some((err, err.errs.iter().find(is_real)?)));
-    real.next().map_or(Ok(()), |(err, first)| Err(one_line(err, first)))
+    let real = found.errors.iter().find_map(|err| Some((err, err.errs.iter().find(is_real)?)));
+    real.map_or(Ok(()), |(err, first)| Err(one_line(err, first)))
 }
 
 fn one_line(err: &AbiInstabilityError, first: &AbiInstability) -> String {

@@ -110,7 +110,7 @@ unsafe extern "C" fn start<P: Plugin>(args: *const StartArgs, out: *mut Instance
         Thread::start(export, config, context, host)
             .map_err(|err| CallError::new(Code::EXHAUSTED, format!("no thread could be started: {err}")))
     });
-    let answer = match started.map_err(CallError::from).and_then(|started| started) {
+    let answer = match started.map_err(CallError::from).flatten() {
         Ok(thread) => {
             let instance = Instance(Box::into_raw(Box::new(thread)).cast_const().cast());
             // SAFETY: `out` is valid during this call.
@@ -127,7 +127,7 @@ unsafe extern "C" fn update(instance: Instance, local: Bytes) {
     // SAFETY: the instance comes from `start`. The bytes are valid during this call.
     let (thread, local) = unsafe { (thread(instance), json(local)) };
     let updated = guarded(|| from_json("local node", local?).map(|local| thread.update(local)));
-    if let Err(failure) = updated.map_err(CallError::from).and_then(|updated| updated) {
+    if let Err(failure) = updated.map_err(CallError::from).flatten() {
         tracing::warn!(err = failure.text, "update of the local node is ignored");
     }
 }

@@ -5,10 +5,9 @@
 
 use std::{
     cell::RefCell,
-    future::Future,
     pin::pin,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, Mutex, OnceLock,
         mpsc::{Receiver, RecvTimeoutError, Sender, channel},
     },
     time::Duration,
@@ -20,6 +19,8 @@ use tokio::{
     task::LocalSet,
     time::{Instant, sleep_until},
 };
+
+use crate::mutex::lock;
 
 thread_local! {
     /// The clock for the next instance that this thread starts.
@@ -66,9 +67,13 @@ pub(crate) enum AdvanceResult {
 impl ClockControl {
     pub(crate) fn new() -> Self {
         let (turns, received) = channel();
-        let received = Mutex::new(Some(received));
-        let (begin, elapsed, activity) = (OnceLock::new(), Mutex::default(), Notify::new());
-        Self { clock: Arc::new(FakeClock { begin, elapsed, turns: received, activity }), turns }
+        let clock = FakeClock {
+            begin: OnceLock::new(),
+            elapsed: Mutex::default(),
+            turns: Mutex::new(Some(received)),
+            activity: Notify::new(),
+        };
+        Self { clock: Arc::new(clock), turns }
     }
 
     pub(crate) fn clock(&self) -> Arc<FakeClock> {
@@ -161,8 +166,4 @@ impl Drop for Reading<'_> {
     fn drop(&mut self) {
         *lock(&self.0.elapsed) = self.0.begin.get().map(Instant::elapsed).unwrap_or_default();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,7 +6,7 @@ use super::{
     error::ConfigError,
     path::{Step, locate, render},
     schema::Subschemas,
-    serde_error::{Kind, SerdeError},
+    serde_error::{in_words, quoted},
     suggestion::{nearest, suggestion},
 };
 
@@ -17,22 +17,37 @@ pub(super) struct InvalidConfig {
 }
 
 impl InvalidConfig {
-    pub(super) fn explain(&self, error: SerdeError<'_>) -> ConfigError {
-        let (place, value) = locate(&self.value, &error.steps);
+    /// Explains the error that serde raised at `steps`.
+    ///
+    /// The error is recognized by its text, because serde provides nothing else. Unfamiliar texts pass through.
+    pub(super) fn explain(&self, text: &str, mut steps: Vec<Step>) -> ConfigError {
+        let (place, value) = locate(&self.value, &steps);
         let path = render(&place);
 
-        match error.kind {
-            Kind::UnknownKey { possible } => self.unknown_key(&error.steps, &possible),
-            Kind::MissingKey(key) => self.missing_key(place, value, key),
-            Kind::UnknownVariant { found, possible } => {
-                ConfigError::new(path, format!("`{found}` is not possible here"))
-                    .with_help(suggestion(found, &possible))
+        // Serde quotes the offending key or word first, and then the ones that it would have accepted.
+        let mut words = quoted(text);
+        let found = words.next().unwrap_or_default();
+        let possible: Vec<_> = words.collect();
+
+        if text.starts_with("unknown field `") {
+            // In a flattened table, the path stops short of the key.
+            let key = Step::Key(found.to_owned());
+            if steps.last() != Some(&key) {
+                steps.push(key);
             }
-            Kind::NoForm => match Subschemas::at(&self.schema, &place).forms().as_slice() {
+            self.unknown_key(&steps, &possible)
+        } else if text.starts_with("missing field `") {
+            self.missing_key(place, value, found)
+        } else if text.starts_with("unknown variant `") {
+            ConfigError::new(path, format!("`{found}` is not possible here"))
+                .with_help(suggestion(found, &possible))
+        } else if text.starts_with("data did not match any variant of untagged enum") {
+            match Subschemas::at(&self.schema, &place).forms().as_slice() {
                 [] => ConfigError::new(path, "this value is not possible"),
                 forms => ConfigError::new(path, format!("expected {}", forms.join(" or "))),
-            },
-            Kind::Other(message) => ConfigError::new(path, message),
+            }
+        } else {
+            ConfigError::new(path, in_words(text))
         }
     }
 

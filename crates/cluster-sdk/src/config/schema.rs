@@ -146,20 +146,16 @@ impl<'a> Subschemas<'a> {
 }
 
 fn form(name: &str, schema: SchemaNode<'_>) -> Option<String> {
-    Some(match name {
-        "string" => "a string".to_owned(),
-        "integer" => "a whole number".to_owned(),
-        "number" => "a number".to_owned(),
-        "boolean" => "true or false".to_owned(),
-        "array" => "a list".to_owned(),
-        "object" => {
-            let keys: Vec<&str> = schema.list("required").filter_map(Value::as_str).collect();
-            if keys.is_empty() {
-                "a table".to_owned()
-            } else {
-                format!("a table with `{}`", keys.join("`, `"))
-            }
-        }
+    let keys: Vec<&str> = schema.list("required").filter_map(Value::as_str).collect();
+    let words = match name {
+        "string" => "a string",
+        "integer" => "a whole number",
+        "number" => "a number",
+        "boolean" => "true or false",
+        "array" => "a list",
+        "object" if keys.is_empty() => "a table",
+        "object" => return Some(format!("a table with `{}`", keys.join("`, `"))),
         _ => return None,
-    })
+    };
+    Some(words.to_owned())
 }

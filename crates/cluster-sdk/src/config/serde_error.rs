@@ -1,4 +1,4 @@
-//! Classifies serde's errors, and rewords them for users.
+//! Takes serde's errors apart, and rewords them for users.
 
 use serde_path_to_error::{Path, Segment};
 
@@ -7,53 +7,9 @@ use super::path::Step;
 /// How many characters of a value a message shows.
 const FOUND_CHARS_MAX: usize = 60;
 
-/// An error that serde has raised.
-#[derive(Debug)]
-pub(super) struct SerdeError<'a> {
-    /// Where it happened, as far as serde knows.
-    pub(super) steps: Vec<Step>,
-    pub(super) kind: Kind<'a>,
-}
-
-#[derive(Debug)]
-pub(super) enum Kind<'a> {
-    /// The last step is an unknown key. `possible` are the keys that its table allows.
-    UnknownKey { possible: Vec<&'a str> },
-    /// The table lacks this required key.
-    MissingKey(&'a str),
-    /// The value is not one of these words.
-    UnknownVariant { found: &'a str, possible: Vec<&'a str> },
-    /// The value matches no variant of an untagged enum.
-    NoForm,
-    /// Any other error, with a message for users.
-    Other(String),
-}
-
-impl<'a> SerdeError<'a> {
-    /// Recognizes the error by its text, because serde provides nothing else. Unfamiliar texts pass through.
-    pub(super) fn new(text: &'a str, path: &Path) -> Self {
-        let mut steps: Vec<Step> = path.iter().map_while(step).collect();
-        let mut words = quoted(text);
-        let first = words.next().unwrap_or_default();
-
-        let kind = if text.starts_with("unknown field `") {
-            // In a flattened table, the path stops short of the key.
-            let key = Step::Key(first.to_owned());
-            if steps.last() != Some(&key) {
-                steps.push(key);
-            }
-            Kind::UnknownKey { possible: words.collect() }
-        } else if text.starts_with("missing field `") {
-            Kind::MissingKey(first)
-        } else if text.starts_with("unknown variant `") {
-            Kind::UnknownVariant { found: first, possible: words.collect() }
-        } else if text.starts_with("data did not match any variant of untagged enum") {
-            Kind::NoForm
-        } else {
-            Kind::Other(in_words(text))
-        };
-        Self { steps, kind }
-    }
+/// Returns where an error happened, as far as serde knows.
+pub(super) fn steps_of_error(path: &Path) -> Vec<Step> {
+    path.iter().map_while(step).collect()
 }
 
 fn step(segment: &Segment) -> Option<Step> {
@@ -65,12 +21,12 @@ fn step(segment: &Segment) -> Option<Step> {
 }
 
 /// Returns the words between backticks.
-fn quoted(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
 /// Converts `invalid type: string "x", expected u16` to `expected a whole number from 0 to 65535, found "x"`.
-fn in_words(text: &str) -> String {
+pub(super) fn in_words(text: &str) -> String {
     let Some((what, expected)) = text.rsplit_once(", expected ") else {
         return text.to_owned();
     };
@@ -93,17 +49,14 @@ fn in_words(text: &str) -> String {
 
 fn found_in_words(found: &str) -> String {
     let words = match found {
-        "map" => "a table".to_owned(),
-        "sequence" => "a list".to_owned(),
-        "null" | "unit value" | "Option value" => "nothing".to_owned(),
-        _ => match found.split_once('`').and_then(|(_, rest)| rest.strip_suffix('`')) {
-            Some(literal) => literal.to_owned(),
-            None => found.to_owned(),
-        },
+        "map" => "a table",
+        "sequence" => "a list",
+        "null" | "unit value" | "Option value" => "nothing",
+        _ => found.split_once('`').and_then(|(_, rest)| rest.strip_suffix('`')).unwrap_or(found),
     };
     match words.char_indices().nth(FOUND_CHARS_MAX) {
         Some((end, _)) => format!("{}…", words.get(..end).unwrap_or_default()),
-        None => words,
+        None => words.to_owned(),
     }
 }
 
@@ -113,20 +66,21 @@ fn expected_in_words(expected: &str) -> String {
         None => (0, expected),
     };
     let up_to = |highest: u64| format!("a whole number from {lowest} to {highest}");
-    match number {
-        "u8" => up_to(u8::MAX.into()),
-        "u16" => up_to(u16::MAX.into()),
-        "u32" => up_to(u32::MAX.into()),
-        "u64" | "u128" | "usize" => format!("a whole number from {lowest}"),
-        "i8" | "i16" | "i32" | "i64" | "i128" | "isize" => "a whole number".to_owned(),
-        "f32" | "f64" => "a number".to_owned(),
-        "a boolean" => "true or false".to_owned(),
-        "a sequence" => "a list".to_owned(),
-        "a map" => "a table".to_owned(),
-        "string or map" => "a string or a table".to_owned(),
-        _ if expected.starts_with("struct ") => "a table".to_owned(),
-        _ => expected.to_owned(),
-    }
+    let words = match number {
+        "u8" => return up_to(u8::MAX.into()),
+        "u16" => return up_to(u16::MAX.into()),
+        "u32" => return up_to(u32::MAX.into()),
+        "u64" | "u128" | "usize" => return format!("a whole number from {lowest}"),
+        "i8" | "i16" | "i32" | "i64" | "i128" | "isize" => "a whole number",
+        "f32" | "f64" => "a number",
+        "a boolean" => "true or false",
+        "a sequence" => "a list",
+        "a map" => "a table",
+        "string or map" => "a string or a table",
+        _ if expected.starts_with("struct ") => "a table",
+        _ => expected,
+    };
+    words.to_owned()
 }
 
 fn is_quoted_needlessly(found: &str, expected: &str) -> bool {

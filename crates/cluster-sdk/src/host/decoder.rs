@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, HashSet},
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -26,6 +26,7 @@ use crate::{
             OutcomeCode, ReportCode, SectionCode, TTL_NONE,
         },
     },
+    mutex::lock,
 };
 
 /// Validates one instance's calls and passes them to its [`HostCallbacks`].
@@ -86,8 +87,10 @@ struct Draft {
 impl Draft {
     /// Returns the report, or `None` if its records are invalid.
     fn into_report(self) -> Option<Report> {
-        let [upserts, removals, silent] = [self.upserts, self.removals, self.silent].map(NodeList::parse);
-        let (upserts, removals, silent) = (upserts.ok()?, removals.ok()?, silent.ok()?);
+        let upserts = NodeList::parse(self.upserts).ok()?;
+        let removals = NodeList::parse(self.removals).ok()?;
+        let silent = NodeList::parse(self.silent).ok()?;
+
         if self.kind == ReportCode::RESET {
             let mut view = View::partial([]);
             (view.part, view.completeness, view.ttl, view.nodes) =
@@ -277,10 +280,9 @@ impl CallDecoder {
     }
 
     fn local(&self, node: &[u8]) {
-        if node.len() > LOCAL_BYTES_MAX {
-            return;
-        }
-        if let Some(report) = LocalReport::decode(node) {
+        if node.len() <= LOCAL_BYTES_MAX
+            && let Some(report) = LocalReport::decode(node)
+        {
             self.guarded((), |callbacks| callbacks.local(report));
         }
     }
@@ -357,10 +359,6 @@ impl fmt::Debug for CallDecoder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CallDecoder").field("exited", &self.has_exited()).finish_non_exhaustive()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Adds records to a list, up to its maximum size.

@@ -90,13 +90,14 @@ impl PluginError {
     /// Encodes the error as an ABI code and text, for [`PluginError::decode`] to read back.
     #[must_use]
     pub fn encode(&self) -> (Code, Vec<u8>) {
-        match self {
-            Self::Config(errors) => (Code::INVALID, serde_json::to_vec(errors).unwrap_or_default()),
-            Self::Unknown(text) => (Code::UNKNOWN, text.clone().into_bytes()),
-            Self::Panicked(text) | Self::Died(text) => (Code::PANICKED, text.clone().into_bytes()),
-            Self::Exhausted(text) => (Code::EXHAUSTED, text.clone().into_bytes()),
-            Self::Protocol { code, text } => (Code(*code), text.clone().into_bytes()),
-        }
+        let (code, text) = match self {
+            Self::Config(errors) => return (Code::INVALID, serde_json::to_vec(errors).unwrap_or_default()),
+            Self::Unknown(text) => (Code::UNKNOWN, text),
+            Self::Panicked(text) | Self::Died(text) => (Code::PANICKED, text),
+            Self::Exhausted(text) => (Code::EXHAUSTED, text),
+            Self::Protocol { code, text } => (Code(*code), text),
+        };
+        (code, text.clone().into_bytes())
     }
 
     /// Parses a plugin's answer.

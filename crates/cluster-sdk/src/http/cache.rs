@@ -10,7 +10,6 @@ const RESPONSES_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct Cache {
     entries: Vec<Entry>,
-    bytes: u64,
 }
 
 #[derive(Debug)]
@@ -36,22 +35,19 @@ impl Cache {
 
     /// Caches a response if it has an `ETag`, evicting the least recently used ones to make room.
     pub(super) fn insert(&mut self, url: &str, headers: &HeaderMap, body: &Bytes, bytes_max: u64) {
-        if self.reuse(url).is_some() {
-            let old = self.entries.pop();
-            self.bytes = self.bytes.saturating_sub(old.map_or(0, |old| length(&old.body)));
-        }
+        self.entries.retain(|entry| entry.url != url);
+
         let Some(etag) = headers.get(ETAG).cloned() else { return };
-        self.bytes = self.bytes.saturating_add(length(body));
         self.entries.push(Entry { url: url.to_owned(), etag, headers: headers.clone(), body: body.clone() });
-        while self.bytes > bytes_max || self.entries.len() > RESPONSES_MAX {
-            let oldest = self.entries.remove(0);
-            self.bytes = self.bytes.saturating_sub(length(&oldest.body));
+        while self.bytes() > bytes_max || self.entries.len() > RESPONSES_MAX {
+            self.entries.remove(0);
         }
     }
-}
 
-fn length(body: &Bytes) -> u64 {
-    u64::try_from(body.len()).unwrap_or(u64::MAX)
+    /// Returns the total size of the cached bodies.
+    fn bytes(&self) -> u64 {
+        self.entries.iter().map(|entry| entry.body.len() as u64).sum()
+    }
 }
 
 #[cfg(test)]
@@ -74,7 +70,7 @@ mod tests {
         for url in ["a", "b"] {
             cache.insert(url, &HeaderMap::new(), &body, 10);
         }
-        assert!(cache.entries.is_empty() && cache.bytes == 0, "{cache:?}");
+        assert!(cache.entries.is_empty() && cache.bytes() == 0, "{cache:?}");
         (0..300).for_each(|url| cache.insert(&url.to_string(), &headers, &Bytes::new(), 10));
         assert_eq!((cache.entries.len(), cache.entries[0].url.as_str()), (RESPONSES_MAX, "44"));
     }

@@ -39,7 +39,6 @@ pub struct HttpError {
     url: Option<String>,
     failure: Box<Failure>,
     attempts: u32,
-    retry_after: Option<Duration>,
 }
 
 /// The kind of [`HttpError`].
@@ -71,6 +70,8 @@ pub enum HttpErrorKind {
 pub(super) struct Failure {
     pub(super) kind: HttpErrorKind,
     reason: Reason,
+    /// How long the server wants us to wait before the next request.
+    pub(super) retry_after: Option<Duration>,
 }
 
 impl HttpError {
@@ -79,11 +80,11 @@ impl HttpError {
     }
 
     pub(super) fn without_url(method: &Method, failure: Failure) -> Self {
-        Self { method: method.clone(), url: None, failure: Box::new(failure), attempts: 1, retry_after: None }
+        Self { method: method.clone(), url: None, failure: Box::new(failure), attempts: 1 }
     }
 
-    pub(super) fn after(self, attempts: u32, retry_after: Option<Duration>) -> Self {
-        Self { attempts, retry_after, ..self }
+    pub(super) fn after(self, attempts: u32) -> Self {
+        Self { attempts, ..self }
     }
 
     /// Returns the kind of error.
@@ -124,7 +125,7 @@ impl HttpError {
     /// fail without being sent.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
-        self.retry_after
+        self.failure.retry_after
     }
 }
 
@@ -153,7 +154,7 @@ impl HttpErrorKind {
 
 impl Failure {
     pub(super) fn new(kind: HttpErrorKind, message: impl Into<Reason>) -> Self {
-        Self { kind, reason: message.into() }
+        Self { kind, reason: message.into(), retry_after: None }
     }
 
     pub(super) fn with_help(self, help: impl Into<Box<str>>) -> Self {
@@ -194,8 +195,8 @@ impl Failure {
         }
         let cause = causes().last().map(ToString::to_string).unwrap_or_default();
         if is_connect {
-            let failure = Self::new(HttpErrorKind::Connect, format!("cannot connect: {cause}"));
-            failure.with_help("check that the server runs, the port, firewalls, and any proxy")
+            Self::new(HttpErrorKind::Connect, format!("cannot connect: {cause}"))
+                .with_help("check that the server runs, the port, firewalls, and any proxy")
         } else {
             Self::new(HttpErrorKind::Interrupted, format!("the response is incomplete or not HTTP: {cause}"))
         }
@@ -216,10 +217,8 @@ impl From<TlsError> for Failure {
     fn from(err: TlsError) -> Self {
         match &err {
             TlsError::File(..) => Self::new(HttpErrorKind::Request, err.to_string()),
-            TlsError::NoAuthorities(_) => {
-                let failure = Self::new(HttpErrorKind::Tls, err.to_string());
-                failure.with_help("install ca-certificates, or set ca_file")
-            }
+            TlsError::NoAuthorities(_) => Self::new(HttpErrorKind::Tls, err.to_string())
+                .with_help("install ca-certificates, or set ca_file"),
             TlsError::Rustls(err) => Self::of_tls(err),
         }
     }

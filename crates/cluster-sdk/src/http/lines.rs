@@ -38,12 +38,11 @@ pub struct Lines {
     buffer: BytesMut,
     /// How many bytes at the start of `buffer` are known to contain no newline.
     searched: usize,
-    line_bytes_max: usize,
+    line_bytes_max: u64,
 }
 
 impl Lines {
     pub(super) fn new(head: Response, stream: reqwest::Response, line_bytes_max: u64) -> Self {
-        let line_bytes_max = usize::try_from(line_bytes_max).unwrap_or(usize::MAX);
         Self { head, stream, buffer: BytesMut::new(), searched: 0, line_bytes_max }
     }
 
@@ -61,7 +60,7 @@ impl Lines {
         loop {
             let end = self.buffer.iter().skip(self.searched).position(|byte| *byte == b'\n');
             self.searched = end.map_or(self.buffer.len(), |end| self.searched + end);
-            if self.searched > self.line_bytes_max {
+            if self.searched as u64 > self.line_bytes_max {
                 let message = format!("a line has more than {} bytes", self.line_bytes_max);
                 let failure = Failure::new(HttpErrorKind::Response, message);
                 return Err(self.head.error(failure.with_help("raise body_bytes_max")));

@@ -2,14 +2,10 @@
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName};
+use reqwest::header::HeaderName;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{
-    error::{Failure, HttpErrorKind},
-    redact::SentSecrets,
-};
 use crate::{ConfigDuration, ConfigError, Secret, tls::TlsOptions};
 
 /// Headers that the client sets itself.
@@ -101,51 +97,37 @@ impl HttpOptions {
     #[must_use]
     pub fn errors(&self) -> Vec<ConfigError> {
         let mut errors = Vec::new();
-        let mut error = |path: &str, message: String| errors.push(ConfigError::new(path, message));
+        let mut error = |path: &str, message: &str| errors.push(ConfigError::new(path, message));
         if !(TIMEOUT_MIN..=TIMEOUT_MAX).contains(&self.timeout.get()) {
             let timeout = self.timeout;
-            error("timeout", format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
+            error("timeout", &format!("{timeout} is not between {TIMEOUT_MIN:?} and {TIMEOUT_MAX:?}"));
         }
         if self.retries > RETRIES_MAX {
-            error("retries", format!("{} is more than {RETRIES_MAX}", self.retries));
+            error("retries", &format!("{} is more than {RETRIES_MAX}", self.retries));
         }
         if !(1..=BODY_BYTES_LIMIT_MAX).contains(&self.body_bytes_max) {
             let max = self.body_bytes_max;
-            error("body_bytes_max", format!("{max} is not between 1 and {BODY_BYTES_LIMIT_MAX}"));
+            error("body_bytes_max", &format!("{max} is not between 1 and {BODY_BYTES_LIMIT_MAX}"));
         }
         for name in self.headers.keys() {
             let path = crate::config::key_path("headers", name);
             match HeaderName::from_bytes(name.as_bytes()) {
-                Err(_) => error(&path, "is not a valid header name".to_owned()),
+                Err(_) => error(&path, "is not a valid header name"),
                 Ok(name) if HEADERS_RESERVED.contains(&name.as_str()) => {
-                    error(&path, "is set by the client".to_owned());
+                    error(&path, "is set by the client");
                 }
                 Ok(name) if name == "authorization" && self.bearer.is_some() => {
-                    error(&path, "is set by bearer: remove one of them".to_owned());
+                    error(&path, "is set by bearer: remove one of them");
                 }
                 Ok(_) => {}
             }
         }
         match (&self.client_cert, &self.client_key) {
-            (Some(_), None) => error("client_key", "is required with client_cert".to_owned()),
-            (None, Some(_)) => error("client_cert", "is required with client_key".to_owned()),
+            (Some(_), None) => error("client_key", "is required with client_cert"),
+            (None, Some(_)) => error("client_cert", "is required with client_key"),
             _ => {}
         }
         errors
-    }
-
-    /// Returns the headers for a request, reading each secret's current value.
-    pub(super) fn headers(&self, secrets: &mut SentSecrets) -> Result<HeaderMap, Failure> {
-        let mut headers = HeaderMap::new();
-        for (name, secret) in &self.headers {
-            let value = secrets.header(name, "", secret)?;
-            let name = HeaderName::from_bytes(name.as_bytes());
-            headers.insert(name.map_err(|err| Failure::new(HttpErrorKind::Request, err.to_string()))?, value);
-        }
-        if let Some(token) = &self.bearer {
-            headers.insert(AUTHORIZATION, secrets.header("authorization", "Bearer ", token)?);
-        }
-        Ok(headers)
     }
 }
 

@@ -126,10 +126,7 @@ impl Pagination {
     fn next(&self, page: &Response) -> Result<Option<Url>, HttpError> {
         let url = match self {
             Self::Link => page.next_link().map(|link| page.url.join(link)).transpose(),
-            Self::Url(pointer) => match token(page, pointer)? {
-                Some(url) => page.url.join(&url).map(Some),
-                None => Ok(None),
-            },
+            Self::Url(pointer) => token(page, pointer)?.map(|url| page.url.join(&url)).transpose(),
             Self::Token { pointer, query } => {
                 Ok(token(page, pointer)?.map(|token| page.url.clone().with_only_query(query, &token)))
             }

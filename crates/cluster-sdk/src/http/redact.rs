@@ -1,6 +1,6 @@
 //! Puts secrets in headers, and redacts them from error messages.
 
-use reqwest::header::HeaderValue;
+use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
 use super::error::{Failure, HttpErrorKind};
 use crate::Secret;
@@ -28,13 +28,14 @@ impl SentSecrets {
         long.fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
     }
 
-    /// Reads a secret and returns it as a header value, after a prefix such as `Bearer `.
-    pub(super) fn header(
+    /// Reads a secret and sets a header to it, after a prefix such as `Bearer `.
+    pub(super) fn set_header(
         &mut self,
+        headers: &mut HeaderMap,
         name: &str,
         prefix: &str,
         secret: &Secret,
-    ) -> Result<HeaderValue, Failure> {
+    ) -> Result<(), Failure> {
         let failure =
             |problem: String| Failure::new(HttpErrorKind::Request, format!("header {name}: {problem}"));
         let text = secret.reveal().map_err(|err| failure(err.to_string()))?;
@@ -45,6 +46,9 @@ impl SentSecrets {
         // This keeps libraries from logging the value.
         value.set_sensitive(true);
         self.0.push(text);
-        Ok(value)
+
+        let name = HeaderName::from_bytes(name.as_bytes());
+        headers.insert(name.map_err(|err| Failure::new(HttpErrorKind::Request, err.to_string()))?, value);
+        Ok(())
     }
 }

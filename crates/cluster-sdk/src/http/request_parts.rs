@@ -52,29 +52,35 @@ impl RequestParts {
         url: &Url,
         secrets: &mut SentSecrets,
     ) -> Result<reqwest::Request, Failure> {
-        let invalid = |message: String| Failure::new(HttpErrorKind::Request, message);
-        let body = self.body.as_ref();
-        let (content_type, body) =
-            body.map_err(|err| invalid(format!("the body is not valid JSON: {err}")))?;
+        let (content_type, body) = self.body.as_ref().map_err(|err| {
+            Failure::new(HttpErrorKind::Request, format!("the body is not valid JSON: {err}"))
+        })?;
         let mut message = reqwest::Request::new(self.method.clone(), url.to_reqwest());
         if !body.is_empty() {
             *message.body_mut() = Some(body.clone().into());
         }
         secrets.add(url.secrets());
+
         let headers = message.headers_mut();
-        *headers = options.headers(secrets)?;
+        for (name, secret) in &options.headers {
+            secrets.set_header(headers, name, "", secret)?;
+        }
+        if let Some(token) = &options.bearer {
+            secrets.set_header(headers, "authorization", "Bearer ", token)?;
+        }
+
         default(headers, header::ACCEPT, "application/json, */*;q=0.5");
         default(headers, header::USER_AGENT, concat!("cluster-sdk/", env!("CARGO_PKG_VERSION")));
         if let Some(content_type) = content_type {
             default(headers, header::CONTENT_TYPE, content_type);
         }
+
+        // The request's own headers come last, so that they override the others.
         if let Some(token) = &self.bearer {
-            headers.insert(header::AUTHORIZATION, secrets.header("authorization", "Bearer ", token)?);
+            secrets.set_header(headers, "authorization", "Bearer ", token)?;
         }
         for (name, secret) in &self.headers {
-            let value = secrets.header(name, "", secret)?;
-            let name = HeaderName::from_bytes(name.as_bytes());
-            headers.insert(name.map_err(|err| invalid(err.to_string()))?, value);
+            secrets.set_header(headers, name, "", secret)?;
         }
         Ok(message)
     }

@@ -12,7 +12,7 @@ const BACKOFF: Backoff = Backoff { first: Duration::from_millis(200), cap: Durat
 /// ones until that time has passed.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 /// The longest `Retry-After` that we honor.
-pub(super) const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
 
 /// Returns the delay before the next attempt, or `None` to give up. `random` is between 0 and 1.
 pub(super) fn delay(

@@ -1,18 +1,9 @@
 //! Sends requests, with redirects, retries and a cache.
 
-use std::{
-    fmt,
-    path::Path,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{fmt, sync::Mutex, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use reqwest::{
-    StatusCode,
-    header::{self, HeaderMap},
-    redirect,
-};
+use reqwest::{StatusCode, header, redirect};
 use tokio::time::{Instant, sleep, timeout};
 
 #[cfg(feature = "testing")]
@@ -28,7 +19,10 @@ use super::{
     retry,
     url::Url,
 };
-use crate::tls::{self, TlsFiles};
+use crate::{
+    mutex::lock,
+    tls::{self, TlsFiles},
+};
 
 /// How many redirects one request may follow.
 const REDIRECTS_MAX: usize = 5;
@@ -37,7 +31,7 @@ const PAUSED_SERVERS_MAX: usize = 64;
 
 /// Sends requests, and keeps track of open connections, cached responses and paused servers.
 pub(super) struct Transport {
-    options: HttpOptions,
+    pub(super) options: HttpOptions,
     state: Mutex<TransportState>,
 }
 
@@ -50,30 +44,9 @@ struct TransportState {
     paused: Vec<(Url, Instant)>,
 }
 
-/// The result of one attempt.
-struct Attempt {
-    result: Result<Response, Failure>,
-    retry_after: Option<Duration>,
-}
-
-/// A response's status, headers and body.
-struct Received {
-    status: StatusCode,
-    headers: HeaderMap,
-    body: Bytes,
-}
-
 impl Transport {
     pub(super) fn new(options: HttpOptions) -> Self {
         Self { options, state: Mutex::default() }
-    }
-
-    pub(super) fn options(&self) -> &HttpOptions {
-        &self.options
-    }
-
-    fn state(&self) -> MutexGuard<'_, TransportState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends a request and follows redirects.
@@ -100,72 +73,88 @@ impl Transport {
 
     /// Sends a request once, and returns a successful response without waiting for its body.
     pub(super) async fn stream(&self, request: &RequestParts) -> Result<Lines, HttpError> {
-        let (url, bytes_max) = (request.url()?, self.options.body_bytes_max);
+        let url = request.url()?;
+        let bytes_max = self.options.body_bytes_max;
         let opened = self.with_timeout(async {
             let mut secrets = SentSecrets::default();
             let message = request.to_reqwest(&self.options, url, &mut secrets)?;
-            let client = build(self.tls_files(url)?.as_ref(), self.options.unix_socket.as_deref())?;
-            let stream = client.execute(message).await.map_err(Failure::of_client)?;
-            if stream.status().is_success() {
-                return Ok(stream);
+            let client = self.new_client(self.tls_files(url)?.as_ref())?;
+            let (head, stream) = open(&client, message, url).await?;
+            if head.status.is_success() {
+                return Ok(Lines::new(head, stream, bytes_max));
             }
-            let Received { status, body, .. } = read(stream, bytes_max).await?;
-            Err(Failure::of_status(status, &response::detail(&body, &secrets)))
+
+            let body = read_body(stream, bytes_max).await?;
+            Err(Failure::of_status(head.status, &response::detail(&body, &secrets)))
         });
-        let stream = opened.await.map_err(|failure| HttpError::new(&request.method, url, failure))?;
-        let head = Response {
-            method: request.method.clone(),
-            url: url.clone(),
-            status: stream.status(),
-            headers: stream.headers().clone(),
-            body: Bytes::new(),
-            is_unchanged: false,
-        };
-        Ok(Lines::new(head, stream, bytes_max))
+        opened.await.map_err(|failure| HttpError::new(&request.method, url, failure))
     }
 
     async fn send_with_retries(&self, request: &RequestParts, url: &Url) -> Result<Response, HttpError> {
         let mut attempts = 0;
-        loop {
-            let paused = self.state().pause_left(url);
+        let failure = loop {
+            let paused = lock(&self.state).pause_left(url);
             if let Some(left) = paused {
                 let message =
                     format!("the server accepts no request for {} s more (Retry-After)", left.as_secs());
-                let failure = Failure::new(HttpErrorKind::Paused, message);
-                return Err(HttpError::new(&request.method, url, failure).after(attempts, Some(left)));
+                let mut failure = Failure::new(HttpErrorKind::Paused, message);
+                failure.retry_after = paused;
+                break failure;
             }
+
             attempts += 1;
-            let Attempt { result, retry_after } = self.attempt(request, url).await;
-            let failure = match result {
+            let failure = match self.attempt(request, url).await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
+
             let can_retry = failure.kind.is_temporary() && request.is_repeatable;
-            let delay = retry::delay(attempts, self.options.retries, retry_after, fastrand::f64());
+            let delay = retry::delay(attempts, self.options.retries, failure.retry_after, fastrand::f64());
             if let Some(delay) = delay
                 && can_retry
             {
                 sleep(delay).await;
                 continue;
             }
-            if let Some(after) = retry_after {
-                self.state().pause(url, after);
+
+            if let Some(after) = failure.retry_after {
+                lock(&self.state).pause(url, after);
             }
-            return Err(HttpError::new(&request.method, url, failure).after(attempts, retry_after));
-        }
+            break failure;
+        };
+        Err(HttpError::new(&request.method, url, failure).after(attempts))
     }
 
-    async fn attempt(&self, request: &RequestParts, url: &Url) -> Attempt {
+    /// Sends a request once. The result is a success, a redirect to follow, or the cached response.
+    async fn attempt(&self, request: &RequestParts, url: &Url) -> Result<Response, Failure> {
         let mut secrets = SentSecrets::default();
-        match self.with_timeout(self.exchange(request, url, &mut secrets)).await {
-            Ok(received) => self.evaluate(request, url, received, &secrets),
-            Err(failure) => Attempt { result: Err(failure), retry_after: None },
+        let response = self.with_timeout(self.exchange(request, url, &mut secrets)).await?;
+        let status = response.status;
+
+        if status == StatusCode::NOT_MODIFIED
+            && request.is_revalidated
+            && let Some((headers, body)) = lock(&self.state).cache.reuse(url.as_str())
+        {
+            return Ok(Response { status: StatusCode::OK, headers, body, is_unchanged: true, ..response });
         }
+        if status == StatusCode::OK && request.is_revalidated {
+            let bytes_max = self.options.body_bytes_max;
+            lock(&self.state).cache.insert(url.as_str(), &response.headers, &response.body, bytes_max);
+        }
+
+        let is_redirect = status.is_redirection() && response.headers.contains_key(header::LOCATION);
+        if status.is_success() || (is_redirect && request.method.is_safe()) {
+            return Ok(response);
+        }
+
+        let mut failure = Failure::of_status(status, &response::detail(&response.body, &secrets));
+        failure.retry_after = retry::retry_after(&response.headers);
+        Err(failure)
     }
 
     async fn with_timeout<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         #[cfg(feature = "testing")]
-        let _until_answered = paused_clock::PausedClock::hold();
+        let _until_answered = paused_clock::hold();
         let limit = self.options.timeout.get();
         let result = timeout(limit, work).await.unwrap_or_else(|_elapsed| {
             let message = format!("no complete response within {} ms", limit.as_millis());
@@ -184,111 +173,98 @@ impl Transport {
         request: &RequestParts,
         url: &Url,
         secrets: &mut SentSecrets,
-    ) -> Result<Received, Failure> {
+    ) -> Result<Response, Failure> {
         let mut message = request.to_reqwest(&self.options, url, secrets)?;
         if request.is_revalidated
-            && let Some(etag) = self.state().cache.etag(url.as_str())
+            && let Some(etag) = lock(&self.state).cache.etag(url.as_str())
         {
             message.headers_mut().insert(header::IF_NONE_MATCH, etag);
         }
         let files = self.tls_files(url)?;
-        let bytes_max = self.options.body_bytes_max;
+
         // The server may close an idle connection at any time, so a request that can't safely be repeated
         // gets a fresh one.
-        let kept = self.state().client.clone().filter(|(of, _)| request.is_repeatable && *of == files);
+        let kept = lock(&self.state).client.clone().filter(|(of, _)| request.is_repeatable && *of == files);
         if let Some((_, client)) = kept
             && let Some(copy) = message.try_clone()
         {
-            match receive(&client, copy, bytes_max).await {
+            match self.receive(&client, copy, url).await {
                 Err(failure) if failure.kind == HttpErrorKind::Interrupted => {}
                 result => return result,
             }
         }
-        let client = build(files.as_ref(), self.options.unix_socket.as_deref())?;
-        let received = receive(&client, message, bytes_max).await?;
-        self.state().client = Some((files, client));
-        Ok(received)
+
+        let client = self.new_client(files.as_ref())?;
+        let response = self.receive(&client, message, url).await?;
+        lock(&self.state).client = Some((files, client));
+        Ok(response)
     }
 
-    fn evaluate(
+    async fn receive(
         &self,
-        request: &RequestParts,
+        client: &reqwest::Client,
+        message: reqwest::Request,
         url: &Url,
-        received: Received,
-        secrets: &SentSecrets,
-    ) -> Attempt {
-        let Received { status, headers, body } = received;
-        let response = |status, headers, body, is_unchanged| Attempt {
-            result: Ok(Response {
-                method: request.method.clone(),
-                url: url.clone(),
-                status,
-                headers,
-                body,
-                is_unchanged,
-            }),
-            retry_after: None,
+    ) -> Result<Response, Failure> {
+        let (head, stream) = open(client, message, url).await?;
+        let body = read_body(stream, self.options.body_bytes_max).await?;
+        Ok(Response { body, ..head })
+    }
+
+    fn new_client(&self, files: Option<&TlsFiles>) -> Result<reqwest::Client, Failure> {
+        let mut tls = match files {
+            Some(files) => files.config()?,
+            None => tls::without_certificates()?,
         };
-        if status == StatusCode::NOT_MODIFIED
-            && request.is_revalidated
-            && let Some((headers, body)) = self.state().cache.reuse(url.as_str())
-        {
-            return response(StatusCode::OK, headers, body, true);
+        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
+
+        let mut builder = reqwest::Client::builder()
+            .redirect(redirect::Policy::none())
+            .http1_only()
+            .tls_backend_preconfigured(tls);
+        if let Some(path) = self.options.unix_socket.as_deref() {
+            builder = builder.unix_socket(path).no_proxy();
         }
-        let is_redirect = status.is_redirection() && headers.contains_key(header::LOCATION);
-        if status.is_success() || (is_redirect && request.method.is_safe()) {
-            if request.is_revalidated && status == StatusCode::OK {
-                let bytes_max = self.options.body_bytes_max;
-                self.state().cache.insert(url.as_str(), &headers, &body, bytes_max);
-            }
-            return response(status, headers, body, false);
-        }
-        let failure = Failure::of_status(status, &response::detail(&body, secrets));
-        Attempt { result: Err(failure), retry_after: retry::retry_after(&headers) }
+        builder.build().map_err(Failure::of_client)
     }
 }
 
-fn build(files: Option<&TlsFiles>, unix_socket: Option<&Path>) -> Result<reqwest::Client, Failure> {
-    let mut tls = match files {
-        Some(files) => files.config()?,
-        None => tls::without_certificates()?,
-    };
-    tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-    let mut builder = reqwest::Client::builder()
-        .redirect(redirect::Policy::none())
-        .http1_only()
-        .tls_backend_preconfigured(tls);
-    if let Some(path) = unix_socket {
-        builder = builder.unix_socket(path).no_proxy();
-    }
-    builder.build().map_err(Failure::of_client)
-}
-
-async fn receive(
+/// Sends a request, and returns the response's status and headers, along with the stream of its body.
+async fn open(
     client: &reqwest::Client,
-    request: reqwest::Request,
-    bytes_max: u64,
-) -> Result<Received, Failure> {
-    read(client.execute(request).await.map_err(Failure::of_client)?, bytes_max).await
+    message: reqwest::Request,
+    url: &Url,
+) -> Result<(Response, reqwest::Response), Failure> {
+    let method = message.method().clone();
+    let stream = client.execute(message).await.map_err(Failure::of_client)?;
+    let head = Response {
+        method,
+        url: url.clone(),
+        status: stream.status(),
+        headers: stream.headers().clone(),
+        body: Bytes::new(),
+        is_unchanged: false,
+    };
+    Ok((head, stream))
 }
 
-async fn read(mut response: reqwest::Response, bytes_max: u64) -> Result<Received, Failure> {
-    let limit = usize::try_from(bytes_max).unwrap_or(usize::MAX);
+async fn read_body(mut response: reqwest::Response, bytes_max: u64) -> Result<Bytes, Failure> {
     let mut body = BytesMut::new();
     while let Some(chunk) = response.chunk().await.map_err(Failure::of_client)? {
-        if body.len().saturating_add(chunk.len()) > limit {
+        if body.len().saturating_add(chunk.len()) as u64 > bytes_max {
             let message = format!("the response has more than {bytes_max} bytes");
             let failure = Failure::new(HttpErrorKind::Response, message);
             return Err(failure.with_help("raise body_bytes_max, or request less"));
         }
         body.extend_from_slice(&chunk);
     }
-    let headers = std::mem::take(response.headers_mut());
+
+    let headers = response.headers();
     if let Some(encoding) = headers.get(header::CONTENT_ENCODING).filter(|encoding| *encoding != "identity") {
         let message = format!("the response has the content encoding {encoding:?}, which was not requested");
         return Err(Failure::new(HttpErrorKind::Response, message));
     }
-    Ok(Received { status: response.status(), headers, body: body.freeze() })
+    Ok(body.freeze())
 }
 
 impl TransportState {
@@ -303,7 +279,7 @@ impl TransportState {
     fn pause(&mut self, url: &Url, after: Duration) {
         self.paused.retain(|(paused, _)| !paused.is_same_origin(url));
         if self.paused.len() < PAUSED_SERVERS_MAX {
-            self.paused.push((url.clone(), Instant::now() + after.min(retry::PAUSE_MAX)));
+            self.paused.push((url.clone(), Instant::now() + after));
         }
     }
 }
