@@ -4,8 +4,11 @@
 //! connection has a [`Standing`], which decides whether it may stay.
 
 use std::{
+    cmp::Reverse,
+    collections::HashMap,
     convert::Infallible,
     io,
+    net::IpAddr,
     pin::pin,
     sync::Arc,
     time::{Duration, Instant},
@@ -60,8 +63,8 @@ pub(super) type Shutdown = watch::Receiver<()>;
 /// The API's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum number of connections. A further one replaces the longest idle connection without credentials, or
-    /// else receives status 503.
+    /// The maximum number of connections. A further one replaces an idle connection without credentials, or else
+    /// receives status 503.
     ///
     /// Event streams may take up 15 of every 16 connections, which leaves room for other requests. Defaults to 4,096,
     /// capped at half the process's open file limit. A port gets at most a quarter.
@@ -150,7 +153,15 @@ struct Connections {
     tls: Option<Arc<Tls>>,
     /// One task per connection.
     tasks: JoinSet<()>,
-    clients: Vec<(AbortHandle, Client)>,
+    clients: Vec<OpenConnection>,
+}
+
+/// What the listener knows about a connection, so that it can choose one to close.
+struct OpenConnection {
+    task: AbortHandle,
+    client: Client,
+    /// The client's address, or `None` on a Unix socket.
+    peer: Option<IpAddr>,
 }
 
 /// One connection.
@@ -175,14 +186,14 @@ impl Acceptor {
         }
     }
 
-    async fn accept(&self) -> io::Result<BoxedStream> {
+    async fn accept(&self) -> io::Result<(BoxedStream, Option<IpAddr>)> {
         match self {
-            Self::Unix(listener) => Ok(Box::new(listener.accept().await?.0)),
+            Self::Unix(listener) => Ok((Box::new(listener.accept().await?.0), None)),
             Self::Tcp(listener) => {
-                let stream = listener.accept().await?.0;
+                let (stream, peer) = listener.accept().await?;
                 // Send events immediately rather than waiting to fill a packet.
                 stream.set_nodelay(true)?;
-                Ok(Box::new(stream))
+                Ok((Box::new(stream), Some(peer.ip())))
             }
         }
     }
@@ -200,9 +211,9 @@ impl Connections {
                 accepted = acceptor.accept() => accepted,
             };
             match accepted {
-                Ok(socket) => {
+                Ok((socket, peer)) => {
                     failure = None;
-                    self.admit(socket);
+                    self.admit(socket, peer);
                     // Let the request be handled before a flood makes its connection the oldest.
                     yield_now().await;
                 }
@@ -218,12 +229,12 @@ impl Connections {
         }
     }
 
-    fn admit(&mut self, socket: BoxedStream) {
-        self.clients.retain(|(task, _)| !task.is_finished());
+    fn admit(&mut self, socket: BoxedStream, peer: Option<IpAddr>) {
+        self.clients.retain(|open| !open.task.is_finished());
         let is_full = self.clients.len() >= self.limits.connections_max;
         self.log_overload(is_full);
         if is_full {
-            self.close_longest_idle();
+            self.make_room();
         }
 
         let router = match self.clients.len().checked_sub(self.limits.connections_max) {
@@ -245,17 +256,26 @@ impl Connections {
             Some(tls) => self.tasks.spawn(connection.serve_tls(Arc::clone(tls), socket)),
             None => self.tasks.spawn(connection.serve(socket)),
         };
-        self.clients.push((task, client));
+        self.clients.push(OpenConnection { task, client, peer });
     }
 
-    fn close_longest_idle(&mut self) {
-        let standings = self.clients.iter().map(|(_, client)| *client.lock()).enumerate();
-        let idle = standings.filter_map(|(index, standing)| match standing {
-            Standing::Anonymous(since) | Standing::Admitted(since) => Some((since, index)),
-            Standing::Protected => None,
-        });
-        if let Some((_, index)) = idle.min() {
-            self.clients.swap_remove(index).0.abort();
+    /// Closes the longest idle connection of the address that has the most unprotected ones. A flood thus replaces its
+    /// own connections, rather than that of a probe whose request is still on its way.
+    fn make_room(&mut self) {
+        let mut counts = HashMap::<_, usize>::new();
+        let mut unprotected = Vec::new();
+        for (index, open) in self.clients.iter().enumerate() {
+            let standing = *open.client.lock();
+            if let Standing::Anonymous(since) | Standing::Admitted(since) = standing {
+                *counts.entry(open.peer).or_default() += 1;
+                unprotected.push((open.peer, since, index));
+            }
+        }
+
+        let chosen =
+            unprotected.into_iter().min_by_key(|(peer, since, _)| (Reverse(counts.get(peer)), *since));
+        if let Some((.., index)) = chosen {
+            self.clients.swap_remove(index).task.abort();
         }
     }
 

@@ -24,7 +24,7 @@ static SNAPSHOT: LazyLock<Snapshot> = LazyLock::new(|| {
         serde_json::from_str::<Member>(&member.to_string()).unwrap()
     };
     let members = (1..=32).map(member).map(Arc::new);
-    Snapshot { members: members.collect(), ..Snapshot::default() }
+    Snapshot::builder().members(members.collect()).build()
 });
 
 /// Answers a query in the `consul` domain. The response must be valid, and fit the size that the client accepts.

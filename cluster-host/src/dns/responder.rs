@@ -3,7 +3,10 @@
 use std::{
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
-    sync::Once,
+    sync::{
+        Once,
+        atomic::{AtomicU32, Ordering},
+    },
 };
 
 use cluster_core::Instances;
@@ -43,7 +46,9 @@ pub(super) struct Responder {
     domain: Name,
     remote_bytes_max: u16,
     serial: Mutex<Serial>,
-    truncation_warning: Once,
+    /// The logarithm of the largest UDP limit that has truncated an answer. A resolver with a small limit retries over TCP,
+    /// so its warning must not silence that of a proxy with a large one.
+    truncated_size_class: AtomicU32,
     missing_port_warning: Once,
 }
 
@@ -55,7 +60,7 @@ impl Responder {
             domain,
             remote_bytes_max,
             serial: Mutex::default(),
-            truncation_warning: Once::new(),
+            truncated_size_class: AtomicU32::new(0),
             missing_port_warning: Once::new(),
         })
     }
@@ -107,19 +112,20 @@ impl Responder {
         let Ok((bytes, sent)) = answers.encode(&response, bytes_max, transport != Transport::Tcp) else {
             return (QueryResult::Dropped, None);
         };
-        if let (Some(Query { name, query_type, .. }), Transport::Tcp, true) =
-            (query, transport, sent < addresses.len())
+        if let Some(Query { name, query_type, .. }) = query
+            && sent < addresses.len()
         {
             let all = addresses.len();
-            counters.set_incomplete_answer(format!(
-                "only {sent} of the {all} {query_type} records of {name} fit into a DNS answer"
-            ));
-        } else if sent < addresses.len() {
-            self.truncation_warning.call_once(|| {
+            let details =
+                format!("only {sent} of the {all} {query_type} records of {name} fit into a DNS answer");
+            let size_class = bytes_max.ilog2();
+            if transport == Transport::Tcp {
+                counters.set_incomplete_answer(details);
+            } else if self.truncated_size_class.fetch_max(size_class, Ordering::Relaxed) < size_class {
                 let help = "HAProxy does not repeat a query by TCP; raise its accepted_payload_size, and for other \
                             machines `udp_bytes_max` in [dns]";
-                warn!(bytes_max, help, "DNS answer truncated");
-            });
+                warn!(details, bytes_max, help, "DNS answer truncated");
+            }
         }
         (result, Some(bytes))
     }

@@ -205,6 +205,8 @@ impl HostBuilder {
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
             survey: SharedCall::default(),
+            change_turn: Arc::default(),
+            dry_run_turn: Arc::default(),
         };
 
         let mut controller = Controller::new(membership, events, ctx, detector, random);

@@ -97,6 +97,11 @@ pub struct HostHandle {
     pub(super) restart_risks: Arc<Mutex<Vec<Check>>>,
     /// Surveys of the secrets take turns, because a second one would discard the answers to the first.
     pub(super) survey: SharedCall<Vec<SecretHolder>>,
+    /// Changes take turns until each is published. Otherwise, a flood of them would queue up ahead of the failure
+    /// detector's events.
+    pub(super) change_turn: Arc<Mutex<()>>,
+    /// Dry runs take turns too, because each starts plugins. They can take seconds, so changes don't wait for them.
+    pub(super) dry_run_turn: Arc<Mutex<()>>,
 }
 
 impl HostHandle {
@@ -266,6 +271,7 @@ impl HostHandle {
 
     /// Removes a node that no strategy reports any more. Returns `None` for an unknown node.
     pub async fn forget(&self, node: NodeName) -> Option<Forgotten> {
+        let _turn = self.change_turn.lock().await;
         let forgotten = self.request(|reply| Command::Forget(node, reply)).await.flatten();
         self.wait_published().await;
         forgotten
@@ -291,6 +297,8 @@ impl HostHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
+        let _turn = self.change_turn.lock().await;
+
         // The application may restart as soon as we answer, so its sockets have to be on record by then.
         let port = *self.status.application_port.lock();
         let sockets =
@@ -352,6 +360,7 @@ impl HostHandle {
     /// See [`HostHandle::reload`].
     pub async fn dry_run(&self) -> Result<Reloaded, ReloadError> {
         let reloader = self.reloader.as_ref().ok_or(ReloadError::NoFile)?;
+        let _turn = self.dry_run_turn.lock().await;
         reloader.dry_run(&self.commands, &self.log, self.node()).await
     }
 
@@ -449,6 +458,36 @@ impl HostHandle {
             api_counters: Arc::default(),
             restart_risks: Arc::default(),
             survey: SharedCall::default(),
+            change_turn: Arc::default(),
+            dry_run_turn: Arc::default(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_change_reaches_the_controller_only_after_the_one_before_it_is_published() {
+        let (commands, mut received) = mpsc::channel(8);
+        let handle = HostHandle::with_commands(commands);
+        let mut first = Box::pin(handle.update_node(NodeUpdate::default()));
+        let mut second = Box::pin(handle.forget("a@h".parse().unwrap()));
+
+        assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
+        assert!(matches!(received.try_recv(), Ok(Command::UpdateNode { .. })));
+        assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
+        let Ok(Command::Ping(answer)) = received.try_recv() else {
+            panic!("the first should ask for its revision")
+        };
+        assert!(received.is_empty());
+
+        answer.send(0).unwrap();
+        first.await.unwrap_err();
+        assert!(second.as_mut().now_or_never().is_none());
+        assert!(matches!(received.try_recv(), Ok(Command::Forget(..))));
     }
 }

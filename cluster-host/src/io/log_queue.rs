@@ -5,7 +5,7 @@
 
 use std::{
     collections::VecDeque,
-    io::{self, Write},
+    io::{self, ErrorKind, Write},
     thread,
     time::Duration,
 };
@@ -15,6 +15,8 @@ use parking_lot::{Condvar, Mutex};
 /// Room for about 30,000 lines, so that a reader that is merely slow misses nothing when a large cluster forms.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
+/// How long to wait for room in a non-blocking pipe.
+const FULL_PIPE_PAUSE: Duration = Duration::from_millis(10);
 
 /// The daemon's queue.
 pub(crate) static LOG_QUEUE: LogQueue = LogQueue::new();
@@ -55,8 +57,7 @@ impl LogQueue {
             let (has_caught_up, dropped) = (state.lines.is_empty(), state.dropped);
             drop(state);
 
-            // If the reader is gone or the disk is full, there is nowhere to report that.
-            drop(output.write_all(&line));
+            write_patiently(&mut output, &line);
             if has_caught_up && dropped > reported {
                 let help = "check the program that reads the daemon's log";
                 tracing::warn!(lines = dropped - reported, help, "log lines dropped");
@@ -93,6 +94,20 @@ impl LogQueue {
     }
 }
 
+/// Writes a line, even if another process has made the shared pipe non-blocking.
+fn write_patiently(output: &mut impl Write, mut line: &[u8]) {
+    while !line.is_empty() {
+        match output.write(line) {
+            Ok(written @ 1..) => line = line.get(written..).unwrap_or_default(),
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {
+                thread::park_timeout(FULL_PIPE_PAUSE);
+            }
+            // If the reader is gone or the disk is full, there is nowhere to report that.
+            Ok(_) | Err(_) => return,
+        }
+    }
+}
+
 /// Each write must be one whole line, as those of `tracing-subscriber` are.
 impl Write for &LogQueue {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
@@ -113,21 +128,28 @@ mod tests {
 
     #[test]
     fn a_stalled_reader_blocks_nobody_and_then_gets_every_line_that_was_not_counted_as_dropped() {
-        static QUEUE: LogQueue = LogQueue::new();
+        for is_nonblocking in [false, true] {
+            let (reader, writer) = io::pipe().unwrap();
+            rustix::io::ioctl_fionbio(&writer, is_nonblocking).unwrap();
+            stall_and_read(reader, writer);
+        }
+    }
+
+    fn stall_and_read(reader: io::PipeReader, writer: io::PipeWriter) {
         const LINES: u64 = 10_000;
-        let (reader, writer) = io::pipe().unwrap();
-        QUEUE.start(writer).unwrap();
+        let queue: &'static LogQueue = Box::leak(Box::new(LogQueue::new()));
+        queue.start(writer).unwrap();
 
         for number in 0..LINES {
-            QUEUE.push(format!("{number:0999}\n").as_bytes());
+            queue.push(format!("{number:0999}\n").as_bytes());
         }
-        assert!(!QUEUE.flush(), "nobody reads yet");
-        let kept = usize::try_from(LINES - QUEUE.dropped()).unwrap();
+        assert!(!queue.flush(), "nobody reads yet");
+        let kept = usize::try_from(LINES - queue.dropped()).unwrap();
         assert!((4_000..5_000).contains(&kept), "{kept} lines of 1 kB fit into 4 MiB and a pipe");
 
         let lines = BufReader::new(reader).lines().take(kept);
         let numbers = Vec::from_iter(lines.map(|line| line.unwrap().parse::<u64>().unwrap()));
         assert!(numbers[0] == 0 && numbers.is_sorted());
-        while !QUEUE.flush() {}
+        while !queue.flush() {}
     }
 }

@@ -107,6 +107,26 @@ async fn idle_connections_without_credentials_make_room_and_streams_stay() {
     }
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_flood_from_another_address_does_not_replace_a_slow_client() {
+    let limits = Limits { connections_max: 8, header_read_timeout: DEADLINE * 2, ..Limits::default() };
+    let server = Server::start_with_access_and_limits(fake(), &AccessConfig::default(), limits);
+    let ListenAddress::Tcp(address) = server.address else { panic!("the server has no port") };
+    let mut slow = connected(&server, "GET /healthz HTTP/1.1\r\n").await;
+
+    let mut flood = Vec::new();
+    for _ in 0..40 {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
+        flood.push(socket.connect(address).await.unwrap());
+    }
+    assert_eq!(read_all(Box::new(flood.remove(0))).await, "");
+
+    slow.write_all(b"host: localhost\r\n\r\n").await.unwrap();
+    assert!(read_until(slow, "HTTP/1.1 200").await);
+}
+
 /// Returns whether a text arrives before the connection ends.
 async fn read_until(mut socket: BoxedStream, text: &str) -> bool {
     let mut received = Vec::new();

@@ -196,13 +196,13 @@ fn start(directory: &Path, cursor: Option<Cursor>, seed: u64) -> Child {
     command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap()
 }
 
-/// Kills a process after `life`, measured from its first write, or from its start if `is_early`. Returns its
-/// output.
-fn kill(mut child: Child, life: Duration, is_early: bool) -> Vec<String> {
+/// Kills a process after `life`, measured from the first line that starts with `mark`, or else from its start. Returns
+/// its output.
+fn kill(mut child: Child, life: Duration, mark: Option<&'static str>) -> Vec<String> {
     let output = BufReader::new(child.stdout.take().unwrap());
     let (begin, begun) = mpsc::channel::<()>();
     let killer = thread::spawn(move || {
-        if !is_early {
+        if mark.is_some() {
             begun.recv().unwrap();
         }
         let (_never, ends) = mpsc::channel::<()>();
@@ -212,9 +212,8 @@ fn kill(mut child: Child, life: Duration, is_early: bool) -> Vec<String> {
     });
     let mut lines = Vec::new();
     for line in output.lines().map_while(Result::ok) {
-        if line == BEGUN {
-            // A process that is killed early needs no signal.
-            let _is_early = begin.send(());
+        if mark.is_some_and(|mark| line.starts_with(mark)) {
+            let _is_killed = begin.send(());
         }
         lines.push(line);
     }
@@ -245,8 +244,13 @@ fn kill_again_and_again(kills: usize) {
     let (mut beyond, mut in_vain) = (0_u64, 0_u64);
     for kill in 0..kills {
         let life = LIFE_MAX.mul_f64(random.f64());
-        let is_early = kill % 8 == 0;
-        let printed = self::kill(start(directory.path(), cursor, random.u64(..)), life, is_early);
+        let mark = match kill % 8 {
+            0 => None,
+            // On a busy machine, no short life may be enough to publish an event.
+            1 => Some("event "),
+            _ => Some(BEGUN),
+        };
+        let printed = self::kill(start(directory.path(), cursor, random.u64(..)), life, mark);
         let before = cursor;
         for line in printed {
             match (line.split_once(' '), cursor) {

@@ -55,10 +55,9 @@ fn nodes_follow_a_promotion_and_stay_while_their_server_accepts_writes() {
 
     old.stop();
     new.run("SELECT pg_promote()");
-    let promoted_at = new.run("SELECT now()");
-    let sessions = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND query = 'COMMIT'";
-    let sessions = format!("{sessions} AND backend_start > '{promoted_at}'");
-    cluster.hosts[0].wait_for("both nodes to move", || (new.run(&sessions) == "2").then_some(()));
+    let promoted = renewed(&new);
+    cluster.hosts[0].wait_for("a renewal at the new primary", || (renewed(&new) != promoted).then_some(()));
+    cluster.wait_for_counter("heartbeats", 1);
     for host in &cluster.hosts {
         host.wait_health("t", "running", &[]);
     }
