@@ -123,8 +123,8 @@ defmodule ClusterHost do
   @type instance :: Supervisor.supervisor()
 
   @typedoc """
-  A node of the cluster, as in the HTTP API of `cluster-host`. `since` is when its state last changed, and `reason` says why
-  it isn't up. `evidence` is what the daemon needs to carry on after a restart.
+  A node of the cluster. `since` is when its state last changed, and `reason` says why
+  it isn't up. `evidence` is what the daemon needs to carry on after a restart, and may change in any release.
   """
   @type member :: %{
           required(:name) => node(),

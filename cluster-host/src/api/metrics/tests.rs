@@ -1,12 +1,12 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
-use cluster_core::{MemberState, MemberTopology, membership::Dials};
+use cluster_core::{MemberState, membership::Dials};
 use expect_test::expect_file;
 
 use super::*;
 use crate::{
     PluginRegistry,
-    api::tests::fake_host::{FakeHost, at, bare_member, event, member, snapshot, topology},
+    api::tests::fake_host::{FakeHost, bare_member, event, member, reported_member, snapshot, topology},
 };
 
 /// Returns a host with a value for each metric.
@@ -88,20 +88,7 @@ fn hash_is_the_sha256_of_the_names_that_are_up() {
         let (_, view) = TopologyGauges::all(&snapshot(1, members), &mesh).pop_first().unwrap();
         view.hash()
     };
-    let connected = |name: &str, state, connection| {
-        let reported = MemberTopology::builder()
-            .name("mesh".parse().unwrap())
-            .connection(connection)
-            .since(at(0))
-            .reason(None)
-            .removed_at(None)
-            .readiness(cluster_core::Readiness::Ready)
-            .silent(false)
-            .build();
-        let mut member = bare_member(name, state);
-        member.topologies = [reported].into();
-        member
-    };
+    let connected = |name: &str, state, connection| reported_member(name, state, "mesh", connection);
     let mut this = bare_member("a@h", MemberState::Up);
     this.is_self = true;
     let other = |connection| connected("b@h", MemberState::Up, connection);

@@ -83,6 +83,28 @@ pub(crate) fn bare_member(name: &str, state: MemberState) -> Member {
         .build()
 }
 
+/// Returns a [`bare_member`] that one topology reports, with this connection.
+pub(crate) fn reported_member(
+    name: &str,
+    state: MemberState,
+    topology: &str,
+    connection: ConnectionState,
+) -> Member {
+    let reported = MemberTopology::builder()
+        .name(topology.parse().unwrap())
+        .connection(connection)
+        .since(at(0))
+        .reason(None)
+        .removed_at(None)
+        .readiness(cluster_core::Readiness::Ready)
+        .silent(false)
+        .build();
+
+    let mut member = bare_member(name, state);
+    member.topologies = [reported].into();
+    member
+}
+
 pub(crate) fn snapshot(revision: u64, members: impl IntoIterator<Item = Member>) -> Snapshot {
     let members = members.into_iter().map(Arc::new);
     Snapshot::builder().revision(revision).members(members.collect()).build()

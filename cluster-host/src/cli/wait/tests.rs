@@ -1,12 +1,12 @@
 use cluster_client::Address;
-use cluster_core::{ConnectionState, EventKind, MemberState, MemberTopology};
+use cluster_core::{ConnectionState, EventKind, MemberState};
 use expect_test::expect;
 
 use super::*;
 use crate::{
     api::{
         Limits,
-        tests::fake_host::{FakeHost, Server, at, bare_member, event, member},
+        tests::fake_host::{FakeHost, Server, bare_member, event, member, reported_member},
     },
     cli::ApiArgs,
 };
@@ -58,18 +58,7 @@ fn up(name: &str) -> Member {
 
 /// Returns a member that is up, with this connection in a topology.
 fn connected(name: &str, topology: &str, connection: ConnectionState) -> Member {
-    let reported = MemberTopology::builder()
-        .name(topology.parse().unwrap())
-        .connection(connection)
-        .since(at(0))
-        .reason(None)
-        .removed_at(None)
-        .readiness(cluster_core::Readiness::Ready)
-        .silent(false)
-        .build();
-    let mut member = bare_member(name, MemberState::Up);
-    member.topologies = [reported].into();
-    member
+    reported_member(name, MemberState::Up, topology, connection)
 }
 
 /// Longest time that a step may take on a slow machine. Only a failure takes so long.

@@ -1,7 +1,7 @@
-use cluster_core::{ConnectionState, MemberTopology};
+use cluster_core::ConnectionState;
 
 use super::*;
-use crate::api::tests::fake_host::{at, bare_member, snapshot, topology};
+use crate::api::tests::fake_host::{reported_member, snapshot, topology};
 
 fn config(ready: ReadyConfig) -> Config {
     Config { ready, ..Config::default() }
@@ -37,19 +37,8 @@ fn check_at(
             Some('?') => (MemberState::Up, ConnectionState::Unknown),
             _ => (MemberState::Up, ConnectionState::Up),
         };
-        let reported = MemberTopology::builder()
-            .name("mesh".parse().unwrap())
-            .connection(connection)
-            .since(at(0))
-            .reason(None)
-            .removed_at(None)
-            .readiness(Readiness::Ready)
-            .silent(false)
-            .build();
         let name = format!("{}@h", member.trim_end_matches(['-', '?']));
-        let mut member = bare_member(&name, state);
-        member.topologies = [reported].into();
-        member
+        reported_member(&name, state, "mesh", connection)
     });
     let (snapshot, node) = (snapshot(1, members), "a@h".parse().unwrap());
     let inputs = ReadinessInputs {
