@@ -4,10 +4,10 @@ use std::{fs, net::TcpListener};
 
 use rustix::process::Signal;
 use serde_json::json;
-use test_support::free_port;
+use test_support::{free_port, wait_until};
 
 use crate::harness::{
-    host::{Host, outcome},
+    host::{Host, outcome, private_directory},
     lan::Lan,
 };
 
@@ -26,11 +26,14 @@ struct Pair {
 
 impl Pair {
     fn start(interval: &str) -> Self {
+        Self::with_check(interval, |port| format!("tcp = \"127.0.0.1:{port}\""))
+    }
+
+    /// `check` receives the application's port, and returns the option that says what to check.
+    fn with_check(interval: &str, check: impl FnOnce(u16) -> String) -> Self {
         let (lan, port) = (Lan::new(), free_port());
         let application = Some(test_support::listen(port));
-        let check = format!(
-            "[node.check]\ntcp = \"127.0.0.1:{port}\"\ninterval = \"{interval}\"\ntimeout = \"30s\"\n"
-        );
+        let check = format!("[node.check]\n{}\ninterval = \"{interval}\"\ntimeout = \"30s\"\n", check(port));
         let (observer, sidecar) =
             (lan.start(A, ""), lan.start_with(format!("{}\n{check}", lan.config(B, ""))));
         observer.wait_up(&[A, B]);
@@ -111,11 +114,31 @@ fn draining_outlasts_a_crash_of_the_daemon_and_ends_with_a_new_start_of_the_appl
 
     pair.application = None;
     pair.wait_member("down", &json!({ "role": "old", "zone": "a" }));
-    // A stop hook can run after the end, and the next start can set attributes before it listens.
-    pair.sidecar.cli("drain");
+    // The next start can set attributes before it listens.
     pair.sidecar.cli("attributes role=new");
     pair.application = Some(test_support::listen(pair.port));
     pair.wait_member("up", &json!({ "role": "new", "zone": "a" }));
+}
+
+/// A stop hook can run after the application has exited.
+#[test]
+fn a_drain_between_two_runs_of_the_application_ends_with_the_second() {
+    let directory = private_directory();
+    let (stopped, failures) = (directory.path().join("stopped"), directory.path().join("failures"));
+    let script = format!("if test -e {}; then echo >> {}; exit 1; fi", stopped.display(), failures.display());
+    let pair = Pair::with_check("50ms", |_| format!("exec = [\"sh\", \"-c\", {script:?}]"));
+    fs::write(&stopped, "").unwrap();
+    pair.wait_member("down", &json!({}));
+
+    // Only a check that began after the request shows that the drain came before the start. The next failure
+    // may be that of an earlier check.
+    assert!(pair.sidecar.cli("drain").status.success());
+    let count = || fs::read(&failures).unwrap().len();
+    let before = count();
+    wait_until("two more failed checks", || count() >= before + 2);
+
+    fs::remove_file(&stopped).unwrap();
+    pair.wait_member("up", &json!({}));
 }
 
 #[test]
