@@ -4,6 +4,7 @@
 import html
 import json
 import os
+import re
 import statistics
 import sys
 from pathlib import Path
@@ -20,14 +21,17 @@ def main():
         "versions": versions(),
         "faults": faults(read("faults/*.json", "make faults")),
         "sim": simulations(read("sim/*.json", "make sim")),
-        "fuzz": fuzzing(read("fuzz.json", "make fuzz")[0]),
+        "fuzz": fuzzing(find("fuzz/*.log", "make fuzz")),
     }
     fill(PAGE, sections)
 
 
 def read(pattern, command):
-    results = [json.loads(path.read_text()) for path in sorted(RESULTS.glob(pattern))]
-    return results or sys.exit(f"error: {RESULTS / pattern} is missing; run {command}")
+    return [json.loads(path.read_text()) for path in find(pattern, command)]
+
+
+def find(pattern, command):
+    return sorted(RESULTS.glob(pattern)) or sys.exit(f"error: {RESULTS / pattern} is missing; run {command}")
 
 
 def faults(results):
@@ -52,12 +56,14 @@ def simulations(results):
     return table(["Clusters", "Nodes", "Minutes with faults", "Seed", "Median recovery", "Longest recovery"], rows) + picture
 
 
-def fuzzing(results):
-    figures = ["seconds", "executions", "edges", "memory_mib"]
-    rows = [
-        [f"`{result['target']}`", *(f"{result[key]:,}" for key in figures), "passed" if result["passed"] else "failed"]
-        for result in results
-    ]
+def fuzzing(logs):
+    """Reads the figures from libFuzzer's logs, which only say `Done` after a run without a failure."""
+    figures = [r"runs in (\d+) second", r"number_of_executed_units: +(\d+)", r" cov: (\d+)", r"peak_rss_mb: +(\d+)"]
+    rows = []
+    for path in logs:
+        log = path.read_text(errors="replace")
+        values = [int((re.findall(figure, log) or [0])[-1]) for figure in figures]
+        rows.append([f"`{path.stem}`", *(f"{value:,}" for value in values), "passed" if "\nDone " in log else "failed"])
     return table(["Decoder", "Seconds", "Inputs", "Code edges reached", "MiB", "Result"], rows)
 
 

@@ -10,16 +10,38 @@ sim-small: export PROPTEST_CASES ?= 50
 sim-small: ## Simulate small clusters for a long time, and 50 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored --skip sim_large_
 
+FUZZ_TARGETS ?= $(notdir $(wildcard tests/fuzz/corpus/*))
+FUZZ_SECONDS ?= 20
+# Sanitizers need a nightly compiler, and the decoders have no `unsafe`.
+FUZZ_OPTIONS := --fuzz-dir tests/fuzz --target-dir "$(TARGET)/fuzz" --features libfuzzer --sanitizer none --release
+FUZZ_LOGS := $(TARGET)/reliability/fuzz
+
+# Inputs that reach new code are saved in target/fuzz/corpus, and the next run continues with them. Those that fail are
+# saved in tests/fuzz/artifacts; to repeat one, name its target and set FUZZ_INPUT to the file.
 .PHONY: fuzz
-fuzz: ## Fuzz the decoders of external input. Options: FUZZ_SECONDS for each target, FUZZ_TARGETS
+fuzz: export CARGO_PROFILE_RELEASE_OPT_LEVEL = 1
+fuzz: export CARGO_PROFILE_RELEASE_OVERFLOW_CHECKS = true
+fuzz: export CARGO_PROFILE_RELEASE_STRIP = false
+fuzz: ## Fuzz the decoders of external input. Options: FUZZ_TARGETS, FUZZ_SECONDS for each target, FUZZ_INPUT
 	scripts/setup/tests.sh fuzz
-	scripts/fuzz.py
+	scripts/setup/cargo.sh fuzz
+	$(CARGO) fuzz build $(FUZZ_OPTIONS)
+	$(MAKE) --keep-going $(FUZZ_TARGETS:%=fuzz-%)
+
+# The target `state` writes files for each input, which is faster in memory.
+fuzz-%:
+	@mkdir -p "$(TARGET)/fuzz/corpus/$*" "$(FUZZ_LOGS)"
+	@export TMPDIR; TMPDIR=$$(mktemp -d /dev/shm/fuzz.XXXXXX); trap 'rm -r "$$TMPDIR"' EXIT; \
+	$(CARGO) fuzz run $(FUZZ_OPTIONS) $* $(or $(FUZZ_INPUT),"$(TARGET)/fuzz/corpus/$*" tests/fuzz/corpus/$*) -- \
+	    -max_total_time=$(FUZZ_SECONDS) -max_len=8192 -timeout=10 -print_final_stats=1 \
+	    >"$(FUZZ_LOGS)/$*.log" 2>&1 || { tail -n 60 "$(FUZZ_LOGS)/$*.log"; exit 1; }
+	@echo "$*: $$(grep -E '^(Done|Executed) ' "$(FUZZ_LOGS)/$*.log")"
 
 # The code for the fuzzers is hidden from other builds. Nothing is linked here, so libFuzzer needn't be compiled.
 .PHONY: check-fuzz
 check-fuzz: export CUSTOM_LIBFUZZER_PATH = /nonexistent/libfuzzer.a
 check-fuzz: ## Check that the fuzz targets compile
-	RUSTC_WORKSPACE_WRAPPER="$(CURDIR)/tests/fuzz/instrument.sh" $(CARGO) check --locked --package fuzz --features libfuzzer
+	RUSTFLAGS=--cfg=fuzzing $(CARGO) check --locked --target-dir "$(TARGET)/fuzz" --package fuzz --features libfuzzer
 
 # These tests start so many processes that they would distort the times that the others measure, so they run afterwards.
 BUSY_FAULTS := reliability::restarts:: reliability::patroni::

@@ -4,7 +4,7 @@
 set -euo pipefail
 
 # The bash of macOS has no associative arrays.
-versions='deny@0.22.2 auditable@0.7.7 cyclonedx@0.5.10 deb@3.8.0 semver-checks@0.51.0'
+versions='deny@0.22.2 auditable@0.7.7 cyclonedx@0.5.10 deb@3.8.0 semver-checks@0.51.0 fuzz@0.13.2'
 # Without optimisation and debug information, the commands are compiled faster. They run only for seconds.
 export CARGO_PROFILE_DEV_DEBUG=false CARGO_INCREMENTAL=0
 unset CARGO_TARGET_DIR

@@ -128,6 +128,6 @@ workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 docs) conda_environment docs mdbook=0.5.2 ;;
 deny) conda_environment deny cargo-deny=0.19.0 ;;
 bench) install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs ;;
-fuzz) install_packages g++ python3 ;;
+fuzz) install_packages g++ ;;
 *) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, docs, deny, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

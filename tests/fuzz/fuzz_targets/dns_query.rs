@@ -1,0 +1,5 @@
+//! Fuzzes the DNS interface.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_host::fuzz_dns_query, input));

@@ -1,0 +1,5 @@
+//! Fuzzes the state files.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_host::state::fuzz::state, input));
