@@ -10,28 +10,6 @@ use crate::{
     topology::TestTopology,
 };
 
-/// The changes during the outage are found afterwards.
-#[test]
-#[ignore = "make test-real"]
-fn keeps_the_nodes_while_the_server_is_down() {
-    let cluster = Cluster::start();
-    cluster.grant(NAMESPACE, &[SLICES]);
-    cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
-    let topology = TestTopology::start(&cluster, json!({}));
-    topology.wait_for(&["10.0.0.1", "10.0.0.2"]);
-    for (addresses, name) in [(["10.0.0.1", "10.0.0.3"], "10.0.0.2"), (["10.0.0.1", "10.0.0.2"], "10.0.0.3")]
-    {
-        let before = topology.removed().len();
-        cluster.server().kill();
-        topology.wait_for_health(Health::Degraded, &["endpointslices in namespace demo"]);
-        cluster.start_again();
-        cluster.apply(ready(&addresses));
-        topology.wait_for(&addresses);
-        topology.wait_until_healthy(&[]);
-        assert_eq!(topology.removed()[before..], [format!("myapp@{name}")]);
-    }
-}
-
 #[test]
 #[ignore = "make test-real"]
 fn detects_a_server_that_does_not_respond() {

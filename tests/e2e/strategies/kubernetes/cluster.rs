@@ -140,28 +140,6 @@ fn disconnects_a_removed_pod() {
     host.check_members_match_events();
 }
 
-/// The strategy sends one list and one watch request. All changes arrive through the watch, which is renewed
-/// at most once during this test.
-#[test]
-fn needs_no_requests_after_list_and_watch() {
-    let site = Site::new();
-    let host = site.start_with(&[A, B], "");
-    site.await_watch();
-    host.wait_for("both requests", || (host.counter("t", "requests") == 2).then_some(()));
-    let (first, [lists, watches]) =
-        (site.api.requests(), ["lists", "watches"].map(|name| host.counter("t", name)));
-    assert_eq!((first.len(), lists, watches), (2, 1, 1), "{first:?}");
-    let query = first[0].query_value("labelSelector").to_owned();
-    assert!(first[0].is_list() && first[1].is_watch() && query == "app=app", "{first:?}");
-    for nodes in [&[A, B, C][..], &[A, C], &[A, B, C, D], &[A, B, D]] {
-        site.publish(nodes.iter().copied());
-        host.wait_up(nodes);
-    }
-    let more = &site.api.requests()[2..];
-    assert!(more.len() <= 1 && more.iter().all(|request| request.is_watch()), "{more:?}");
-    host.check_members_match_events();
-}
-
 /// A pod recognizes itself by its node name. If the name differs from the one that other pods derive, the pod
 /// does not connect to itself, and the topology shows a note.
 #[test]

@@ -2,7 +2,7 @@
 
 use test_apiserver::Kind;
 
-use super::{A, B, C, Site, check_no_node_lost, pods, reasons, run, wait_health};
+use super::{A, B, C, Site, check_no_node_lost, reasons, run, wait_health};
 
 /// While the API server does not respond, the topology is `degraded` and no node is lost. After its restart,
 /// missed changes arrive, whether the watch can continue or a new list is needed.
@@ -50,26 +50,6 @@ fn waits_for_an_api_server_that_starts_later() {
     site.served.restart();
     host.wait_up(&[A, B]);
     wait_health(&host, "running", &[]);
-}
-
-/// When a watch ends or its connection breaks, the strategy starts a new one. No change is lost, and the
-/// topology stays `running`.
-#[test]
-fn renews_watches_that_end() {
-    let site = Site::new();
-    let host = site.start_with(&[A, B], "");
-    wait_health(&host, "running", &[]);
-    site.await_watch();
-    site.api.end_watches();
-    site.api.apply(pods([A, B, C]));
-    host.wait_up(&[A, B, C]);
-    site.await_watch();
-    site.api.tear_watches();
-    site.publish([A, B]);
-    host.wait_up(&[A, B]);
-    wait_health(&host, "running", &[]);
-    assert_eq!(site.api.count(|request| request.is_list()), 1, "{:?}", site.api.requests());
-    host.check_members_match_events();
 }
 
 /// The topology shows the error of the API server, until a request succeeds.

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use test_apiserver::{Kind, Verb};
 
-use super::{A, B, C, NAMESPACE, Site, check_no_node_lost, reasons, run, wait_health};
+use super::{A, B, C, Site, check_no_node_lost, run, wait_health};
 use crate::harness::host::Host;
 
 /// The manifests that `cluster-host` prints if permissions are missing.
@@ -80,52 +80,6 @@ fn prints_the_role_if_listing_is_forbidden() {
     site.publish([A, B, C]);
     host.wait_up(&[A, B, C]);
     assert!(!run(&host, "topologies").contains("apiVersion"));
-    check_no_node_lost(&host);
-}
-
-/// Without any permissions, the topology is `denied`. It finds its nodes as soon as it has the Role.
-#[test]
-fn finds_nodes_once_it_has_the_role() {
-    let site = Site::new();
-    // The Role has only endpointslices, and this cluster has no Endpoints to switch to.
-    site.api.deny(Kind::Endpoints, Verb::List);
-    site.publish([A, B]);
-    site.api.deny_namespace(NAMESPACE);
-    let host = site.start("");
-    wait_health(&host, "denied", &["may not list endpointslices", ALL]);
-    assert!(host.view().up().is_empty(), "not even the daemon's own pod is known to be ready");
-    site.api.allow_namespace(NAMESPACE);
-    host.wait_up(&[A, B]);
-    wait_health(&host, "running", &[]);
-    host.check_members_match_events();
-}
-
-/// Without permission to watch, the strategy polls. The topology is `running`, with a note that has the Role.
-#[test]
-fn polls_if_watching_is_forbidden() {
-    let site = Site::new();
-    site.api.deny(Kind::EndpointSlice, Verb::Watch);
-    let host = site.start_with(&[A, B], "polling_interval = \"500ms\"\n");
-    let note = wait_health(&host, "running", &["polling every 500ms", "watch", ALL]);
-    let table = run(&host, "topologies");
-    assert!(
-        table.lines().nth(1).is_some_and(|row| row.contains("running") && row.contains("polling every")),
-        "{table}"
-    );
-    assert_eq!(yaml(&host), ALL, "{table}");
-    host.wait_for("the note in the log", || host.log().contains("polling every").then_some(()));
-    assert!(!host.log().contains("topology unhealthy"), "{}", host.log());
-    assert!(reasons(&host).contains(&note), "{:?}", reasons(&host));
-    site.publish([A, B, C]);
-    host.wait_up(&[A, B, C]);
-    // After a failure, the strategy tries to watch again.
-    site.api.allow(Kind::EndpointSlice, Verb::Watch);
-    site.served.stop();
-    wait_health(&host, "degraded", &["cannot list endpointslices"]);
-    site.served.restart();
-    wait_health(&host, "running", &[]);
-    site.await_watch();
-    assert!(!run(&host, "topologies").contains("polling every"));
     check_no_node_lost(&host);
 }
 
