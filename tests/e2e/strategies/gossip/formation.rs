@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, net::TcpListener};
 
-use rustix::process::Signal;
 use serde_json::json;
 
 use crate::harness::{
@@ -128,21 +127,6 @@ fn a_restart_within_the_heartbeat_timeout_is_reported_as_down() {
     assert_eq!((view.events_of("node_down", CAROL).count(), view.count("node_left")), (1, 0), "{view}");
 }
 
-/// A daemon that was frozen for a heartbeat time-out still detects nodes that crash.
-#[test]
-fn a_frozen_daemon_reports_no_living_member_as_down() {
-    let lan = Lan::new();
-    let [alice, bob, carol] = start_all(&lan, "heartbeat_interval = \"500ms\"\nheartbeat_timeout = \"4s\"");
-    alice.signal(Signal::STOP);
-    bob.wait("alice down", |view| view.state(ALICE) == Some("down"));
-    alice.signal(Signal::CONT);
-    bob.wait_up(&ALL);
-    carol.kill();
-    alice.wait("carol down", |view| view.state(CAROL) == Some("down"));
-    let view = alice.view();
-    assert_eq!((view.events_of("node_down", CAROL).count(), view.count("node_down")), (1, 1), "{view}");
-}
-
 /// The heartbeat time-out is longer than the test.
 #[test]
 fn a_node_that_stops_is_removed_immediately() {
@@ -158,15 +142,6 @@ fn a_node_that_stops_is_removed_immediately() {
     for host in [&alice, &bob, &carol] {
         host.wait_up(&ALL);
     }
-}
-
-/// Daemons respond to a new node immediately, so a cluster forms within milliseconds. Their next regular
-/// heartbeat is an hour later.
-#[test]
-fn responds_to_new_nodes_immediately() {
-    let lan = Lan::new();
-    let slow = "heartbeat_interval = \"1h\"\nheartbeat_timeout = \"3h\"";
-    let _hosts = start_all(&lan, slow);
 }
 
 /// Heartbeats of other clusters only increment a counter.

@@ -30,12 +30,6 @@ fn check_with_loss(lab: &Lab, options: &str, heartbeats: u64) {
 }
 
 #[test]
-#[ignore = "needs namespaces, ip, nft"]
-fn three_machines_tolerate_packet_loss() {
-    run(3, |lab| check_with_loss(lab, "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"", 100));
-}
-
-#[test]
 #[ignore = "make soak"]
 fn soak_fifty_machines_tolerate_packet_loss() {
     run(50, |lab| check_with_loss(lab, "heartbeat_interval = \"1s\"\nheartbeat_timeout = \"15s\"", 15));

@@ -54,20 +54,3 @@ fn three_machines_detect_joins_and_leaves() {
 fn soak_fifty_machines_detect_joins_and_leaves() {
     run(50, |lab| check_joins_and_leaves(lab, &MANY));
 }
-
-/// The heartbeat time-out is longer than the test.
-#[test]
-#[ignore = "needs namespaces, ip, nft"]
-fn a_node_that_stops_is_removed_before_the_heartbeat_timeout() {
-    run(3, |lab| {
-        let all = lab.nodes(lab.all());
-        let hosts = lab.start_all("heartbeat_timeout = \"1h\"");
-        for host in &hosts {
-            host.wait_up(&all);
-        }
-        assert!(hosts[2].terminate().success());
-        for host in &hosts[..2] {
-            host.wait_up(&all[..2]);
-        }
-    });
-}

@@ -38,13 +38,6 @@ fn partition_and_heal(lab: &Lab, options: &str) {
     }
 }
 
-/// Two machines on one side, one on the other.
-#[test]
-#[ignore = "needs namespaces, ip, nft"]
-fn three_machines_recover_from_a_partition() {
-    run(3, |lab| partition_and_heal(lab, "heartbeat_interval = \"500ms\"\nheartbeat_timeout = \"5s\""));
-}
-
 #[test]
 #[ignore = "make soak"]
 fn soak_fifty_machines_recover_from_a_partition() {
