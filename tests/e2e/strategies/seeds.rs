@@ -204,26 +204,6 @@ fn a_machine_that_returns_with_another_cluster_name_merges_nothing() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_watcher_can_be_the_only_seed() {
-    lab::run(4, |lab| {
-        let topology = listed(lab, &[1]);
-        let mut hosts = vec![start_with(lab, 1, lab.plugins(), None, &topology)];
-        hosts.extend([2, 3].map(|machine| start(lab, machine, &topology)));
-        wait_all_up(&hosts, &lab.nodes([2, 3]));
-
-        // Without its state, the watcher has to wait for the nodes to find it again.
-        hosts[0].kill();
-        hosts[0].restart();
-        hosts.push(start(lab, 4, &topology));
-        wait_all_up(&hosts, &lab.nodes(2..=4));
-        for host in &hosts {
-            host.wait_health("lan", "running", &[]);
-        }
-    });
-}
-
-#[test]
-#[ignore = "needs namespaces, ip, nft"]
 fn daemons_on_one_machine_do_not_depend_on_each_other() {
     lab::run(2, |lab| {
         let topology = listed(lab, &[1]);

@@ -526,6 +526,15 @@ fn a_watcher_can_be_the_only_seed() {
     cluster.run_until(seconds(1), |cluster| {
         (0..4).all(|at| (1..4).all(|host| cluster.state(at, host) == Some(MemberState::Up)))
     });
+
+    // Without its state, the watcher has to wait for the nodes to find it again.
+    cluster.crash(0);
+    cluster.start(0);
+    let newcomer = cluster.add("d@h");
+    cluster.start(newcomer);
+    cluster.run_until(seconds(30), |cluster| {
+        (0..5).all(|at| (1..5).all(|host| cluster.state(at, host) == Some(MemberState::Up)))
+    });
 }
 
 #[test]
