@@ -2,7 +2,6 @@
 
 mod load;
 mod opening;
-mod paint;
 mod safety;
 mod services;
 mod token;
