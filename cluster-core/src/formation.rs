@@ -2,7 +2,8 @@
 //!
 //! On its first start, a program such as etcd must be told whether to create a cluster or join one. If two machines
 //! both decide to create one, you end up with two clusters. So the first N instances, the *founders*, have to agree on
-//! the list of founders before any of them starts. N is the `--expect` option in `docs/guides/forming.md`.
+//! the list of founders before any of them starts. N is the command's `--expect` option: see
+//! `docs/guides/forming.md` in the repository.
 //!
 //! They agree by voting, in numbered *rounds*. Each data directory, a *disk*, has one [`Ballot`]. Its instance saves
 //! the ballot, and only then publishes it, so a crash can't make it forget a vote that others have seen.

@@ -1,6 +1,9 @@
 //! Cluster membership: which nodes are members, and which of them are up.
 //!
 //! This is the core of `cluster-host`. It has no I/O, clock or threads, so tests can simulate a whole cluster.
+//! You rarely need to depend on it yourself: use [`cluster-client`](https://docs.rs/cluster-client) to query a running
+//! daemon, [`cluster-host`](https://docs.rs/cluster-host) to embed one, or [`cluster-sdk`](https://docs.rs/cluster-sdk)
+//! to write a plugin.
 //!
 //! - [`Node`], [`View`] and [`Report`] are what strategies report.
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.
@@ -8,12 +11,18 @@
 //! - [`Selected`] has the endpoints of a service: the instances that should receive its requests.
 //! - [`formation`] decides whether an instance of a clustered program founds a cluster or joins one.
 //!
-//! The last four need the default feature `membership`, which plugins leave out.
+//! # Features
+//!
+//! | Feature | Adds |
+//! |---|---|
+//! | `membership` (default) | everything beyond the types that strategies report; enables `serde` |
+//! | `serde` | serialization in the HTTP API's format |
+//! | `schemars` | JSON schemas; enables `membership` |
 //!
 //! # Terms
 //!
-//! `docs/guides/concepts.md` introduces nodes, members, strategies and connectors, and `docs/reference/membership.md`
-//! has the rules that this crate implements. The comments also use these words:
+//! In the repository, `docs/guides/concepts.md` introduces nodes, members, strategies and connectors, and
+//! `docs/reference/membership.md` has the rules that this crate implements. The comments also use these words:
 //!
 //! - A *source* is where a strategy finds nodes, such as DNS or Kubernetes. It may have several *parts*, such as DNS
 //!   names or namespaces, which answer separately.

@@ -30,7 +30,7 @@ pub enum Unknown {
     Undescribed(NodeName),
 }
 
-/// Describes a list that a client has asked for.
+/// Describes the list of members that a client has asked for.
 #[expect(missing_debug_implementations, reason = "it consists of closures")]
 pub struct Scope<'a> {
     /// The members that the list selects, whatever their state.

@@ -19,7 +19,27 @@
 //! # Ok(())
 //! # }
 //! ```
-
+//!
+//! The strategies are separate crates, such as [`strategy-gossip`](https://docs.rs/strategy-gossip). This example
+//! loads them from the `plugins` directory. To link one in instead, use [`PluginRegistry::with_builtin`], as the
+//! embedding [guide] shows.
+//!
+//! To query a daemon that's already running, use [`cluster-client`](https://docs.rs/cluster-client), and to write a
+//! plugin, use [`cluster-sdk`](https://docs.rs/cluster-sdk). If you only want the command, install
+//! `cluster-host-bundle`, which has the strategies built in.
+//!
+//! # Features
+//!
+//! All of these are on by default.
+//!
+//! | Feature | Adds |
+//! |---|---|
+//! | `cli` | the `cli` module and the `cluster-host` command; enables `dns` and `loader` |
+//! | `dns` | the DNS interface |
+//! | `loader` | plugin files and plugin processes; without it, only linked-in plugins work |
+//! | `metrics` | `/metrics` for Prometheus |
+//!
+#![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/guides/embedding.md")]
 #![forbid(unsafe_code)]
 #![cfg_attr(
     not(feature = "cli"),

@@ -1,5 +1,9 @@
 //! Distributed Erlang for `cluster-host`: strategies that find nodes through epmd, and a connector that has
 //! the local BEAM node connect to them.
+//!
+//! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
+//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
+//! [`EpmdConfig`], [`LocalEpmdConfig`], [`ErlangHostsConfig`] and [`ErlangConfig`].
 
 mod byte_reader;
 mod connector;

@@ -1,6 +1,12 @@
 //! The `gossip` and `authenticated_gossip` strategies, in which nodes find each other through UDP heartbeats,
 //! without any other service.
 //!
+//! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
+//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
+//! [`Config`].
+//!
+//! # How it works
+//!
 //! `authenticated_gossip` encrypts and authenticates every datagram. `gossip` exists for older nodes, and
 //! authenticates nothing. Both interoperate with libcluster; `protection.rs` and `message.rs` describe the
 //! wire format.
@@ -13,7 +19,7 @@
 //! - A heartbeat names the port of the sender's failure detector. Everything else that daemons tell each other,
 //!   including the member lists of seeds, travels over the failure detector's sessions and not through this plugin.
 //!
-//! **Invariant:** an invalid datagram increments a counter and has no other effect. [`protocol`] handles
+//! **Invariant:** an invalid datagram increments a counter and has no other effect. `protocol` handles
 //! datagrams without I/O, and `runtime.rs` has the sockets.
 
 mod authenticated;

@@ -1,5 +1,11 @@
 //! The `kubernetes` strategy, which finds pods through the Kubernetes API.
 //!
+//! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
+//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
+//! [`KubernetesConfig`].
+//!
+//! # How it works
+//!
 //! ```text
 //! client ─► watcher (one per namespace: list, watch, poll) ─► reporter (one per topology) ─► daemon
 //!                                                              pod_table: objects ─► nodes

@@ -1,7 +1,7 @@
 //! Decides which nodes are in the cluster, and which of them are up.
 //!
-//! The rules are in `docs/reference/membership.md`, and the [crate documentation](crate#terms) defines the terms.
-//! [`Membership`] is a state machine without I/O, which you drive like this:
+//! The rules are in `docs/reference/membership.md` in the repository, and the [crate documentation](crate#terms)
+//! defines the terms. [`Membership`] is a state machine without I/O, which you drive like this:
 //!
 //! - **Configuration:** [`Membership::add_topology`], [`Membership::add_connector`], and similar methods.
 //! - **Inputs:** [`Membership::handle_report`], [`Membership::handle_connector`],

@@ -1,5 +1,6 @@
-//! The HTTP API, on a Unix socket or a port. `docs/reference/http-api.md` describes the paths, and
-//! `openapi.json` the responses.
+//! The HTTP API, on a Unix socket or a port.
+//!
+//! `docs/reference/http-api.md` in the repository describes the paths, and `openapi.json` the responses.
 //!
 //! ```text
 //! server ─► auth ─► routes ─► Backend (the running host)

@@ -1,5 +1,7 @@
-//! The command-line interface. Commands print results to standard output and errors to standard error. The exit code
-//! tells what kind of error occurred: see `Exit`.
+//! The command-line interface (feature `cli`).
+//!
+//! Commands print results to standard output and errors to standard error. The exit code tells what kind of error
+//! occurred: see `Exit`.
 
 mod check;
 mod completions;

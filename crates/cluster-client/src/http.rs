@@ -167,7 +167,7 @@ impl HttpClient {
             (Some(io::ErrorKind::PermissionDenied), Address::Unix(path)) => {
                 let user = owner(path).map_or_else(String::new, |owner| format!(" (user id {owner})"));
                 self.unreachable(ErrorKind::PermissionDenied, "permission denied").with_help(format!(
-                    "run the command as the user of the daemon{user}, or join the group of the socket"
+                    "run this program as the user of the daemon{user}, or join the group of the socket"
                 ))
             }
             _ => self.unreachable(ErrorKind::ConnectionFailed, root_cause(error)),
@@ -188,7 +188,7 @@ impl HttpClient {
             Some(owner) if self.is_default && !path.to_string_lossy().starts_with(SERVICE_DIRECTORY) => {
                 let cause = format!("the socket belongs to user id {owner}, not to you or root");
                 Err(self.unreachable(ErrorKind::UntrustedSocket, cause).with_help(format!(
-                    "if you trust that user, set the address explicitly: --api {}",
+                    "if you trust that user, set the address explicitly to {}",
                     self.address
                 )))
             }
@@ -197,9 +197,8 @@ impl HttpClient {
     }
 
     fn not_running(&self, cause: &str) -> Error {
-        self.unreachable(ErrorKind::NotRunning, cause).with_help(
-            "start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API",
-        )
+        self.unreachable(ErrorKind::NotRunning, cause)
+            .with_help("start the daemon with 'cluster-host run --config FILE', or check the address")
     }
 
     fn unreachable(&self, kind: ErrorKind, cause: impl fmt::Display) -> Error {

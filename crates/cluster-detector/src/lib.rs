@@ -1,9 +1,11 @@
 //! The failure detector that daemons run among themselves to decide which members are dead. It does no I/O.
 //!
+//! This is an internal crate of [`cluster-host`](https://docs.rs/cluster-host), so you don't need to depend on it.
+//!
 //! A dead machine closes no connections and sends no goodbye, so the others have to notice its silence. They should do
 //! so in about a second, without mistaking packet loss or a short pause for a death, and without everyone pinging
 //! everyone. So each node is pinged by one daemon, which double-checks a missing ack through others and then tells the
-//! rest. `docs/operations/failure-detector.md` describes this from the operator's side.
+//! rest. `docs/operations/failure-detector.md` in the repository describes this from the operator's side.
 //!
 //! # Terms
 //!

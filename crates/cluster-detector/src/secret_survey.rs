@@ -14,7 +14,7 @@ use crate::{
 /// Maximum number of daemons in a survey.
 const DAEMONS_MAX: usize = 100_000;
 
-/// Both sides of the survey, without I/O.
+/// Asks other daemons which secrets they hold, and answers when they ask. It does no I/O.
 #[derive(Debug, Default)]
 pub struct SecretSurvey {
     /// The local daemon's [fingerprints](crate::Sessions::fingerprints).

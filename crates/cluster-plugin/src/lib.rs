@@ -1,5 +1,8 @@
 //! The plugin system of `cluster-host`: finds, checks, loads and isolates strategies and connectors.
 //!
+//! This is an internal crate. To write a plugin, use [`cluster-sdk`](https://docs.rs/cluster-sdk). To run plugins in
+//! your own program, use [`cluster-host`](https://docs.rs/cluster-host), which re-exports [`PluginRegistry`].
+//!
 //! ```text
 //! plugin directory ──▶ PluginRegistry ──find──▶ Source ──open_plugin──▶ PluginHandle ──start──▶ InstanceHandle
 //! ```
@@ -14,18 +17,18 @@
 //! The checks catch damaged and unsuitable files. They don't make a plugin harmless: it runs with all of its
 //! user's permissions.
 //!
-//! To write a plugin, use `cluster-sdk`.
+//! The default feature `loader` adds plugin files and plugin processes. Without it, only linked-in plugins work.
 //!
 //! # Terms
 //!
 //! - An **export** is a strategy or connector that a plugin provides, and an **instance** is a running one.
 //! - The **handshake** is a block of plain data in a plugin file, with the plugin's name, version, ABI and
-//!   exports. It can be read without running any code. `docs/internals/abi.md` has its layout.
+//!   exports. It can be read without running any code. `docs/internals/abi.md` in the repository has its layout.
 //! - A **sealed copy** is a copy of a plugin file that no process can change. It's what gets checked and
 //!   loaded, so the code can't be swapped in between.
 //! - A **pin** is an entry in `[plugins]` that allows one exact version of a plugin, by its hash: see
 //!   [`PluginPin`].
-//! - A **shipped** plugin is one that was installed with this program, as opposed to a third party's.
+//! - A **shipped** plugin is one that was installed with `cluster-host`, as opposed to a third party's.
 
 #![cfg_attr(
     not(feature = "loader"),

@@ -1,11 +1,12 @@
-//! Write strategy and connector plugins for `cluster-host`. All it takes is one trait and one macro.
+//! Write strategy and connector plugins for [`cluster-host`](https://docs.rs/cluster-host). All it takes is one trait
+//! and one macro.
 //!
 //! A *strategy* discovers a topology's nodes. Implement [`Discover`] to poll for them, [`Strategy`] to watch a source,
 //! or [`Registry`] if the nodes announce themselves in a store. A *connector* connects and disconnects nodes, and
 //! implements [`Connector`]. Here is a complete plugin:
 //!
 //! ```standalone_crate
-//! use cluster_sdk::{Context, Discover, Node, Result, View, anyhow::Context as _, schemars, serde};
+//! use cluster_sdk::{Context, Discover, Node, Result, View, anyhow::Context as _, schemars, serde, tokio};
 //!
 //! /// Nodes behind one DNS name.
 //! #[derive(serde::Deserialize, schemars::JsonSchema)]
@@ -42,7 +43,7 @@
 //! You can drop the two `crate = …` lines if your crate depends on `serde` and `schemars` directly.
 //!
 //! `cluster-host plugins new NAME` generates a crate like this, tests included, for any of these traits, and
-//! `cluster-host discover NAME` runs a single strategy. For a walkthrough, see `docs/plugins/writing-a-strategy.md`.
+//! `cluster-host discover NAME` runs a single strategy. For a walkthrough, see the [guide].
 //!
 //! # Things to know
 //!
@@ -51,16 +52,26 @@
 //! - A panic takes down the instance, not the daemon. Use `tracing` for logging.
 //! - Configs are typed, and [`config::parse`] explains what is wrong with them. A [`Secret`] is never printed.
 //! - A [`NameTemplate`] lets users choose how nodes are named, as in `"{basename}@{ip}"`.
-//! - `cluster_sdk::http` (feature `http`) is a client for JSON APIs that handles retries, pagination,
-//!   limits, secrets and proxies.
 //! - Don't block the thread for seconds at a time, because the daemon kills a plugin process that stops sending
 //!   keep-alives. Move such work to `tokio::task::spawn_blocking`.
 //! - Don't install signal handlers.
-//! - `testing::TestHost` (feature `testing`) runs strategies and connectors in tests, optionally with a fake
-//!   clock.
+//! - [`abi`] describes the binary interface.
 //!
-//! The `host` module (feature `host`) is for programs that load plugins, and [`abi`] describes the binary interface.
-
+//! # Features
+//!
+//! None is on by default. Each one adds the module of the same name, except for `tls-lenient`.
+//!
+//! | Feature | Adds |
+//! |---|---|
+//! | `http` | a client for JSON APIs that handles retries, pagination, limits, secrets and proxies |
+//! | `tls` | TLS options for a client of any protocol |
+//! | `tls-lenient` | `tls::LenientVerifier`, for protocols whose clients accept more certificates than rustls |
+//! | `process` | running commands with time and output limits |
+//! | `watch` | watching files for changes |
+//! | `testing` | `testing::TestHost`, which runs strategies and connectors in tests, optionally with a fake clock |
+//! | `host` | what `cluster-host` uses to load plugins; not covered by the SDK's compatibility promise |
+//!
+#![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/plugins/writing-a-strategy.md")]
 #![cfg_attr(
     not(feature = "host"),
     allow(dead_code, reason = "only hosts use the other direction of some types")

@@ -1,4 +1,4 @@
-//! Runs commands with time and output limits.
+//! Runs commands with time and output limits (feature `process`).
 //!
 //! Each command gets a clean [`Environment`] and its own process group. Dropping the future kills the command and every
 //! process that it started. On systems with `/bin/sh`, they are also killed if the calling process is.

@@ -1,4 +1,4 @@
-//! Runs a strategy or connector in a test, through the same function tables that the daemon uses.
+//! Runs a strategy or connector in a test, through the same function tables that the daemon uses (feature `testing`).
 //!
 //! ```
 //! use cluster_sdk::{Context, Node, Result, Strategy, View, schemars, serde, testing::TestHost};

@@ -1,4 +1,4 @@
-//! Watches files and directories, including every symlink on the way to them.
+//! Watches files and directories, including every symlink on the way to them (feature `watch`).
 //!
 //! The watches are placed on directories rather than files, because replacing a file gives it a new inode. Every
 //! component of the path, and of each link target, is an entry in a watched directory. Any of them can be replaced,

@@ -1,5 +1,11 @@
 //! Strategies that read the nodes from a command, a file or an HTTP API.
 //!
+//! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
+//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
+//! [`ExecConfig`], [`FileConfig`] and [`HttpConfig`].
+//!
+//! # How it works
+//!
 //! ```text
 //!  exec: run a command ----+
 //!  http: request pages ----+--> poll: at an interval --+--> parser: bytes to nodes --> cluster-host

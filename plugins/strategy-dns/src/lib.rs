@@ -1,5 +1,11 @@
 //! Strategies that find nodes through DNS: libcluster's `DNSPoll`, `Kubernetes.DNS` and `Kubernetes.DNSSRV`.
 //!
+//! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
+//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
+//! [`DnsConfig`], [`KubernetesDnsConfig`] and [`KubernetesDnsSrvConfig`].
+//!
+//! # How it works
+//!
 //! ```text
 //!  resolv.conf ─► resolver_config ─┐                         schedule: time of the next lookup
 //!                                  ▼                                     ▲

@@ -1,5 +1,11 @@
 //! The `postgres` strategy, in which nodes find each other through a PostgreSQL table.
 //!
+//! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
+//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
+//! [`PostgresConfig`].
+//!
+//! # How it works
+//!
 //! The SDK decides when to write and when to read: see [`cluster_sdk::Registry`]. `store` caches the entries it has
 //! read, so that each list only needs to read the changes. `table` has the SQL, and `connection` handles the connection
 //! and its notifications. `hosts` picks the server to connect to.

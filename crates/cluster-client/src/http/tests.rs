@@ -23,13 +23,13 @@ async fn connection_errors_have_a_cause_and_a_fix() {
     expect![[r#"
         cannot reach cluster-host at unix:none.sock
           the socket does not exist
-          start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API
+          start the daemon with 'cluster-host run --config FILE', or check the address
         cannot reach cluster-host at unix:DIR/dead.sock
           no process listens there
-          start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API
+          start the daemon with 'cluster-host run --config FILE', or check the address
         cannot reach cluster-host at http://127.0.0.1:PORT
           no process listens there
-          start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API
+          start the daemon with 'cluster-host run --config FILE', or check the address
     "#]]
     .assert_eq(&errors);
 }

@@ -30,8 +30,8 @@ fn reports_that_the_daemon_does_not_run() {
     let report = setup.diagnose_with(&["--api", &hosts[0].api()]);
     report.hide(&hosts[0].socket().display(), "SOCKET").check(&expect![[r#"
         fail daemon [] cannot reach cluster-host at unix:SOCKET: the socket does not exist
-          fix: start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API
-        check failed: daemon: cannot reach cluster-host at unix:SOCKET: the socket does not exist; to fix it: start the daemon with 'cluster-host run --config FILE', or select it with --instance, --api or CLUSTER_HOST_API.
+          fix: start the daemon with 'cluster-host run --config FILE', or check the address
+        check failed: daemon: cannot reach cluster-host at unix:SOCKET: the socket does not exist; to fix it: start the daemon with 'cluster-host run --config FILE', or check the address.
     "#]]);
 }
 
