@@ -1,4 +1,4 @@
-# The long runs behind docs/reference/reliability.md, and the other suites that take too long for each commit.
+# The long runs behind docs/reference/reliability.md, the recipes for other programs, and the other suites that take too long for each commit.
 name: Nightly
 
 on:
@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        set: [sim, fuzz, soak, test-deploys, test-each-crate, dialyzer]
+        set: [sim, fuzz, soak, test-recipes, test-forming, test-machines, test-deploys, test-each-crate, dialyzer]
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 120

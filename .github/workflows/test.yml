@@ -19,7 +19,20 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        set: [test, lint, docs, semver, test-long, test-real, sim-small, faults, check-fuzz, clippy-macos, test-elixir, test-upgrade]
+        set:
+          - test
+          - lint check-fuzz docs workflows
+          - test-long
+          - test-servers test-elixir-real
+          - sim-small
+          - faults
+          - test-netsplits test-failover
+          - test-pods
+          - test-plugin-release ec2
+          - semver
+          - clippy-macos
+          - test-elixir
+          - test-upgrade
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90

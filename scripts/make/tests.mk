@@ -6,11 +6,12 @@ SMOKE_ERLANG := sidecar::three_form_by_ erlang::kubernetes::connects_the_pods_of
 SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
 SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
 SMOKE_ELIXIR := test/cluster_host_test.exs
-# The same for `make test-real`.
-REAL := recipes:: strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
+# The same for the parts of `make test-real`.
+RECIPES := recipes::
+REAL := strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
 PLUGIN_RELEASE := authoring::release::
 # `make test-long` runs all other tests, so each test is in a set.
-NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability::
+NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(RECIPES) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability::
 
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
@@ -134,15 +135,20 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-forming test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-recipes test-forming test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
 test-servers: RUST_TEST_THREADS = 4
-test-servers: debug setup-real
+test-servers: debug setup-real ## Test against real Kubernetes, etcd and PostgreSQL. Needs micromamba
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
 	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+
+.PHONY: test-recipes
+test-recipes: RUST_TEST_THREADS = 4
+test-recipes: debug setup-real ## Run the guides' recipes for proxies, Consul, Nomad and PostgreSQL. Needs micromamba
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(RECIPES)
 
 # This compiles the SDK for x86-64 and ARM, which takes minutes, so `.ci/run` leaves it out.
 .PHONY: test-plugin-release
