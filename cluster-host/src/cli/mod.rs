@@ -303,7 +303,10 @@ fn request<A>(
         let runtime = clock::runtime()?;
         let exit = match runtime.block_on(command(args, &mut out)) {
             Err(CommandError::Daemon(error)) if error.kind == ErrorKind::NotRunning => {
-                print_error(&format_args!("{error}{}", prefixed("; ", runtime.block_on(machine::choices()))));
+                let choices = prefixed("; ", runtime.block_on(machine::choices()));
+                print_error(&format_args!(
+                    "{error}, which --instance, --api or CLUSTER_HOST_API sets{choices}"
+                ));
                 Exit::Unreachable
             }
             result => result?,
