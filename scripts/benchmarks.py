@@ -17,7 +17,7 @@ from generated import fill, output, versions
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
 RESULTS = TARGET / "bench"
 PAGE = Path("docs/reference/benchmarks.md")
-PYTHON = [sys.executable, "-B"]
+PYTHON = [sys.executable, "-B", "-m"]
 PROGRAM = ["--program", TARGET / "release/cluster-host"]
 TONIC = ["--tonic", TARGET / "tonic/debug/tonic-example"]
 DETECTOR_RUNS = [
@@ -29,10 +29,10 @@ DETECTOR_RUNS = [
 # The commands of each benchmark. The last command prints the tables.
 BENCHMARKS = {
     **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
-    "proxies": [[*PYTHON, "benches/failure_detection/proxies.py", *PROGRAM]],
-    "load": [[*PYTHON, "benches/failure_detection/load.py", *PROGRAM]],
-    "fixed_servers": [[*PYTHON, "benches/failure_detection/fixed_servers.py", *PROGRAM, *TONIC]],
-    "detector": [[*PYTHON, "benches/failure_detection", *options.split()] for options in DETECTOR_RUNS],
+    "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
+    "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
+    "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
+    "detector": [[*PYTHON, "tests.lab.detector", *options.split()] for options in DETECTOR_RUNS],
 }
 
 

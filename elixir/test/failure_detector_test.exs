@@ -1,5 +1,5 @@
 defmodule FailureDetectorTest do
-  @moduledoc "`benches/failure_detection/netsplits.py` has the tests of `disconnect_after` that need a network."
+  @moduledoc "`tests/lab/netsplits.py` has the tests of `disconnect_after` that need a network."
   use ExUnit.Case
   import TestNode
 

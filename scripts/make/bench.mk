@@ -11,7 +11,7 @@ bench: plugins setup-bench setup-real ## Run the benchmarks, and write their pag
 
 .PHONY: bench-detector
 bench-detector: plugins setup-bench ## Measure the failure detector next to Serf. Options: BENCH_OPTIONS, such as --help
-	python3 -B benches/failure_detection --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
+	$(LAB).detector --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
 
 .PHONY: setup-bench
 setup-bench:

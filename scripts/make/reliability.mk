@@ -57,7 +57,7 @@ faults: debug-shipped setup-tests ## Run daemons under faults, and write the eff
 busy-faults: RUST_TEST_THREADS = 2
 busy-faults:
 	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(BUSY_FAULTS)
-	$(WITH) namespaces ip python3 -- python3 -B benches/failure_detection/load.py --test \
+	$(WITH) namespaces ip python3 -- $(LAB).load --test \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: reliability

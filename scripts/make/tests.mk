@@ -23,6 +23,8 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers kubectl postgres nginx caddy python))
 REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
+# $(LAB).SUITE runs one of the suites that tests/lab/__init__.py lists.
+LAB := python3 -B -m tests.lab
 # NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
 WITH := scripts/with-tools.sh
 IF_POSSIBLE := $(WITH) $(if $(filter 1,$(STRICT)),,--or-skip)
@@ -105,7 +107,7 @@ elixir-format:
 
 .PHONY: test-networks
 test-networks: debug-shipped ## Test the failure detector and gossip under faults of real networks. Options: CASES
-	$(WITH) namespaces ip nft python3 faketime -- python3 -B benches/failure_detection --test \
+	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector --test \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(if $(CASES),--cases $(CASES))
 
 # The plugin has its own Cargo workspace, so the other checks do not include it.
@@ -142,7 +144,7 @@ test-real: test-servers test-recipes test-forming test-elixir-real test-netsplit
 test-servers: RUST_TEST_THREADS = 4
 test-servers: debug setup-real ## Test against real Kubernetes, etcd and PostgreSQL. Needs micromamba
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
-	$(WITH) namespaces ip nft python3 -- python3 -B benches/failure_detection/fixed_servers.py \
+	$(WITH) namespaces ip nft python3 -- $(LAB).fixed_servers \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: test-recipes
@@ -159,7 +161,7 @@ test-plugin-release: debug setup-tests ## Release a new plugin, and upgrade a ru
 
 .PHONY: test-forming
 test-forming: debug setup-real ## Form clusters of etcd and NATS with the guide's recipes. Needs micromamba. Options: FORMING, such as --help
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh python3 -B benches/failure_detection/forming.py \
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh $(LAB).forming \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(FORMING)
 
 .PHONY: test-elixir-real
@@ -180,21 +182,21 @@ test-deploys: ## Run long series of joins and rolling deploys with singletons an
 .PHONY: test-netsplits
 test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns custom
 test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/netsplits.py $(NETSPLITS)
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).netsplits $(NETSPLITS)
 
 .PHONY: test-failover
 test-failover: debug setup-real ## Compare Erlang's failover with libcluster's rule when a source drops a node. Needs micromamba. Options: FAILOVER, such as --help
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- python3 -B benches/failure_detection/failover.py $(FAILOVER)
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).failover $(FAILOVER)
 
 .PHONY: test-machines
 test-machines: debug setup-tests ## Follow the guides on three machines with a real systemd. Needs root, and Debian 12
 	scripts/setup/tests.sh machines
-	$(WITH) root ip python3 -- python3 -B tests/machines --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" \
+	$(WITH) root ip python3 -- $(LAB).machines --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" \
 	    --packages "$(TARGET)/machines"
 
 .PHONY: test-pods
 test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Needs micromamba. Options: SCENARIOS, such as --help
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh python3 -B tests/pods \
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh $(LAB).pods \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" --bundle "$(BUNDLE)" \
 	    --directory "$(TARGET)/pods" $(SCENARIOS)
 
@@ -209,9 +211,9 @@ test-upgrade: debug setup-real ## Roll clusters from the last release to this co
 	GIT_INDEX_FILE="$(abspath $(UPGRADE))/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'
 	$(CARGO) build --locked --manifest-path "$(UPGRADE)/source/Cargo.toml" --target-dir "$(UPGRADE)/build" \
 	    --package cluster-host --package cluster-host-bundle
-	$(WITH) erlang elixir -- tests/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
-	$(WITH) erlang elixir -- tests/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
-	$(WITH) namespaces ip nft python3 erlang -- python3 -B tests/upgrade/roll.py "$(UPGRADE)" $(if $(SETUPS),--setups $(SETUPS))
+	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
+	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
+	$(WITH) namespaces ip nft python3 erlang -- $(LAB).upgrade "$(UPGRADE)" $(if $(SETUPS),--setups $(SETUPS))
 
 # Cargo gives dependencies other features for each crate, so this compiles for a long time.
 .PHONY: test-each-crate

@@ -1,5 +1,5 @@
 //! `cluster-host form` with real daemons, and the peers of a service. The model checker in `tests/simulation` covers the
-//! rule itself, and `benches/failure_detection/forming.py` runs the guide's recipes with real programs.
+//! rule itself, and `tests/lab/forming.py` runs the guide's recipes with real programs.
 
 mod command;
 mod faults;

@@ -1,0 +1,24 @@
+"""Test suites and benchmarks that run real programs on networks of Linux namespaces.
+
+Each suite's make target installs its tools and puts them on the PATH. To see a suite's options, run
+`python3 -B -m tests.lab.SUITE --help` from the repository's root.
+
+suite          make targets                          subject
+detector       test-networks, bench-detector, bench  the failure detector under network faults, next to Serf
+failover       test-failover                         Erlang connections to a node that its source has dropped
+fixed_servers  test-servers, bench                   HAProxy with our DNS, next to a fixed server list
+forming        test-forming                          the recipes that form etcd and NATS clusters
+load           faults, bench                         what clients cost a daemon with 5,000 members
+machines       test-machines                         the guides, on three machines with a real systemd
+netsplits      test-netsplits                        `disconnect_after` with real Erlang nodes
+pods           test-pods                             deploy/kubernetes on a real control plane
+proxies        bench                                 how soon DNS and HAProxy follow a failure, next to Consul
+upgrade        test-upgrade                          rolling upgrades and rollbacks
+
+The other modules are the building blocks that the suites share.
+"""
+
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+DETECTOR_PORT = 7950

@@ -1,0 +1,1 @@
+"""The failure detector's benchmark and its network tests."""

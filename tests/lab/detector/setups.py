@@ -1,0 +1,248 @@
+"""The measured programs: how a node starts, what its log lines mean, and the commands that change it.
+
+`events` is a pattern for log lines. `kinds` translates its group `kind` to "up", "down", "updated" or "nodedown".
+`commands` returns the processes of a node. The last one is measured, and its output is the log.
+"""
+
+import base64
+import http.client
+import json
+import os
+import re
+import socket
+import subprocess
+import sys
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from tests.lab import DETECTOR_PORT, ROOT
+from tests.lab.network import address
+
+# Serf joins through the first nodes, so no fault affects them.
+SEEDS = 3
+NAME_PATTERN = rb"(?P<name>n\d+@\S+)"
+APPLICATION_PORT = 9000
+SERF_PORT = 7946
+API_SECONDS_MAX = 10
+
+
+@dataclass
+class Node:
+    """The settings in which the nodes of a set-up can differ."""
+
+    # The part of the name after `@`.
+    host: str
+    # The address at which the other nodes reach the node.
+    address: str
+    # Behind NAT: the port of the machine for each port of the program.
+    published_ports: dict[int, int] = field(default_factory=dict)
+    attribute: str | None = None
+    environment: dict[str, str] = field(default_factory=dict)
+
+
+class Setup:
+    has_multicast = True
+    can_drain = False
+    # Number of deaths of each kind.
+    deaths = 5
+
+    def __init__(self, options, size, directory):
+        self.options = options
+        self.size = size
+        self.directory = directory
+        self.secret = base64.b64encode(os.urandom(32)).decode()
+        self.nodes = [Node(host=address(node), address=address(node)) for node in range(size)]
+        # Addresses without a machine, which are added to the list of nodes or seeds.
+        self.absent_hosts = []
+        # The remaining settings have no counterpart in Serf.
+        self.detector_options = list(options.detector_option)
+        self.advertises_ports = False
+        self.checks_application = False
+        self.holds_connections = False
+
+    def name(self, node):
+        return f"n{node}@{self.nodes[node].host}"
+
+
+class Serf(Setup):
+    """Serf with its defaults for a local network, and with encryption."""
+
+    # Each death takes more than 10 s.
+    deaths = 3
+    ports = (SERF_PORT,)
+    events = re.compile(rb"serf: EventMember(?P<kind>Join|Failed|Update): " + NAME_PATTERN)
+    kinds = {b"Join": "up", b"Failed": "down", b"Update": "updated"}
+
+    def commands(self, node):
+        settings = self.nodes[node]
+        agent = [self.options.serf, "agent", f"-node={self.name(node)}", f"-encrypt={self.secret}"]
+        agent.append(f"-{'advertise' if settings.published_ports else 'bind'}={self.endpoint(node)}")
+        if settings.attribute:
+            agent.append(f"-tag=text={settings.attribute}")
+        seeds = [*map(self.endpoint, range(min(node, SEEDS))), *self.absent_hosts]
+        return [[*agent, "-retry-interval=1s", *(f"-retry-join={seed}" for seed in seeds)]]
+
+    def endpoint(self, node):
+        settings = self.nodes[node]
+        host = f"[{settings.address}]" if ":" in settings.address else settings.address
+        return f"{host}:{settings.published_ports.get(SERF_PORT, SERF_PORT)}"
+
+    def set_attribute(self, _node, assignment):
+        return [self.options.serf, "tags", "-set", assignment]
+
+    def list_members(self, _node):
+        return [self.options.serf, "members", "-format=json"]
+
+
+class Daemon(Setup):
+    """`cluster-host` with one topology."""
+
+    can_drain = True
+    ports = (DETECTOR_PORT,)
+    events = re.compile(rb"\bnode (?P<kind>up|down|left|updated) .*?\bnode=" + NAME_PATTERN)
+    kinds = {b"up": "up", b"down": "down", b"left": "down", b"updated": "updated"}
+    connect = '"none"'
+
+    def commands(self, node):
+        config = self.directory / f"{node}.toml"
+        config.write_text(self.config(node))
+        run = [self.options.program, "run", "--config", config, "--plugins", self.options.plugins]
+        # `node updated` has the level debug.
+        return [[*run, "--listen", self.api(node), "--log-level", "info,cluster_host::controller::event_log=debug"]]
+
+    def config(self, node):
+        settings = self.nodes[node]
+        lines = ['cluster = "bench"', f'secret = "{self.secret}"', "[node]", f'name = "{self.name(node)}"']
+        if settings.attribute:
+            lines.append(f'attributes.text = "{settings.attribute}"')
+        if self.checks_application:
+            lines.append(f'check.tcp = "127.0.0.1:{APPLICATION_PORT}"')
+        if not self.options.without_detector:
+            lines += ["[failure_detector]", *self.detector_options]
+            if self.advertises_ports:
+                lines.append(f'advertise = "{settings.address}:{settings.published_ports[DETECTOR_PORT]}"')
+        # With this `dead_after`, only the failure detector can report a node during a case.
+        held = f'{{ tcp = {{ port = {APPLICATION_PORT}, hold = true, dead_after = "60s" }} }}'
+        connect = held if self.holds_connections else self.connect
+        lines += ["[topologies.bench]", f"connect = {connect}"]
+        if self.options.without_detector:
+            lines.append("failure_detector = false")
+        lines += self.discovery(node)
+        return "\n".join(lines) + "\n"
+
+    def discovery(self, node):
+        """Returns the lines that tell the topology how to find the other nodes."""
+        return [f'strategy = "{self.strategy}"', "[topologies.bench.config]", *self.strategy_options(node)]
+
+    def api(self, node):
+        return f"unix:{self.directory}/{node}.sock"
+
+    def client(self, node, *arguments):
+        return [self.options.program, *arguments, "--api", self.api(node)]
+
+    def set_attribute(self, node, assignment):
+        return self.client(node, "attributes", assignment)
+
+    def list_members(self, node):
+        return self.client(node, "members", "--json")
+
+    def liveness(self, observer, subject):
+        """Returns the result of the failure detector as `explain` shows it, or None."""
+        return json.loads(self.get(observer, f"/v1/members/{self.name(subject)}") or "{}").get("failure_detector")
+
+    def datagrams(self, node, result):
+        """Returns a counter of the failure detector."""
+        pattern = rf'^cluster_failure_detector_datagrams_total{{result="{result}"}} (\d+)'
+        return int(re.search(pattern, self.get(node, "/metrics"), re.MULTILINE)[1])
+
+    def get(self, node, path):
+        """Returns a response of the API, or None. The command line would need one process for each request."""
+        with closing(http.client.HTTPConnection("localhost")) as connection:
+            connection.sock = socket.socket(socket.AF_UNIX)
+            connection.sock.settimeout(API_SECONDS_MAX)
+            try:
+                connection.sock.connect(self.api(node).removeprefix("unix:"))
+                connection.request("GET", path)
+                response = connection.getresponse()
+                return response.read().decode() if response.status == http.client.OK else None
+            except OSError:
+                return None
+
+
+class Gossip(Daemon):
+    """Gossip by multicast."""
+
+    strategy = "authenticated_gossip"
+
+    def strategy_options(self, _node):
+        return self.options.gossip_option
+
+
+class FixedList(Daemon):
+    """A list of all nodes. The strategy sends nothing, so all packets are those of the failure detector."""
+
+    strategy = "epmd"
+
+    def strategy_options(self, _node):
+        names = [*map(self.name, range(self.size)), *(f"absent@{host}" for host in self.absent_hosts)]
+        return [f"hosts = {json.dumps(names)}"]
+
+
+class Seed(Daemon):
+    """One seed, in a network without multicast. Seeds need the failure detector, and only its port."""
+
+    has_multicast = False
+
+    def discovery(self, _node):
+        return [f"seeds = {json.dumps([address(0), *self.absent_hosts])}"]
+
+
+class Tcp(Gossip):
+    """Gossip with the connector `tcp`. Each node has a service that keeps connections until the client closes them."""
+
+    connect = f"{{ tcp = {{ port = {APPLICATION_PORT} }} }}"
+    service = f"""
+import asyncio
+loop = asyncio.new_event_loop()
+loop.run_until_complete(loop.create_server(asyncio.Protocol, "0.0.0.0", {APPLICATION_PORT}, backlog=1024))
+loop.run_forever()
+"""
+
+    def commands(self, node):
+        return [[sys.executable, "-c", self.service], *super().commands(node)]
+
+
+class Beam(Setup):
+    """Elixir nodes with the package, and the default `net_ticktime`."""
+
+    events = re.compile(rb"^event (?P<kind>node_up|node_down|nodedown) " + NAME_PATTERN)
+    kinds = {b"node_up": "up", b"node_down": "down", b"nodedown": "nodedown"}
+    detector = "true"
+
+    def __init__(self, options, size, directory):
+        super().__init__(options, size, directory)
+        package = directory / "package"
+        subprocess.run([ROOT / "scripts/elixir-package.sh", package, options.bundle], check=True)
+        environment = dict(os.environ, MIX_ENV="prod", LC_ALL="C.UTF-8")
+        subprocess.run(["mix", "compile"], cwd=package, env=environment, stdout=subprocess.DEVNULL, check=True)
+        self.modules = package / "_build/prod/lib/cluster_host/ebin"
+
+    def commands(self, node):
+        # An epmd that Erlang starts would outlive the benchmark. Idle schedulers spin by default.
+        flags = "-start_epmd false +sbwt none +sbwtdcpu none +sbwtdio none"
+        elixir = ["elixir", "--erl", flags, "--name", self.name(node), "--cookie", self.secret.encode().hex()]
+        detector = "false" if self.options.without_detector else self.detector
+        return [["epmd"], [*elixir, "-pa", self.modules, Path(__file__).with_name("node.exs"), detector]]
+
+
+class BeamClosing(Beam):
+    detector = "[disconnect_after: 0]"
+
+
+class BeamClosingLater(Beam):
+    detector = "[disconnect_after: 3_000]"
+
+
+BEAM_SETUPS = {"beam": Beam, "beam-0": BeamClosing, "beam-3000": BeamClosingLater}
+SETUPS = {"gossip": Gossip, "list": FixedList, "seed": Seed, "tcp": Tcp, "serf": Serf, **BEAM_SETUPS}

@@ -1,0 +1,1 @@
+"""The cluster of Erlang nodes that the netsplits and failover suites share."""

@@ -1,0 +1,387 @@
+"""Tests what happens to Erlang connections when a source drops a node.
+
+The control has libcluster's rule, and disconnects a node as soon as its source drops it. We close the connection only
+if the machine is dead too. That must take little longer, and must never hit a node whose machine answers. Each node
+sends to each other node all the time. The variants run at the same time, with the Erlang and the CoreDNS on the PATH.
+"""
+
+import argparse
+import multiprocessing
+import os
+import random
+import socket
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from contextlib import ExitStack
+from dataclasses import dataclass
+from math import sqrt
+from pathlib import Path
+from statistics import mean, median, variance
+
+from tests.lab import DETECTOR_PORT, ROOT
+from tests.lab.clock import now
+from tests.lab.erlang.mesh import FIXED_PORT, Mesh, Variant, build, pause, resume, wait_until
+from tests.lab.name_server import QUERY
+from tests.lab.netsplits import CLOSING_SECONDS_MAX, HEALING_SECONDS_MAX, Run, form, sleep
+from tests.lab.network import address
+from tests.lab.processes import become_root, end_with_parent, spawn
+
+# How much later than the control's our `nodedown` may come, with and without the failure detector.
+DELAY_SECONDS_MAX = {True: 2, False: 6}
+COMPARED_RUNS_MIN = 10
+# A member is removed 10 s after the drop, and its connection has to survive that too.
+REMOVAL_SECONDS = 13
+# More connections than fit into a node's backlog.
+BACKLOG_FILLERS = 200
+TLS_FILES = dict(certfile="node.pem", keyfile="node.key", cacertfile="ca.pem")
+
+
+@dataclass(frozen=True)
+class Setup(Variant):
+    size: int = 4
+    has_dns: bool = True
+    # `dns`, `heartbeats`, or dns_cluster's `query`.
+    source: str = "dns"
+    # `package`, `sidecar`, or `libcluster` for the control.
+    runner: str = "package"
+    has_detector: bool = False
+    # Whether the user has turned the closing off, with `prune: false` or `disconnect_live = "never"`.
+    never_closes: bool = False
+
+
+SETUPS = {
+    "dns-control": Setup("DNS, libcluster's rule", runner="libcluster"),
+    "dns": Setup("DNS"),
+    "dns-detector": Setup("DNS, failure detector", has_detector=True),
+    "heartbeats-control": Setup("Heartbeats, libcluster's rule", source="heartbeats", runner="libcluster"),
+    "heartbeats": Setup("Heartbeats", source="heartbeats"),
+    "heartbeats-detector": Setup("Heartbeats, failure detector", source="heartbeats", has_detector=True),
+    "tls": Setup("DNS, TLS, no epmd, full connections", has_tls=True, has_fixed_port=True, message_bytes=50_000),
+    "sidecar": Setup("DNS, sidecar", runner="sidecar"),
+    "sidecar-tls": Setup("DNS, sidecar, TLS, full connections", runner="sidecar", has_tls=True, message_bytes=50_000),
+    "query": Setup("dns_cluster's `query`", source="query", never_closes=True),
+    "no-pruning": Setup("DNS, `prune: false`", never_closes=True),
+    "sidecar-never": Setup('DNS, sidecar, `disconnect_live = "never"`', runner="sidecar", never_closes=True),
+}
+FAULTS = {}
+
+
+class FailoverMesh(Mesh):
+    def __init__(self, variant, directory, log):
+        super().__init__(variant, directory, log)
+        self.sidecars = {}
+
+    def join_expression(self, node, kind):
+        setup = self.variant
+        if setup.runner == "sidecar":
+            self.start_sidecar(node)
+            return "true"
+
+        hosts = ", ".join(f'"{address(other)}"' for other in self.nodes)
+        strategy, config = "'Elixir.Netsplit.Strategy'", f'[{{query, "{QUERY}"}}]'
+        if setup.source == "heartbeats":
+            strategy, config = "'Elixir.Failover.Heartbeats'", f"[{{hosts, [{hosts}]}}]"
+        if setup.runner == "libcluster":
+            return f"netsplit_node:join_with_libcluster({strategy}, {config})"
+
+        if setup.source == "dns":
+            strategy = "'Elixir.Cluster.Strategy.DNSPoll'"
+            prune = str(not setup.never_closes).lower()
+            config = f'[{{query, <<"{QUERY}">>}}, {{node_basename, <<"shop">>}}, {{polling_interval, 1000}}, {{prune, {prune}}}]'
+        source = f"[{{topologies, [{{lab, [{{strategy, {strategy}}}, {{config, {config}}}]}}]}}]"
+        if setup.source == "query":
+            source = f'[{{query, <<"{QUERY}">>}}, {{interval, 1000}}]'
+        return f"netsplit_node:join({str(setup.has_detector).lower()}, {source})"
+
+    def start_sidecar(self, node):
+        config = self.dns.directory / f"{node}.toml"
+        tls = ", ".join(f'{option} = "{self.directory}/{file}"' for option, file in TLS_FILES.items())
+        config.write_text(f"""
+            node.name = "{self.names[node]}"
+            [topologies.lab]
+            strategy = "dns"
+            config = {{ query = "{QUERY}", polling_interval = "1s" }}
+            [topologies.lab.connect.erlang]
+            cookie_env = "COOKIE"
+            disconnect_live = "{'never' if self.variant.never_closes else 'auto'}"
+            {f'tls = {{ {tls} }}' if self.variant.has_tls else ''}
+        """)
+        command = ["env", "COOKIE=netsplits", self.directory / "cluster_host/priv/cluster-host", "run", "--config", config]
+        with self.network.inside(node):
+            self.sidecars[node] = spawn([*command, "--listen", f"unix:{config}.sock"], stdout=self.log, stderr=self.log)
+
+    def kill(self, node):
+        super().kill(node)
+        if sidecar := self.sidecars.pop(node, None):
+            sidecar.kill()
+            sidecar.wait()
+
+    def drop(self, node):
+        """Has the source drop a node, and returns when the first other node has noticed. Heartbeats stop by themselves."""
+        asked = now()
+        self.dns.omit(node)
+
+        def times():
+            return [drop.time for drop in self.drops if drop.subject == node and drop.time > asked]
+
+        # A sidecar doesn't tell us, so its time includes the wait for the next lookup.
+        if self.variant.runner == "sidecar" or self.variant.never_closes:
+            return asked
+        if not wait_until(CLOSING_SECONDS_MAX, times):
+            raise RuntimeError(f"no source drops n{node}; see {self.log.name}")
+        return min(times())
+
+
+def fault(label, applies):
+    """Registers a function that causes a fault, for the setups to which it `applies`."""
+
+    def register(function):
+        function.label, function.applies = label, applies
+        FAULTS[function.__name__] = function
+        return function
+
+    return register
+
+
+def closes(setup):
+    return not setup.never_closes
+
+
+def is_ours_with_dns(setup):
+    return closes(setup) and setup.source == "dns" and setup.runner != "libcluster"
+
+
+def measure_closing(run, since):
+    run.await_closing()
+    times = [loss.time for loss in run.mesh.losses if loss.observer in run.healthy]
+    run.closing_seconds = max(times, default=now()) - since
+
+
+@fault("A machine dies, and its source drops it", closes)
+def death(run):
+    run.mesh.isolate(victims := run.take())
+    run.mesh.kill(*victims)
+    measure_closing(run, run.mesh.drop(*victims))
+    run.start_machine(*victims)
+
+
+@fault("A machine dies 2 to 15 s after the drop (counted from the death)", is_ours_with_dns)
+def late_death(run):
+    run.mesh.drop(*(victims := run.take()))
+    sleep(2, 15)
+    run.require_kept()
+    run.mesh.isolate(victims)
+    died = now()
+    run.mesh.kill(*victims)
+    measure_closing(run, died)
+    run.start_machine(*victims)
+
+
+@fault("A replacement starts 2 s after a death", lambda it: is_ours_with_dns(it) and it.runner == "package")
+def replacement(run):
+    victim, spare = run.take(2)
+    run.mesh.kill(spare)
+    run.mesh.call(run.healthy[0], "global:re_register_name(singleton, whereis(sink))")
+    run.mesh.isolate([victim])
+    run.mesh.kill(victim)
+    run.mesh.dns.omit(victim)
+    time.sleep(2)
+    run.mesh.start(spare)
+    if run.mesh.call(spare, "is_pid(global:whereis_name(singleton))") != "true":
+        run.problems.append("the replacement does not see the global name")
+    run.mesh.send_traffic([spare])
+    run.start_machine(victim)
+
+
+@fault("A node is stopped with a full backlog, and DNS drops it", is_ours_with_dns)
+def stopped_process(run):
+    [victim] = run.take()
+    port = FIXED_PORT
+    if not run.mesh.variant.has_fixed_port:
+        port = int(run.mesh.call(victim, 'element(2, erl_epmd:port_please("shop", {127, 0, 0, 1}))'))
+    has_child = run.mesh.variant.runner == "package"
+    pause(processes := run.mesh.process_ids(victim, with_daemon=has_child and random.random() < 0.5))
+    with ExitStack() as fillers, run.mesh.network.inside(victim):
+        for _ in range(BACKLOG_FILLERS):
+            filler = fillers.enter_context(socket.socket())
+            filler.setblocking(False)
+            filler.connect_ex((address(victim), port))
+    run.mesh.drop(victim)
+    time.sleep(REMOVAL_SECONDS)
+    run.require_kept()
+    resume(processes)
+
+
+@fault("DNS omits a running node", is_ours_with_dns)
+def omitted_node(run):
+    run.mesh.drop(*run.take())
+    time.sleep(REMOVAL_SECONDS)
+    run.require_kept()
+
+
+@fault("DNS omits a node whose port 7950 is blocked", lambda it: is_ours_with_dns(it) and it.has_detector)
+def blocked_port(run):
+    victims = run.take()
+    run.mesh.cut(victims, run.healthy, f"th dport {DETECTOR_PORT}")
+    run.mesh.cut(run.healthy, victims, f"th dport {DETECTOR_PORT}")
+    run.mesh.drop(*victims)
+    time.sleep(REMOVAL_SECONDS)
+    run.require_kept()
+
+
+@fault("DNS omits a node that accepts no new connections", is_ours_with_dns)
+def firewalled_node(run):
+    victims = run.take()
+    run.mesh.cut(run.healthy, victims, "tcp flags & (syn | ack) == syn")
+    run.mesh.drop(*victims)
+    time.sleep(5)
+    run.require_kept()
+
+
+@fault("Outage of 5 to 30 s that ends after the drop", closes)
+def outage(run):
+    run.mesh.isolate(victims := run.take())
+    end = now() + random.uniform(5, 30)
+    run.mesh.drop(*victims)
+    time.sleep(max(random.uniform(0, 3), end - now()))
+
+
+@fault("Outage of 5 s that ends 1 to 2 s after the drop", lambda it: closes(it) and it.source == "dns")
+def close_call(run):
+    """That's when we decide, so the node returns while the others are closing its connections."""
+    run.mesh.isolate(victims := run.take())
+    time.sleep(3)
+    run.mesh.drop(*victims)
+    sleep(1, 2)
+
+
+@fault("Outage of 5 s while DNS is empty or fails", is_ours_with_dns)
+def broken_source(run):
+    if random.random() < 0.5:
+        run.mesh.dns.omit(*run.mesh.nodes)
+    else:
+        run.mesh.cut([len(run.mesh.nodes)], run.mesh.nodes)
+    time.sleep(2)
+    run.mesh.isolate(run.take())
+    time.sleep(5)
+    run.require_kept()
+
+
+@fault("Outage of 13 s with the closing turned off", lambda it: it.never_closes)
+def turned_off(run):
+    run.mesh.isolate(victims := run.take())
+    run.mesh.drop(*victims)
+    time.sleep(REMOVAL_SECONDS)
+    run.require_kept()
+
+
+def main():
+    options = parse_arguments()
+    become_root()
+    options.logs.mkdir(parents=True, exist_ok=True)
+    with tempfile.TemporaryDirectory() as directory:
+        build(Path(directory), options.program)
+        jobs = [(options, name, index, Path(directory)) for index, name in enumerate(options.setups)]
+        with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
+            records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
+
+    groups = defaultdict(list)
+    for record in records:
+        groups[record["fault"], record["setup"]].append(record)
+    print_table(groups)
+    problems = [f"{it['fault']} ({it['setup']}): {problem}" for it in records for problem in it["problems"]]
+    problems += compare_with_control(groups)
+    print(*problems, f"test result: {'FAILED' if problems else 'ok'}. {len(records)} runs", sep="\n")
+    return 1 if problems else 0
+
+
+def parse_arguments():
+    target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
+    epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
+    parser = argparse.ArgumentParser(description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help="default: all")
+    parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS), help="default: all")
+    parser.add_argument("--runs", type=int, default=1, help="runs of each fault in each setup (default: 1)")
+    parser.add_argument("--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package")
+    parser.add_argument("--logs", type=Path, default=target / "bench/failover", help="directory of the logs")
+    return parser.parse_args()
+
+
+def run_series(options, name, index, directory):
+    end_with_parent()
+    records = []
+    with (options.logs / f"{index}-{name}.log").open("w", buffering=1) as log:
+        mesh = FailoverMesh(SETUPS[name], directory, log)
+        for fault_name in [it for it in options.faults if FAULTS[it].applies(mesh.variant)] * options.runs:
+            if not mesh.processes:
+                form(mesh)
+            records.append(record := run_fault(mesh, fault_name) | dict(setup=name))
+            outcome = f"FAILED: {'; '.join(record['problems'])}; see {log.name}" if record["problems"] else "ok"
+            print(f"test {fault_name} ({name}) ... {outcome}\n", end="", flush=True)
+            if record["problems"] or record["has_hung"]:
+                list(map(mesh.kill, mesh.nodes))
+        list(map(mesh.kill, mesh.nodes))
+    return records
+
+
+def run_fault(mesh, name):
+    # After the last fault, every source has to list every node again. Heartbeats take longest.
+    sleep(5, 6) if mesh.variant.source == "heartbeats" else sleep(1.5, 2.5)
+    mesh.losses.clear()
+    mesh.note(f"fault {name}")
+    FAULTS[name](run := Run(mesh))
+    mesh.repair()
+    mesh.dns.omit()
+    has_healed = bool(mesh.wait_until_complete(HEALING_SECONDS_MAX))
+    lost = {frozenset([loss.observer, loss.subject]) for loss in mesh.losses}
+    hurt = sum(pair <= {*run.healthy} for pair in lost)
+    # After a netsplit, `global` can hang or hurt the healthy nodes under any rule, so there the control sets the limit.
+    is_netsplit = name in ("outage", "close_call")
+    if not has_healed and mesh.variant.runner != "libcluster" and not (is_netsplit and is_connected(mesh)):
+        run.problems.append("the cluster does not heal")
+    if hurt and not is_netsplit and mesh.variant.runner != "libcluster":
+        run.problems.append("healthy nodes lost a connection")
+    mesh.note(f"victims {run.victims}, problems {run.problems}, hurt {hurt}")
+    has_closed = mesh.has_lost(run.healthy, run.victims)
+    return dict(fault=name, problems=run.problems, hurt=hurt, has_closed=has_closed, has_hung=not has_healed, closing=run.closing_seconds)
+
+
+def is_connected(mesh):
+    return set(mesh.call_all(mesh.nodes, f"netsplit_node:is_complete({len(mesh.nodes)})", 5)) == {"true"}
+
+
+def compare_with_control(groups):
+    """Returns a line for each setup that is slower than its goal, or costs healthy nodes more connections than its control."""
+    problems = []
+    for (name, setup), records in groups.items():
+        control = groups.get((name, f"{SETUPS[setup].source}-control"))
+        if not control or records is control:
+            continue
+        if name == "death":
+            delay = median(it["closing"] for it in records) - median(it["closing"] for it in control)
+            if delay > DELAY_SECONDS_MAX[SETUPS[setup].has_detector]:
+                problems.append(f"{name} ({setup}): `nodedown` comes {delay:.1f} s after the control's")
+        # The damage is a matter of chance, so only a difference of two standard errors counts.
+        ours, theirs = ([it["hurt"] for it in group] for group in (records, control))
+        # Only code inside the returning node can limit it, so the guide states the price for sidecars.
+        is_comparable = len(records) >= COMPARED_RUNS_MIN and SETUPS[setup].runner == "package"
+        if is_comparable and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
+            problems.append(f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}")
+    return problems
+
+
+def print_table(groups):
+    print("\n| Fault | Setup | Runs | Runs that closed | Connections lost between healthy nodes | Runs after which `global` hung | Until `nodedown`: median, worst |")
+    print("|---|---|---|---|---|---|---|")
+    for (name, setup), records in sorted(groups.items(), key=lambda item: list(FAULTS).index(item[0][0])):
+        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "hurt", "has_hung"))
+        times = [it["closing"] for it in records if it["closing"] is not None]
+        closing = f"{median(times):.2f} s, {max(times):.2f} s" if times else "–"
+        print(f"| {FAULTS[name].label} | {SETUPS[setup].label} | {len(records)} | {counts} | {closing} |")
+    print()
+
+
+if __name__ == "__main__":
+    sys.exit(main())

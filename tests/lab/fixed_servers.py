@@ -1,0 +1,225 @@
+"""Counts the failed requests through HAProxy during faults of the network: with our DNS, and with fixed servers.
+
+Both have the recipe of the guide. Retries can hide a wrong answer, so each case also checks the answers of DNS.
+The exit code is 1 after a wrong answer.
+The machine 0 has HAProxy and a watcher. The machines 1 and 2 have another service, and 3 and 4 have `web`.
+"""
+
+import argparse
+import json
+import multiprocessing
+import os
+import re
+import signal
+import socket
+import socketserver
+import statistics
+import subprocess
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.lab import ROOT
+from tests.lab.clock import now, repeating
+from tests.lab.haproxy import PROXY_PORT, QUERY, Application, haproxy_recipe, succeeds, wait_until
+from tests.lab.network import PREFIX_BITS, Network, address
+from tests.lab.processes import become_root, end, read_lines, spawn
+from tests.lab.tables import marked, ratio_goal, table
+
+MEMBERS, INSTANCES = (1, 2, 3, 4), (3, 4)
+# Ports of HAProxy.
+OURS, FIXED = PROXY_PORT, 8002
+# In an answer, the second address of a machine is its number plus this one.
+SECOND = 100
+FURTHER_FAILURES_MAX = 3
+TONIC_RATIO_MAX = 1.2
+TONIC_DEATHS = 9
+
+
+def gateway(site):
+    """The gateway to all instances fails over twice."""
+    with site.expecting({3, 4}, {3}, {4}):
+        for _ in range(2):
+            with site.network.partitioned((0, 1, 2), INSTANCES):
+                time.sleep(3)
+            time.sleep(10)
+    site.check({3, 4})
+
+
+def blind_watcher(site):
+    """The watcher restarts, and reaches no daemon."""
+    with site.expecting({3, 4}):
+        with site.network.dropping("ip protocol { tcp, udp } th dport 7950 iif v0", "ip protocol udp oif v0"):
+            site.daemons[0].terminate()
+            site.daemons[0].wait()
+            site.start_daemon(0)
+            time.sleep(15)
+        time.sleep(5)
+
+
+def service_address(site):
+    """An instance loses the first of its two addresses."""
+    with site.network.dropping(f"ip daddr {address(4)}"), site.expecting({3, 4}, {3}, {3, 4 + SECOND}):
+        time.sleep(20)
+        site.check({3, 4 + SECOND})
+
+
+def proxy_link(site):
+    """Only the path between the proxy and one instance fails."""
+    with site.network.partitioned([0], [4]), site.expecting({3, 4}):
+        time.sleep(20)
+
+
+def migration(site):
+    """A virtual machine freezes, three times."""
+    with site.expecting({3, 4}, {3}, {4}):
+        for machine, seconds in ((3, 1.5), (4, 2), (3, 3)):
+            with site.network.isolated(machine):
+                site.daemons[machine].send_signal(signal.SIGSTOP)
+                time.sleep(seconds)
+            site.daemons[machine].send_signal(signal.SIGCONT)
+            time.sleep(6)
+
+
+CASES = (gateway, blind_watcher, service_address, proxy_link, migration)
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
+    parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
+    parser.add_argument("--tonic", type=Path, help="the program of examples/tonic, to measure it too")
+    options = parser.parse_args()
+    become_root()
+    with multiprocessing.Pool(len(CASES), maxtasksperchild=1) as pool:
+        results = pool.starmap(count_failures, [(options, case) for case in CASES], chunksize=1)
+    print("| Failed requests | `cluster-host` | Fixed servers | All requests | Goal |\n|---|---|---|---|---|")
+    for case, (ours, fixed, requests) in zip(CASES, results):
+        goal = marked(f"≤ {FURTHER_FAILURES_MAX} more", ours <= fixed + FURTHER_FAILURES_MAX)
+        print(f"| {case.__doc__} | {ours} | {fixed} | {requests} | {goal} |")
+    if options.tonic:
+        measure_tonic(options)
+
+
+def count_failures(options, case):
+    with open_site(options) as site, ThreadPoolExecutor(128, initializer=site.network.machines[0].enter) as pool:
+        site.start_proxies()
+        requests = {OURS: [], FIXED: []}
+
+        def request():
+            for port, results in requests.items():
+                results.append(pool.submit(succeeds, port, timeout=10))
+
+        with repeating(request, 0.2):
+            case(site)
+        assert any(it.result() for it in requests[FIXED]), "no request has succeeded"
+        return *(sum(not it.result() for it in results) for results in requests.values()), len(requests[OURS])
+
+
+def measure_tonic(options):
+    """Prints the time from the death of a machine to the last failed call, relative to that of the member list."""
+    with open_site(options) as site:
+        for machine in INSTANCES:
+            site.start(machine, [options.tonic.resolve(), "serve", "0.0.0.0:8080"])
+        api = f"unix:{site.directory}/0.sock"
+        calls = read_lines(site.start(0, [options.tonic.resolve(), "call", api, "web"], subprocess.PIPE))
+        events = read_lines(site.start(0, [options.program.resolve(), "events", "--follow", "--json", "--api", api], subprocess.PIPE))
+        times = []
+        for run in range(TONIC_DEATHS):
+            wait_until("both instances", lambda: site.lookup() == set(INSTANCES))
+            time.sleep(2 + run / TONIC_DEATHS)
+            with site.network.isolated(INSTANCES[run % 2]):
+                died = now()
+                time.sleep(5)
+            failed = max(at - float(line.split()[0]) for at, line in calls if b"failed" in line)
+            listed = min(at for at, line in events if at > died and b"node_down" in line)
+            times.append((failed - died, listed - died))
+    failed, listed = map(statistics.mean, zip(*times))
+    cells = [f"{failed:.2f} s", f"{listed:.2f} s", f"{failed / listed:.2f}", ratio_goal(failed / listed, TONIC_RATIO_MAX)]
+    titles = ["Dead machine until the last failed call of a tonic client", "Until the member list changes", "Ratio", "Goal"]
+    print("\n" + table(titles, [cells]))
+
+
+@contextmanager
+def open_site(options):
+    with tempfile.TemporaryDirectory() as directory:
+        site = Site(options, Path(directory))
+        try:
+            for machine in site.network.nodes:
+                site.network.machines[machine].run_ip(f"addr add {second_address(machine)}/{PREFIX_BITS} dev eth0")
+                site.start_daemon(machine)
+            wait_until("the instances", lambda: site.lookup() == set(INSTANCES))
+            yield site
+        finally:
+            for process in site.processes:
+                end(process)
+
+
+def second_address(machine):
+    return address(machine).replace("10.9.", "10.8.")
+
+
+class Site:
+    def __init__(self, options, directory):
+        self.options, self.directory, self.network, self.processes, self.daemons = options, directory, Network(5), [], {}
+
+    def start(self, machine, command, output=subprocess.DEVNULL):
+        with self.network.inside(machine):
+            environment = os.environ | {"STATE_DIRECTORY": str(self.directory)}
+            self.processes.append(spawn(command, env=environment, stdout=output, stderr=subprocess.DEVNULL))
+        return self.processes[-1]
+
+    def start_daemon(self, machine):
+        node = f'''[node]
+name = "n@{address(machine)}"
+service = "{"web" if machine in INSTANCES else "other"}"
+addresses = ["{address(machine)}:8080", "{second_address(machine)}:8080"]'''
+        (config := self.directory / f"{machine}.toml").write_text(f'''secret = "the secret of the benchmark"
+{node if machine else 'dns = { listen = "127.0.0.1:8600", domain = "consul" }'}
+[topologies.list]
+strategy = "epmd"
+config.hosts = {json.dumps([f"n@{address(member)}" for member in MEMBERS])}
+connect = "none"''')
+        command = [self.options.program.resolve(), "run", "--config", config, "--plugins", self.options.plugins.resolve()]
+        self.daemons[machine] = self.start(machine, [*command, f"--listen=unix:{self.directory}/{machine}.sock"])
+
+    def start_proxies(self):
+        for machine in INSTANCES:
+            with self.network.inside(machine):
+                server = socketserver.ThreadingTCPServer(("", 8080), Application)
+            server.daemon_threads = True
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+        servers = "\n".join(f"server web{machine} {address(machine)}:8080 check" for machine in INSTANCES)
+        fixed = re.sub("server-template.*", servers, haproxy_recipe()).replace(f":{OURS}", f":{FIXED}")
+        for port, config in ((OURS, haproxy_recipe()), (FIXED, fixed)):
+            (file := self.directory / f"{port}.cfg").write_text(config)
+            self.start(0, ["haproxy", "-db", "-f", file])
+            with self.network.inside(0):
+                wait_until("HAProxy", lambda: succeeds(port))
+        # HAProxy tolerates a failed check only after several good ones.
+        time.sleep(8)
+
+    def lookup(self):
+        """Returns the numbers of the addresses in DNS, or None without a response."""
+        with self.network.inside(0), socket.socket(type=socket.SOCK_DGRAM) as client:
+            client.settimeout(1)
+            client.sendto(QUERY, ("127.0.0.1", 8600))
+            try:
+                response = client.recv(512)
+            except OSError:
+                return None
+        numbers = {address(it): it for it in MEMBERS} | {second_address(it): it + SECOND for it in MEMBERS}
+        return {number for ip, number in numbers.items() if b"\0\4" + socket.inet_aton(ip) in response}
+
+    def check(self, *allowed):
+        assert (answer := self.lookup()) in allowed, f"DNS returns {answer}, and not one of {allowed}"
+
+    def expecting(self, *allowed):
+        return repeating(lambda: self.check(None, *allowed), 0.05)
+
+
+if __name__ == "__main__":
+    main()

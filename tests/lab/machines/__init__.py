@@ -1,0 +1,1 @@
+"""The guides, on three machines with a real systemd."""

@@ -1,0 +1,273 @@
+"""Follows the guides on three machines with a real systemd, each with three services.
+
+It needs root, Debian 12 and systemd-nspawn. The files and commands come from the guides themselves.
+"""
+
+import argparse
+import http.client
+import os
+import re
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.lab import ROOT
+from tests.lab.clock import wait_for
+from tests.lab.machines.machine import WAIT_SECONDS_MAX, Machine, build_package, run
+
+CONFIG = "/etc/cluster-host/cluster.toml"
+NGINX_PORT = 8000
+# An application that is killed with its requests in flight, as most are.
+APPLICATION = """
+import http.server, sys, time
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        time.sleep(0.05)
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(self.connection.getsockname()[0].encode())
+
+    def log_message(*_):
+        pass
+
+http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
+"""
+WORKER = '[services.worker]\ncheck.exec = ["systemctl", "is-active", "worker"]\n'
+
+
+def block(page, containing):
+    """Returns the first block of a guide that contains a text."""
+    blocks = re.findall(r"^```\w[^\n]*\n(.*?)^```$", (ROOT / "docs/guides" / page).read_text(), re.M | re.S)
+    return next(text for text in blocks if containing in text).replace("sudo ", "")
+
+
+def unit(command):
+    return f"[Unit]\nAfter=network.target\n[Service]\nExecStart={command}\n[Install]\nWantedBy=multi-user.target\n"
+
+
+def wait_all_up(machines):
+    for machine in machines:
+        machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE '^(web|worker|exporter) +up +3 of 3 +3 ') = 3")
+        machine.wait_for("test $(grep -o ':8080' /etc/nginx/conf.d/upstream-web.conf | wc -l) = 3")
+
+
+@contextmanager
+def traffic(proxy):
+    """Sends requests through a machine's nginx, and requires that none fails."""
+    outcomes, is_over = [], threading.Event()
+
+    def send():
+        while not is_over.is_set():
+            connection = http.client.HTTPConnection(proxy.address, NGINX_PORT, timeout=5)
+            try:
+                connection.request("GET", "/")
+                response = connection.getresponse()
+                outcomes.append(response.read().decode() if response.status == 200 else f"status {response.status}")
+            except (OSError, http.client.HTTPException) as error:
+                outcomes.append(repr(error))
+            connection.close()
+
+    senders = [threading.Thread(target=send, daemon=True) for _ in range(4)]
+    for sender in senders:
+        sender.start()
+    try:
+        yield
+        sent = len(outcomes)
+        wait_for("requests to all three instances", lambda: len(set(outcomes[sent:])) >= 3, WAIT_SECONDS_MAX)
+    finally:
+        is_over.set()
+        for sender in senders:
+            sender.join()
+    failures = Counter(it for it in outcomes if not it.startswith("10.0.0."))
+    print(f"    {failures.total()} of {len(outcomes)} requests failed")
+    assert not failures, failures
+
+
+def install(machines, files):
+    """Install the package, and run three services from one file"""
+    config = block("services.md", "[services.web]") + WORKER + block("services.md", "[topologies.hosted]")
+    config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("nginx.md", "[[on_event]]")
+    machines[0].copy(*files)
+    machines[0].run("dpkg --extract cluster-host_0.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done")
+
+    for machine in machines:
+        if machine is not machines[0]:
+            machine.copy(*files, machines[0].root / "srv/secret", machines[0].root / "srv/new")
+        # systemd-resolved has a global server, which knows nothing about the cluster.
+        machine.write("/etc/systemd/resolved.conf.d/global.conf", "[Resolve]\nDNS=10.0.0.254\n")
+        machine.run("ls *.deb | grep -v ^cluster-host | xargs --no-run-if-empty dpkg --install")
+        # D-Bus read its rules before the package created its user.
+        machine.run("systemctl restart dbus; systemctl restart systemd-resolved")
+
+        machine.write("/srv/application.py", APPLICATION)
+        machine.write("/etc/systemd/system/web.service", unit("/usr/bin/python3 /srv/application.py"))
+        machine.write("/etc/systemd/system/web.service.d/drain.conf", block("drain.md", "ExecStop="))
+        machine.write("/etc/systemd/system/worker.service", unit("/bin/sleep infinity"))
+        machine.write("/srv/cluster.toml", config)
+        machine.run(block("services.md", "dpkg --install") + "systemctl enable --now web worker")
+        machine.write("/etc/cluster-host/hosted.json", block("services.md", "rds.example").replace("shop.rds.example", "10.0.9.9"))
+        machine.run(block("services.md", "enable --now cluster-host@web"))
+
+    advice = "systemctl enable --now cluster-host@worker"
+    for machine in machines:
+        assert advice in machine.try_run("cluster-host status").stdout
+        machine.run(advice)
+
+
+def set_up_nginx(machines):
+    """Debian's nginx follows a service"""
+    for machine in machines:
+        machine.run(block("nginx.md", "update-nginx.path"))
+        machine.wait_for("test -e /etc/nginx/conf.d/upstream-web.conf")
+        # nginx must not hide a failure by trying another instance.
+        site = f"server {{ listen {NGINX_PORT}; location / {{ proxy_pass http://web; proxy_next_upstream off; }} }}\n"
+        machine.write("/etc/nginx/conf.d/site.conf", site)
+        machine.run("systemctl enable nginx; systemctl restart nginx")
+    wait_all_up(machines)
+    machines[0].wait_for("cluster-host status | tee /dev/stderr | grep -x 'no warnings'")
+
+
+def check_resolver(machine):
+    machine.wait_for("resolvectl query web.service.cluster.internal")
+    for _ in range(10):
+        machine.run("resolvectl query www.example.org | grep 10.0.9.8; resolvectl query web.service.cluster.internal | grep 10.0.0.3")
+    machine.run("resolvectl service _db._tcp.service.cluster.internal | grep :5432")
+
+
+def set_up_resolver(machines):
+    """systemd-resolved finds services, next to a global server"""
+    for machine in machines:
+        machine.run(block("resolvers.md", "cluster-dns.service"))
+        check_resolver(machine)
+
+
+def rotate_secret(machines):
+    """Rotate the secret with one edit per machine and step"""
+    old, new = '{ file = "/etc/cluster-host/secret" }', '{ file = "/etc/cluster-host/new" }'
+    with traffic(machines[0]):
+        for value, listed in [(f"[{old}, {new}]", "#1 +#1 #2"), (f"[{new}, {old}]", "#1 +#1 #2"), (new, "#1 +#1")]:
+            for machine in machines:
+                machine.run(f"install -o cluster-host -m 400 new /etc/cluster-host/; sed -i 's|^secret = .*|secret = {value}|' {CONFIG}")
+            time.sleep(1)
+            machines[0].wait_for(f"cluster-host secrets; test $(cluster-host secrets | grep -cE ' {listed}$') = 12")
+
+
+def reboot_each(machines):
+    """Reboot each machine under traffic"""
+    for index, machine in enumerate(machines):
+        with traffic(machines[index - 1]):
+            # This drain has no restart of an application to end it.
+            machine.run("cluster-host drain --instance exporter")
+            machine.reboot()
+            wait_all_up(machines)
+        check_resolver(machine)
+
+
+def hold_machine(machines):
+    """A hold covers the machine, and outlasts a reboot"""
+    machine, observer = machines[2], machines[0]
+    is_held = f"test $(cluster-host members --state leaving --attribute maintenance=disk | grep -c @{machine.address}) = 3"
+    with traffic(observer):
+        assert machine.run("cluster-host drain --hold --reason disk").count("is leaving") == 3
+        observer.wait_for(is_held)
+        machine.reboot()
+        machine.wait_for(is_held)
+        machine.run("cluster-host drain --cancel")
+        wait_all_up(machines)
+
+
+def read_journal(machines):
+    """A check that fails in the sandbox is a warning in the journal, and a removed table stops its daemon"""
+    machine = machines[1]
+    machine.run(f"""
+        printf '[services.job]\\ncheck.exec = ["pgrep", "sleep"]\\n' >> {CONFIG}
+        systemctl start cluster-host@job
+    """)
+    machine.wait_for("journalctl --unit cluster-host@job --priority warning --output cat | grep '^cluster_host.*sandbox'")
+    machine.run(f"sed -i '/^.services.job/,$d' {CONFIG}")
+    machine.wait_for("test $(systemctl show cluster-host@job --property ActiveState --value) = inactive")
+    machine.run("! systemctl start cluster-host@job; journalctl --unit cluster-host@job --priority err | grep 'no table'")
+    wait_all_up(machines)
+
+
+def form_clusters(machines):
+    """Debian's etcd and NATS form their clusters, and keep them through a reboot of all machines"""
+    for machine in machines:
+        machine.run("systemctl stop etcd nats-server; rm -rf /var/lib/etcd/*")
+        for service, unit_name in [("etcd", "etcd"), ("nats", "nats-server")]:
+            machine.write(f"/etc/systemd/system/{unit_name}.service.d/form.conf", block("forming.md", f"form --instance {service}"))
+            machine.run(block("forming.md", f"cat > start-{service}") + f"""
+                install start-{service} /usr/local/bin/
+                echo '{block("forming.md", f"[services.{service}]")}' >> {CONFIG}
+                systemctl daemon-reload
+                systemctl enable --now cluster-host@{service} {unit_name}
+            """)
+
+    def check(kind):
+        for machine in machines:
+            machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE '^(etcd|nats) +up +3 of 3') = 2")
+            machine.wait_for("curl --silent 127.0.0.1:8222/jsz | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'")
+            machine.run(f"test $(journalctl --boot --unit etcd --unit nats-server | grep -c 'CLUSTER_START={kind} .*1.*2.*3') = 2")
+
+    check("new")
+    machines[0].run("etcdctl put key value")
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(Machine.reboot, machines))
+    check("restart")
+    machines[1].wait_for("etcdctl get key | grep value")
+
+
+def retire_machine(machines):
+    """One command retires a dead machine"""
+    wait_all_up(machines)
+    machines[2].power_off()
+    machines[0].wait_for("test $(cluster-host members --state down | grep -c @10.0.0.3) = 5")
+    machines[0].wait_for("cluster-host forget 10.0.0.3")
+    machines[1].wait_for("test $(cluster-host members | grep -c @10.0.0.3) = 0")
+
+
+def main():
+    parser = argparse.ArgumentParser(prog=__package__, description=__doc__)
+    parser.add_argument("--program", type=Path, required=True)
+    parser.add_argument("--plugins", type=Path, required=True)
+    parser.add_argument("--packages", type=Path, required=True, help="directory with the .deb files that this machine lacks")
+    options = parser.parse_args()
+    if os.getpid() != 1:
+        os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", *sys.orig_argv])
+    os.umask(0o022)
+    sys.stdout.reconfigure(line_buffering=True)
+
+    run("""
+        mount -t tmpfs -o mode=755 tmpfs /run
+        ip link set lo up; ip link add hub up type bridge; ip address add 10.0.0.254/24 dev hub
+        dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --pid-file= --user=root --local=/#/ --address=/example.org/10.0.9.8
+    """)
+    directory = Path(tempfile.mkdtemp(dir="/run"))
+    files = [build_package(options.program.resolve(), options.plugins.resolve(), directory), *options.packages.glob("*.deb")]
+    machines = [Machine(number, directory) for number in (1, 2, 3)]
+    try:
+        for machine in machines:
+            machine.wait_booted()
+        print(install.__doc__)
+        install(machines, files)
+        for step in [set_up_nginx, set_up_resolver, rotate_secret, reboot_each, hold_machine, read_journal, form_clusters, retire_machine]:
+            print(step.__doc__)
+            step(machines)
+        print("test result: ok")
+    except (AssertionError, TimeoutError):
+        for machine in machines:
+            journal = machine.try_run("journalctl --no-pager --lines 25 --priority warning").stdout
+            print(f"--- {machine.name}", machine.console.read_text()[-500:], journal, sep="\n")
+        raise
+    finally:
+        for machine in machines:
+            machine.power_off()
+
+
+main()

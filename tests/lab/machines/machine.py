@@ -1,0 +1,124 @@
+"""Boots machines with a real systemd: containers that use this machine's files, but can't change them."""
+
+import os
+import shutil
+import subprocess
+import threading
+from pathlib import Path
+
+from tests.lab import ROOT
+from tests.lab.clock import wait_for
+
+WAIT_SECONDS_MAX = 90
+# systemd-nspawn exits with this code when its container reboots.
+REBOOT = 133
+# Older versions of systemd-nspawn forbid these, because they don't know them.
+LANDLOCK = "landlock_create_ruleset landlock_add_rule landlock_restrict_self"
+CGROUPS = [Path("/sys/fs/cgroup", name) for name in ("", "systemd", "unified")]
+
+
+def run(script, **options):
+    return subprocess.run(["bash", "-euo", "pipefail", "-c", script], check=True, text=True, **options)
+
+
+def build_package(program, plugins, directory):
+    """Packs a build with the units, the scripts and the config file of the Debian package."""
+    sources = ROOT / "scripts/release/deb"
+    run(f"""
+        cd {directory}
+        mkdir -p deb/{{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}}
+        install -s {program} deb/usr/bin/
+        install -s -m 644 {plugins}/libstrategy_basic.so deb/usr/lib/cluster-host/plugins/
+        {ROOT}/scripts/shipped-list.sh deb/usr/lib/cluster-host deb/usr/lib/cluster-host/plugins/*.so
+        install -m 644 {ROOT}/deploy/systemd/*.service deb/usr/lib/systemd/system/
+        install -m 644 {sources}/cluster.toml deb/etc/cluster-host/
+        sed 's/#DEBHELPER#/systemctl enable --now cluster-host/' {sources}/postinst | install /dev/stdin deb/DEBIAN/postinst
+        printf 'Package: cluster-host\\nVersion: 0\\nArchitecture: all\\nMaintainer: none\\nDescription: a test\\n' > deb/DEBIAN/control
+        dpkg-deb -Znone --build deb cluster-host_0.deb > /dev/null
+    """)
+    return directory / "cluster-host_0.deb"
+
+
+class Machine:
+    """The machine with the address 10.0.0.NUMBER. The bridge `hub` must exist."""
+
+    def __init__(self, number, directory):
+        self.address = f"10.0.0.{number}"
+        self.name = f"machine{number}"
+        self.root = directory / self.name / "root"
+        self.console = directory / self.name / "console"
+        self.cgroups = [it / f"cluster-lab-{directory.name}-{number}" for it in CGROUPS if (it / "cgroup.procs").exists()]
+        self.boots = 0
+        run(f"""
+            mkdir -p {self.root.parent}/{{upper,work,root}}
+            cd {self.root.parent}
+            mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
+            systemd-id128 new > root/etc/machine-id
+            echo {self.name} > root/etc/hostname
+            rm -f root/usr/sbin/policy-rc.d root/etc/systemd/system/*.wants/* root/etc/init.d/*
+            ip netns add {self.name}
+            ip link add {self.name} up master hub type veth peer name eth0 netns {self.name}
+            ip -netns {self.name} address add {self.address}/24 dev eth0
+            ip -netns {self.name} link set eth0 up
+            ip -netns {self.name} link set lo up
+        """)
+        for cgroup in self.cgroups:
+            cgroup.mkdir()
+        self.thread = threading.Thread(target=self.keep_running, daemon=True)
+        self.thread.start()
+
+    def keep_running(self):
+        enter = "".join(f"echo 0 > {cgroup}/cgroup.procs; " for cgroup in self.cgroups)
+        command = f"""{enter}exec systemd-nspawn --quiet --boot --directory={self.root} --machine={self.name} \\
+            --network-namespace-path=/run/netns/{self.name} --register=no --keep-unit --console=pipe --resolv-conf=off \\
+            --capability=CAP_NET_ADMIN --system-call-filter='{LANDLOCK}' -- systemd.unit=multi-user.target"""
+        code = REBOOT
+        while code == REBOOT:
+            with self.console.open("a") as log:
+                self.nspawn = subprocess.Popen(["bash", "-ec", command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.boots += 1
+            code = self.nspawn.wait()
+
+    def try_run(self, script):
+        """Runs a script as root, and returns the finished process."""
+        init = subprocess.run(["pgrep", "--exact", "systemd", "--parent", str(self.nspawn.pid)], text=True, capture_output=True)
+        enter = ["nsenter", "--target", init.stdout.strip() or "0", "--all", "--root", "--wd=" + str(self.root)]
+        environment = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
+        command = [*enter, "bash", "-euo", "pipefail", "-c", f"cd /srv\n{script}"]
+        return subprocess.run(command, env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+
+    def run(self, script):
+        result = self.try_run(script)
+        assert result.returncode == 0, f"on {self.name}:\n{script}\n{result.stdout}"
+        return result.stdout
+
+    def wait_for(self, script):
+        try:
+            wait_for(script, lambda: self.try_run(script).returncode == 0, WAIT_SECONDS_MAX)
+        except TimeoutError:
+            self.run(script)
+
+    def wait_booted(self, boots=1):
+        wait_for(f"boot {boots} of {self.name}", lambda: self.boots >= boots, WAIT_SECONDS_MAX)
+        self.wait_for("systemctl is-active multi-user.target")
+
+    def reboot(self):
+        boots = self.boots
+        self.try_run("systemctl reboot")
+        self.wait_booted(boots + 1)
+
+    def copy(self, *files):
+        for file in files:
+            shutil.copy(file, self.root / "srv")
+
+    def write(self, path, text):
+        file = self.root / path.lstrip("/")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+
+    def power_off(self):
+        subprocess.run(["pkill", "--signal", "KILL", "--exact", "systemd", "--parent", str(self.nspawn.pid)])
+        self.thread.join()
+        for cgroup in self.cgroups:
+            for directory, _, _ in os.walk(cgroup, topdown=False):
+                os.rmdir(directory)

@@ -1,0 +1,1 @@
+"""deploy/kubernetes on a real control plane."""

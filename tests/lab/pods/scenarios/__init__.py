@@ -1,0 +1,1 @@
+"""The scenarios, with one module for each Kubernetes example."""

@@ -1,0 +1,110 @@
+"""Starting, measuring and ending processes."""
+
+import ctypes
+import os
+import re
+import signal
+import subprocess
+import sys
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from tests.lab.clock import now
+
+PR_SET_PDEATHSIG = 1
+CLONE_NEWNS = 0x20000
+
+libc = ctypes.CDLL(None, use_errno=True)
+
+
+def become_root():
+    """Starts this suite again in a user namespace, unless it's root already. Either way, `ip` and `nft` are on the PATH."""
+    os.environ["PATH"] += ":/usr/sbin:/sbin"
+    if os.geteuid() != 0:
+        os.execvp("unshare", ["unshare", "--user", "--map-root-user", "--", *sys.orig_argv])
+
+
+def enter_mount_namespace():
+    """Hides this process's later mounts from the rest of the machine."""
+    if libc.unshare(CLONE_NEWNS):
+        raise OSError(ctypes.get_errno(), "cannot create a mount namespace")
+    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
+
+
+def run(*command, **options):
+    """Runs a command that must succeed, and returns its output."""
+    result = subprocess.run([str(word) for word in command], capture_output=True, text=True, **options)
+    if result.returncode != 0:
+        raise RuntimeError(f"{' '.join(result.args)[:200]} failed:\n{result.stdout}{result.stderr}")
+    return result.stdout
+
+
+def start(log, *command, **options):
+    """Starts a command, and appends its output to a file.
+
+    Where Linux shares CPU time by session, a session of its own keeps one busy process from starving the others, as
+    a container's cgroup would.
+    """
+    options.update(stdin=subprocess.DEVNULL, start_new_session=True)
+    with open(log, "a") as output:
+        return subprocess.Popen([str(word) for word in command], stdout=output, stderr=output, **options)
+
+
+def spawn(command, **options):
+    # Linux shares busy cores between sessions. In one session, all nodes together would have the share of one
+    # program.
+    return subprocess.Popen(
+        command, stdin=subprocess.DEVNULL, start_new_session=True, preexec_fn=end_with_parent, **options
+    )
+
+
+def end_with_parent():
+    libc.prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
+
+
+def end(process):
+    if process.poll() is None:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+def read_lines(process):
+    """Returns a list that receives each line of a process, with its time."""
+    lines = []
+
+    def read():
+        for line in process.stdout:
+            lines.append((now(), line))
+
+    threading.Thread(target=read, daemon=True).start()
+    return lines
+
+
+def cpu_seconds(process):
+    """Reads the clock of a process, as clock_getcpuclockid(3) computes it on Linux. It ends with `wait` or `poll`."""
+    return time.clock_gettime(~process.pid << 3 | 2) if process.returncode is None else 0
+
+
+def memory_of(processes):
+    """Returns the total memory of processes.
+
+    The proportional figure splits each shared page among its users. The unreclaimable one is what the kernel can't
+    free without swap. Both include each plugin's private copy in full, although only a part of it is mapped.
+    """
+    proportional_kib = unreclaimable_kib = 0
+    for process in processes:
+        directory = Path(f"/proc/{process.pid}")
+        rollup = (directory / "smaps_rollup").read_text()
+        kib = {name: int(value) for name, value in re.findall(r"^(\w+): +(\d+)", rollup, re.MULTILINE)}
+        copies = {}
+        for descriptor in (directory / "fd").iterdir():
+            # A socket may be closed in the meantime.
+            with suppress(FileNotFoundError):
+                if "memfd:" in os.readlink(descriptor):
+                    status = descriptor.stat()
+                    copies[status.st_ino] = status.st_size / 1024
+        proportional_kib += kib["Pss"] - kib["Pss_Shmem"] + sum(copies.values())
+        unreclaimable_kib += kib["Anonymous"] + sum(copies.values())
+    return dict(proportional_mib=proportional_kib / 1024, unreclaimable_mib=unreclaimable_kib / 1024)

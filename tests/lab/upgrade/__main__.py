@@ -1,0 +1,312 @@
+"""Rolls a cluster to a new version and back, under load through HAProxy, and kills machines on the way.
+
+The machine 0 has HAProxy and a watcher, which is upgraded too. Each other machine has an instance of `web`. The command
+line of the old version follows the events of each daemon, and that of the other version queries it.
+"""
+
+import argparse
+import json
+import multiprocessing
+import os
+import signal
+import socket
+import socketserver
+import statistics
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+
+from tests.lab.clock import now, repeating
+from tests.lab.haproxy import PROXY_PORT, QUERY, Application, haproxy_recipe, succeeds, wait_until
+from tests.lab.network import Network, address
+from tests.lab.processes import become_root, end, read_lines, spawn
+
+WATCHER, INSTANCES = 0, (1, 2, 3, 4)
+MACHINES = (WATCHER, *INSTANCES)
+OTHER = {"old": "new", "new": "old"}
+SECRET = "the secret of the test for upgrades"
+TOPOLOGY = '[topologies.lan]\nconnect = "none"'
+REQUEST_SECONDS = 0.05
+# A single report takes 0.9 to 1.4 s, by the time since the last ping. So the medians of several deaths are compared.
+DEATH_RATIO_MAX = 1.5
+# The wait of the guide between `drain` and the stop.
+DRAIN_SECONDS = 3
+# Longer than the grace period of a daemon, after which a false report would come.
+SETTLE_SECONDS = 6
+
+
+def main():
+    parser = argparse.ArgumentParser(prog=__package__, description=__doc__)
+    parser.add_argument("directory", type=Path, help="has the directories old and new, from install.sh")
+    parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS))
+    options = parser.parse_args()
+    become_root()
+    # With any other start method, the workers wouldn't find the functions of a package's __main__.
+    with multiprocessing.get_context("fork").Pool(len(SETUPS), maxtasksperchild=1) as pool:
+        results = pool.starmap(run, [(options.directory.resolve(), setup) for setup in options.setups], chunksize=1)
+    return 0 if all(results) else 1
+
+
+def run(versions, setup):
+    """Returns whether the set-up has passed."""
+    with tempfile.TemporaryDirectory() as directory, (versions / f"{setup}.log").open("wb") as log:
+        site = SETUPS[setup](versions, Path(directory), log)
+        try:
+            print(f"test {setup} ... ok: {roll_forward_and_back(site)}", flush=True)
+            return True
+        except (AssertionError, OSError):
+            print(f"test {setup} ... FAILED with {site.running}; see {log.name}\n{traceback.format_exc()}", flush=True)
+            return False
+        finally:
+            for process in site.processes:
+                end(process)
+
+
+def roll_forward_and_back(site):
+    site.form()
+    with site.load() as requests:
+        control = statistics.median(map(site.kill, 2 * INSTANCES))
+        site.roll([1, 3], "new")
+        deaths = list(map(site.kill, INSTANCES))
+        site.roll([WATCHER], "new")
+        mixed = statistics.median([*deaths, *map(site.kill, INSTANCES)])
+        site.roll([2, 4], "new")
+        site.roll([3, WATCHER, 4, 1, 2], "old")
+    failed = [(start, stop) for start, stop, is_ok in requests if not is_ok]
+    # A machine that dies takes its requests in flight with it.
+    lost = sum(any(start < reported and died < stop for died, reported in site.deaths) for start, stop in failed)
+    summary = (
+        f"{len(failed) - lost} of {len(requests)} requests failed, and {lost} during a death; "
+        f"a death took {mixed:.2f} s with two versions, and {control:.2f} s with one: ratio {mixed / control:.2f}"
+    )
+    assert len(failed) == lost and mixed <= DEATH_RATIO_MAX * control, summary
+    return summary
+
+
+def name(machine):
+    return f"web@{address(machine)}"
+
+
+class FixedList:
+    """Daemons next to applications that keep running."""
+
+    discovery = f'{TOPOLOGY}\nstrategy = "epmd"\nconfig.hosts = {json.dumps([*map(name, INSTANCES)])}'
+
+    def __init__(self, versions, directory, log):
+        self.versions, self.directory, self.log = versions, directory, log
+        self.network, self.processes, self.daemons, self.deaths = Network(len(MACHINES)), [], {}, []
+        self.running, self.restarting = dict.fromkeys(MACHINES, "old"), None
+        # For each machine, its events with their times, and the process that follows them.
+        self.events, self.followers = {}, {}
+
+    def form(self):
+        for machine in INSTANCES:
+            self.prepare(machine)
+        for machine in MACHINES:
+            self.start(machine)
+        self.wait_complete()
+        (config := self.directory / "haproxy.cfg").write_text(haproxy_recipe())
+        self.spawn(WATCHER, ["haproxy", "-db", "-f", config])
+        with self.network.inside(WATCHER):
+            wait_until("HAProxy", lambda: succeeds(PROXY_PORT))
+
+    @contextmanager
+    def load(self):
+        """Yields a list that receives the start, the end and the success of each request."""
+        requests = []
+
+        def request():
+            start, is_ok = now(), succeeds(PROXY_PORT, timeout=10)
+            requests.append((start, now(), is_ok))
+
+        with ThreadPoolExecutor(64, initializer=self.network.machines[WATCHER].enter) as pool:
+            with repeating(lambda: pool.submit(request), REQUEST_SECONDS):
+                yield requests
+
+    def roll(self, machines, version):
+        for machine in machines:
+            self.replace(machine, version)
+        with self.touching():
+            time.sleep(SETTLE_SECONDS)
+
+    def replace(self, machine, version):
+        """Restarts only the daemon, so even its own node must stay up, and its saved state must continue."""
+        with self.touching():
+            epoch = self.members(machine)["epoch"]
+            if machine != WATCHER:
+                self.command(machine, "attributes", f"next={version}")
+            self.restart(machine, version)
+            after = self.members(machine)
+            has_attribute = all(member["attributes"].get("next") == version for member in after["members"] if member["self"])
+            assert after["epoch"] == epoch and has_attribute, f"machine {machine} has lost its state"
+
+    def restart(self, machine, version):
+        self.restarting = machine
+        self.daemons[machine].terminate()
+        self.daemons[machine].wait()
+        self.running[machine] = version
+        self.start(machine)
+        self.wait_complete()
+        self.restarting = None
+
+    def kill(self, victim):
+        """Returns the seconds until all other machines report the death. Then the machine starts again."""
+        survivors = set(MACHINES) - {victim}
+        with self.touching(victim):
+            with self.network.isolated(victim):
+                died = now()
+                self.daemons[victim].send_signal(signal.SIGSTOP)
+                wait_until("the reports of a death", lambda: all(name(victim) in self.losses(it, died) for it in survivors))
+                reported = max(self.losses(it, died)[name(victim)] for it in survivors)
+                # The victim must be gone before its network returns, or it would answer and be `up` again.
+                end(self.daemons[victim])
+                self.deaths.append((died, now()))
+            self.start(victim)
+            self.wait_complete()
+        return reported - died
+
+    @contextmanager
+    def touching(self, *touched):
+        """Checks that all other instances stay up, and in DNS. The retries of HAProxy could hide their loss."""
+        began, untouched = now(), set(INSTANCES) - set(touched)
+        with repeating(lambda: self.check_dns(untouched), REQUEST_SECONDS):
+            yield
+        for machine in set(MACHINES) - set(touched):
+            assert self.followers[machine].poll() is None, f"the old client cannot follow machine {machine}"
+            lost = self.losses(machine, began).keys() - map(name, touched)
+            assert not lost, f"machine {machine} has lost {lost}"
+
+    def losses(self, machine, since):
+        """Returns the time at which a machine first reported each node as down or left."""
+        events = [(at, json.loads(line)) for at, line in self.events[machine] if at >= since]
+        return {event["node"]: at for at, event in reversed(events) if event["type"] in ("node_down", "node_left")}
+
+    def check_dns(self, expected):
+        watcher, was_restarting = self.daemons[WATCHER], self.restarting == WATCHER
+        with self.network.inside(WATCHER), socket.socket(type=socket.SOCK_DGRAM) as client:
+            client.settimeout(5)
+            client.connect(("127.0.0.1", 8600))
+            client.send(QUERY)
+            try:
+                response = client.recv(512)
+            except OSError:
+                assert was_restarting or self.restarting == WATCHER or watcher is not self.daemons[WATCHER], "DNS does not answer"
+                return
+        missing = [machine for machine in expected if b"\0\4" + socket.inet_aton(address(machine)) not in response]
+        assert not missing, f"DNS lacks the machines {missing}"
+
+    def wait_complete(self):
+        """Waits until each daemon has all instances up, and each of them answers its failure detector."""
+
+        def is_complete(machine):
+            time.sleep(0.1)
+            result = self.members(machine)
+            up = {member["name"] for member in result.get("members", []) if member["state"] == "up"}
+            return up == set(map(name, INSTANCES)) and not result.get("unconfirmed") and not result.get("unwatched")
+
+        for machine in MACHINES:
+            wait_until(f"all instances at machine {machine}", lambda: is_complete(machine))
+            if machine not in self.followers:
+                self.followers[machine] = self.spawn(machine, self.client(machine, "old", "events", "--follow", "--json"), subprocess.PIPE)
+                self.events[machine] = read_lines(self.followers[machine])
+            result = self.members(machine)
+            position = (result["epoch"], result["revision"])
+            wait_until(f"the events of machine {machine}", lambda: self.has_followed(machine, *position))
+
+    def has_followed(self, machine, epoch, revision):
+        last = [json.loads(line) for _, line in self.events[machine][-1:]]
+        return any(event["epoch"] == epoch and event["revision"] >= revision for event in last)
+
+    def members(self, machine):
+        command = self.client(machine, OTHER[self.running[machine]], "members", "--json")
+        return json.loads(subprocess.run(command, stdout=subprocess.PIPE, stderr=self.log).stdout or "{}")
+
+    def command(self, machine, *arguments):
+        process = self.spawn(machine, self.client(machine, OTHER[self.running[machine]], *arguments))
+        assert process.wait() == 0, f"machine {machine} refuses {arguments}"
+
+    def client(self, machine, version, *arguments):
+        return [self.versions / version / "cluster-host", *arguments, "--api", self.api(machine)]
+
+    def api(self, machine):
+        return f"unix:{self.directory}/{machine}.sock"
+
+    def prepare(self, machine):
+        with self.network.inside(machine):
+            server = socketserver.ThreadingTCPServer(("", 8080), Application)
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+
+    def start(self, machine):
+        role = 'node = { service = "web", port = 8080, check.http = "/" }'
+        if machine == WATCHER:
+            role = 'dns = { listen = "127.0.0.1:8600", domain = "consul" }'
+        config, installed = self.directory / f"{machine}.toml", self.versions / self.running[machine]
+        config.write_text(f'secret = "{SECRET}"\n{role}\n{self.discovery}')
+        command = [installed / "cluster-host", "run", "--config", config, "--plugins", installed / "plugins"]
+        self.daemons[machine] = self.spawn(machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory)
+
+    def spawn(self, machine, command, output=None, **variables):
+        with self.network.inside(machine):
+            self.processes.append(spawn(command, env=os.environ | variables, stdout=output or self.log, stderr=self.log))
+        return self.processes[-1]
+
+
+class Seeds(FixedList):
+    """The same with two seeds, in a network without multicast."""
+
+    discovery = f'cluster = "upgrade"\nseeds = ["{address(1)}", "{address(2)}"]'
+
+    def form(self):
+        self.network.block("ip daddr 224.0.0.0/4")
+        super().form()
+
+
+class Elixir(FixedList):
+    """Releases with the package, and gossip by multicast. On machine 4, the package runs the other version's program."""
+
+    discovery = f'{TOPOLOGY}\nstrategy = "authenticated_gossip"'
+
+    def prepare(self, machine):
+        # An epmd that Erlang starts would outlive the test.
+        self.spawn(machine, ["epmd"])
+
+    def replace(self, machine, version):
+        if machine == WATCHER:
+            return super().replace(machine, version)
+        with self.touching(machine):
+            self.command(machine, "drain")
+            time.sleep(DRAIN_SECONDS)
+            self.restart(machine, version)
+
+    def start(self, machine):
+        if machine == WATCHER:
+            return super().start(machine)
+        version = self.running[machine]
+        is_mixed = machine == 4 and "new" in self.running.values()
+        program = self.versions / (OTHER[version] if is_mixed else version) / "package/priv/cluster-host"
+        options = f"""[program: "{program}", api: [listen: "{self.api(machine)}"], failure_detector: [secret: "{SECRET}"],
+            node: [attributes: [service: "web"], addresses: ["{address(machine)}:8080"]],
+            topologies: [lan: [strategy: "authenticated_gossip", config: [secret: "{SECRET}"]]]]"""
+        self.daemons[machine] = self.spawn(
+            machine,
+            [self.versions / version / "release/bin/shop", "start"],
+            SHOP_CLUSTER=options,
+            RELEASE_DISTRIBUTION="name",
+            RELEASE_NODE=name(machine),
+            RELEASE_COOKIE="upgrade",
+            RELEASE_MODE="interactive",
+            ERL_FLAGS="-start_epmd false",
+        )
+
+
+SETUPS = {"list": FixedList, "seeds": Seeds, "elixir": Elixir}
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# Installs one version for `make test-upgrade`: the daemon, two plugins, and an Elixir release.
+#
+#     tests/lab/upgrade/install.sh SOURCE BUILD DESTINATION    BUILD is the directory target/debug of the source
+set -euo pipefail
+source=$1 build=$2 destination=$3
+
+rm -rf "$destination"
+install -d "$destination/plugins"
+install "$build/cluster-host" "$destination/"
+install -m 644 "$build"/deps/libstrategy_{epmd,gossip}.so "$destination/plugins/"
+"$source/scripts/shipped-list.sh" "$destination" "$destination"/plugins/*
+"$source/scripts/elixir-package.sh" "$destination/package" "$build/cluster-host-bundle"
+cp -R "$(dirname "$0")/shop" "$destination/"
+cd "$destination/shop"
+MIX_ENV=prod mix release --quiet --path ../release
