@@ -201,7 +201,7 @@ test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Ne
 	    --directory "$(TARGET)/pods" $(SCENARIOS)
 
 # Commit of the last release. Until 0.1 is published, it is the last commit that added a feature of 0.1 to the formats.
-UPGRADE_FROM ?= 7e382d7413b731e532fdabe624ee97ebf0b28cf3
+UPGRADE_FROM ?= 42e02e315dbaf2cd252e2ee7bd04a2ebdef602c6
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
