@@ -63,7 +63,7 @@ def destination(link, page):
         sys.exit(f"error: {page.relative_to(ROOT)} links to {link}, which doesn't exist")
     if target == DOCS / "README.md":
         return os.path.relpath(DOCS / "index.md", page.parent)
-    if target.is_relative_to(DOCS) and target != DOCS / "SUMMARY.md":
+    if target.is_relative_to(DOCS):
         return link
     return f"{REPOSITORY}/blob/main/{target.relative_to(ROOT)}"
 
