@@ -26,3 +26,6 @@ jobs:
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
         with: { key: "${{ matrix.set }}" }
       - run: make ${{ matrix.set }} STRICT=1
+      - if: failure() && matrix.set == 'fuzz'
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with: { name: failing-inputs, path: tests/fuzz/artifacts }

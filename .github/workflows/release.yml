@@ -36,6 +36,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: ./.github/actions/debian
+      # A release is built from the sources alone, so this job has no cache.
       - run: make dist ARCH=x86_64 && make dist ARCH=aarch64
         env:
           DEBEMAIL: ${{ vars.DEBEMAIL }}
