@@ -6,7 +6,7 @@
 %%
 %% `downloads.config` has the version, the address and the checksums. A package without that file already contains its program,
 %% which is only checked.
-%% `docs/guides/elixir.md` of cluster-host describes the variables.
+%% `docs/reference/elixir.md` of cluster-host describes the variables.
 -mode(compile).
 
 -define(CONNECT_MS_MAX, 30000).
