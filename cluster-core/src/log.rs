@@ -82,6 +82,7 @@ pub struct LogOptions {
 
 /// Where a subscription starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Start {
     /// Start with a resync, followed by the later events.
     Snapshot,

@@ -47,7 +47,7 @@ pub struct Member {
     /// Why the member is not up.
     #[serde(flatten, with = "crate::json::ReasonFields")]
     pub reason: Option<Reason>,
-    /// Whether the member's daemon answers, however its application is doing.
+    /// Whether the member is up, or its daemon answers although its application isn't up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schemars", schemars(with = "bool"))]
     #[builder(default, setter(skip))]
@@ -199,7 +199,7 @@ impl Member {
         self.state == MemberState::Up
     }
 
-    /// Whether the member's daemon answers, however its application is doing. Such a member is a *peer*.
+    /// Whether the member is up, or its daemon answers although its application isn't up. Such a member is a *peer*.
     #[must_use]
     pub fn answers(&self) -> bool {
         if let Some(answers) = self.answers {

@@ -14,6 +14,7 @@ use crate::{
 /// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum Liveness {
     /// The daemon has never answered. The member is up only by its heartbeats or its connection.
     Unanswered,

@@ -50,6 +50,7 @@ pub const NAMES_SHOWN_MAX: usize = 100;
 /// Why a strategy does not report a node any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename_all = "snake_case"))]
+#[non_exhaustive]
 pub enum MissingCause {
     /// Its answers contain other nodes, but not this one.
     NotListed,

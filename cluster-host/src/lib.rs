@@ -67,16 +67,20 @@ mod status;
 mod text;
 
 pub use cluster_client::{
-    Endpoint, Endpoints, Forgotten, Hook, NodeUpdate, Preview, ServiceQuery, Topology, UpdatedNode,
+    DiscoveryErrors, Endpoint, Endpoints, Forgotten, Hook, HookFailure, Isolation, NodeUpdate, Preview,
+    ServiceQuery, Topology, UpdatedNode,
 };
 pub use cluster_core::{
-    Attributes, ConnectionState, Cursor, Delivery, Event, EventKind, EventLog, Explanation, Health, Member,
-    MemberMap, MemberState, MemberTopology, NodeName, Reason, ReasonCode, Snapshot, Start, Subscription,
-    TopologyName, TopologyStatus, Unknown,
+    Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, Delivery, Epoch, Event,
+    EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState, MemberTopology,
+    MissingCause, MissingNode, NameSet, Node, NodeName, Obstacle, PortState, Readiness, Reason, ReasonCode,
+    ReportDetails, ResyncReason, Snapshot, Start, Subscription, Suspicion, TopologyName, TopologyStatus,
+    Unknown, Witness,
 };
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
-pub use cluster_plugin::{PluginRegistry, connectors};
+pub use cluster_plugin::{LoadError, LookupError, PluginRegistry, RejectReason, connectors};
+pub use cluster_sdk::ConfigError;
 pub use config::{Config, ConfigErrors};
 pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
 #[cfg(all(fuzzing, feature = "dns"))]

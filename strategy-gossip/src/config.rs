@@ -26,6 +26,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// can copy a config.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
 pub struct Config {
     /// UDP port to send to and listen on. All nodes use the same one, even on one machine.
     pub port: NonZeroU16,

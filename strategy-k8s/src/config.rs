@@ -21,6 +21,7 @@ const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 /// `polling_interval` are libcluster's options, and produce the same node names.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct KubernetesConfig {
     /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to `[node].service` if
     /// that is set.

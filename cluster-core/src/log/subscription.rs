@@ -61,6 +61,7 @@ pub enum Delivery<E, S> {
     Events(Batch<E>),
     /// Snapshot that replaces everything that the subscriber knows. The later events follow. It may have a
     /// new epoch: see [`Subscription::cursor`].
+    #[non_exhaustive]
     Resync {
         /// Revision of the snapshot.
         revision: u64,
@@ -74,6 +75,7 @@ pub enum Delivery<E, S> {
 
 /// Why a subscription cannot continue with the next event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum ResyncReason {
     /// The epoch of the cursor has ended.
     EpochEnded(Epoch),

@@ -26,6 +26,7 @@ use serde_json::{Map, Value};
 /// # Ok::<(), cluster_host::config::ConfigErrors>(())
 /// ```
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub enum ConnectConfig {
     /// `connect = "none"`: nodes are not connected.
     None,

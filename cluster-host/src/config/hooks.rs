@@ -93,6 +93,7 @@ pub struct HookConfig {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[expect(missing_docs, reason = "EventKind documents them")]
+#[non_exhaustive]
 pub enum EventName {
     NodeDiscovered,
     NodeUp,

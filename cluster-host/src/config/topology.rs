@@ -70,6 +70,7 @@ pub struct TopologyConfig {
 /// `seeds`: where a topology gets the addresses of the daemons that it joins through.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `true`, or a list of addresses such as [\"10.0.0.5\"]")]
+#[non_exhaustive]
 pub enum SeedsConfig {
     /// Whether the strategy's nodes are seeds rather than members.
     FromStrategy(bool),

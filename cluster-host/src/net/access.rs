@@ -27,6 +27,7 @@ use super::{bearer_token::TokenFile, credential_file::CredentialFileError, tls::
 /// assert_eq!(behind_a_proxy.open_port_error(), None);
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct AccessConfig {
     /// A file of tokens, one per line.
     pub token_file: Option<PathBuf>,

@@ -13,6 +13,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 /// The error returned when a token, certificate or key file is unusable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {why}", path.display())]
+#[non_exhaustive]
 pub struct CredentialFileError {
     /// The file's path.
     pub path: PathBuf,

@@ -18,3 +18,11 @@ pub struct TlsConfig {
     #[serde(default)]
     pub client_ca: Option<PathBuf>,
 }
+
+impl TlsConfig {
+    /// Serves TLS with this certificate and its key, and asks clients for no certificate.
+    #[must_use]
+    pub fn new(certificate: PathBuf, key: PathBuf) -> Self {
+        Self { certificate, key, client_ca: None }
+    }
+}

@@ -7,6 +7,7 @@ use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct PluginUse {
     /// The topology's name.
     pub topology: TopologyName,

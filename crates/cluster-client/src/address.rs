@@ -31,6 +31,7 @@ const SHARED_DIRECTORY: &str = "/tmp";
 /// # Ok::<(), cluster_client::AddressError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Address {
     /// Path of a Unix socket.
     Unix(PathBuf),

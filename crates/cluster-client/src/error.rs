@@ -55,6 +55,7 @@ pub enum ErrorKind {
     /// The connection or TLS failed for another reason.
     ConnectionFailed,
     /// The daemon rejected the request.
+    #[non_exhaustive]
     Rejected {
         /// HTTP status.
         status: u16,

@@ -17,8 +17,10 @@ mod update;
 mod url;
 
 pub use cluster_core::{
-    Attributes, ConnectionState, Cursor, Epoch, Event, EventKind, Explanation, Health, Member, MemberState,
-    MemberTopology, NodeName, Reason, ReasonCode, TopologyName, TopologyStatus,
+    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, Epoch, Event, EventKind, Explanation,
+    Health, Liveness, Member, MemberState, MemberTopology, MissingCause, MissingNode, Node, NodeName,
+    Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, Suspicion, TopologyName,
+    TopologyStatus, Witness,
 };
 
 #[cfg(feature = "tower")]

@@ -17,6 +17,7 @@ pub struct Epmd;
 /// whereas libcluster connects only once.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct EpmdConfig {
     /// At least one node name, such as `["a@10.0.0.5", "b@10.0.0.6"]`. Use the same list everywhere; it may
     /// include the local node. Names must match how the nodes were started, and be all short or all long.

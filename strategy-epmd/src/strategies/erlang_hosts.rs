@@ -43,6 +43,7 @@ pub struct ErlangHosts {
 /// ignored, as with `local_epmd`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
 pub struct ErlangHostsConfig {
     /// Path of the file. Default, as in libcluster: the first `.hosts.erlang` in the current directory,
     /// `$HOME`, or OTP's root (`$ROOTDIR`, or found through `erl` in `$PATH`). Without a file, the topology

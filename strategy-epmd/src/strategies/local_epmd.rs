@@ -27,6 +27,7 @@ pub struct LocalEpmd {
 /// `app_maint_1234`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
 pub struct LocalEpmdConfig {
     /// Time between rounds, ±10 %, at least "100ms". While epmd is down, it backs off to 30 s and the known
     /// nodes are kept. Not in libcluster.

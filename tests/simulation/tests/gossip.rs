@@ -66,11 +66,9 @@ fn invent(cluster: &mut Cluster, from: Ipv4Addr, name: &str) {
 
 fn check_answers_to_an_invented_node(hosts: usize) {
     // No regular heartbeat is sent during the test.
-    let config = Config {
-        heartbeat_interval: ConfigDuration::from_secs(86_400),
-        heartbeat_timeout: ConfigDuration::from_secs(1_000_000),
-        ..Config::default()
-    };
+    let mut config = Config::default();
+    config.heartbeat_interval = ConfigDuration::from_secs(86_400);
+    config.heartbeat_timeout = ConfigDuration::from_secs(1_000_000);
     let mut cluster = Cluster::new(1, hosts, Options { config, ..Options::default() });
     cluster.run_until(seconds(10), Cluster::agrees);
     cluster.run_for(seconds(10));
