@@ -59,7 +59,8 @@ impl Streams {
         from.set_ip(from.ip().to_canonical());
         let of_machine =
             self.queues.range(SocketAddr::new(from.ip(), 0)..=SocketAddr::new(from.ip(), u16::MAX));
-        if of_machine.count() < MACHINE_CONNECTIONS_MAX {
+        // With few descriptors, one machine gets half of the share that all accepted connections have.
+        if of_machine.count() < platform::connection_limit(MACHINE_CONNECTIONS_MAX, 32) {
             self.open(from, Some(stream));
         }
     }
