@@ -121,7 +121,9 @@ impl Postgres {
             return self.signal(Signal::CONT);
         }
         let listen = format!("listen_addresses={}", self.address);
-        let options = ["fsync=off", &listen, "max_connections=400", "shared_buffers=16MB"];
+        // By default, a server that is killed leaves its shared memory in /dev/shm.
+        let shared_memory = "dynamic_shared_memory_type=mmap";
+        let options = ["fsync=off", &listen, "max_connections=400", "shared_buffers=16MB", shared_memory];
         let mut command = as_user(&program("postgres"));
         command
             .arg("-D")
