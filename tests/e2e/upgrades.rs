@@ -119,7 +119,8 @@ fn a_state_in_a_newer_format_is_set_aside_and_the_daemon_saves_again() {
     let Restarted { mut host, epoch, directory, _plugins } =
         Restarted::with(&[(r#""format":1"#, r#""format":9"#)]);
     host.wait_up(&[SELF]);
-    assert!(host.log().contains("saved state has a newer format") && !host.log().contains("damaged"));
+    host.wait_line("saved state has a newer format");
+    assert!(!host.log().contains("damaged"));
     assert!(directory.join("0000000001.journal.newer").exists());
     let new_epoch = host.members()["epoch"].take();
     assert_ne!(new_epoch, epoch);

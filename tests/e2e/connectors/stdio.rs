@@ -222,9 +222,9 @@ fn a_check_leaves_out_optional_options_that_cause_errors() {
 
     let mut parent = check(json!([["topologies", "t", "debug"], ["topologies", "t", "connect"]]));
     assert_eq!(parent.next("checked")["errors"], json!([]));
+    assert!(parent.daemon.wait().success());
     let log = parent.daemon.log();
     assert!(log.contains("ignored option=topologies.t.debug") && !log.contains("t.connect"), "{log}");
-    assert!(parent.daemon.wait().success());
 }
 
 /// In the recording, `>` begins a line of the parent process, and `<` has keys of a line of the daemon.
@@ -266,6 +266,8 @@ fn a_parent_process_of_a_later_release_needs_a_common_protocol() {
         parent.send(&json!({ "type": kind }));
     }
     parent.next("pong");
+    parent.send(&json!({ "type": "leave" }));
+    assert!(parent.daemon.wait().success());
     assert_eq!(parent.daemon.log().matches("later").count(), 2, "one warning for the key, one for messages");
 
     let mut parent = Parent::start(&plugins, &json!({ "protocols": [2, 3] }));

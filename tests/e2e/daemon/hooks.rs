@@ -166,7 +166,7 @@ fn a_reload_fixes_a_failing_hook() {
     host.wait_for("the failure", || (hook(&host, "broken")["failed"] == 1).then_some(()));
     let (_, text, _) = outcome(&host.cli("hooks"));
     assert!(text.contains("\"sh\" failed with exit status: 7: no such pager"), "{text}");
-    assert!(host.log().contains("no such pager"), "{}", host.log());
+    host.wait_line("no such pager");
     assert!(hook(&host, "broken")["next_attempt"].is_string());
     host.wait_up(&["a@h"]);
     wait_done(&host, "documents");

@@ -203,7 +203,7 @@ fn refuses_an_invalid_configuration() {
     }
     assert_eq!(host.topology("one")["health"], "running");
     assert_eq!(host.view().revision, revision, "the refused reload must cause no event");
-    assert!(host.log().contains("the current configuration stays in use"), "{}", host.log());
+    host.wait_line("the current configuration stays in use");
     fs::remove_file(host.config_file()).unwrap();
     let (code, _, errors) = outcome(&host.cli("reload"));
     assert!(code == Some(2) && errors.contains("host.toml: cannot open the file"), "{code:?} {errors}");

@@ -214,10 +214,10 @@ fn a_role_moves_while_its_daemon_is_dead_or_paused_and_does_not_return() {
                 let answer = ask(lab, 3, "primary.db");
                 // A busy machine can stall the holder's daemon, which then checks its role again.
                 let holder = if primary == "10.77.0.1" { host } else { &new };
-                assert!(
-                    answer == primary || (answer == "NXDomain" && holder.log().contains("paused")),
-                    "{answer}"
-                );
+                if answer != primary {
+                    assert_eq!(answer, "NXDomain");
+                    holder.wait_line("paused");
+                }
                 has_returned.then_some(())
             });
         };
@@ -380,7 +380,8 @@ fn doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
         host.wait_up(&[web(1)]);
         let check = |part: &str| {
             let (code, report, _) = outcome(&lab.within(1, || host.cli("doctor")));
-            assert!(code == Some(1) && report.contains(part) && host.log().contains(part), "{report}");
+            assert!(code == Some(1) && report.contains(part), "{report}");
+            host.wait_line(part);
             assert_eq!(metric(&host, "cluster_restart_at_risk"), 1);
         };
 

@@ -202,8 +202,11 @@ fn another_plugin_cannot_read_the_file_of_the_secret() {
         });
         host.wait("the readable files", |view| view.members.contains_key("other@h"));
         assert_eq!(host.topology("files")["isolation"], "process");
-        let expected = if host.log().contains("Landlock is not available") { 4 } else { 1 };
-        assert_eq!(host.topology("files")["members"], expected);
+        let members = host.topology("files")["members"].take();
+        if members != 1 {
+            assert_eq!(members, 4);
+            host.wait_line("Landlock is not available");
+        }
     });
 }
 

@@ -176,7 +176,14 @@ impl Host {
         self.scratch.path().join("host.toml")
     }
 
-    /// Returns the log since the first start.
+    /// Waits for a log line that contains `part`. The daemon logs on its own thread, so a line can appear after the
+    /// event that it's about.
+    #[track_caller]
+    pub(crate) fn wait_line(&self, part: &str) {
+        self.process.wait_line(part);
+    }
+
+    /// Returns the log since the first start, which is only complete once the daemon has exited.
     pub(crate) fn log(&self) -> String {
         self.process.log()
     }

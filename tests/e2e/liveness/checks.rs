@@ -141,7 +141,7 @@ fn redirects_are_followed_only_on_the_same_server() {
     start("/loop").wait_failure("more than 10 redirects");
     let checked = start("/elsewhere");
     checked.host.wait_up(&[NODE]);
-    assert!(checked.host.log().contains("check passes without following a redirect"));
+    checked.host.wait_line("check passes without following a redirect");
     assert_eq!(other.requests(), []);
 }
 

@@ -65,6 +65,7 @@ fn a_fault_ends_only_its_own_process() {
     check_steady(&host);
     host.wait_for("only the process of steady to be left", || (children(&host).len() == 1).then_some(()));
     host.wait_for("the end of the started program", || (!is_running(&sleep_s.to_string())).then_some(()));
+    host.wait_line("noise ");
     let log = host.log();
     let noise = log.lines().filter(|line| line.contains("noise ")).collect::<Vec<_>>();
     assert!(!noise.is_empty() && noise.len() < 100, "{} lines", noise.len());

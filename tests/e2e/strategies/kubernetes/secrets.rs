@@ -98,13 +98,11 @@ fn prints_no_secrets_of_the_service_account() {
 /// a request passed its queue; its other log lines are disabled.
 #[track_caller]
 fn check_requests_are_logged(host: &Host, site: &Site) {
-    let log = host.log();
-    let logged =
-        log.lines().filter(|line| line.contains("DEBUG") && line.contains("processing request")).count();
-    assert!(
-        logged >= site.api.requests().len() / 2 && logged > 2,
-        "only {logged} requests are logged:\n{log}"
-    );
+    let is_request = |line: &&str| line.contains("DEBUG") && line.contains("processing request");
+    host.wait_for("the requests in the log", || {
+        let logged = host.log().lines().filter(is_request).count();
+        (logged >= site.api.requests().len() / 2 && logged > 2).then_some(())
+    });
 }
 
 /// A kubeconfig contains the token and the proxy password, and it may be invalid.
