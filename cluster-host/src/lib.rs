@@ -71,16 +71,18 @@ pub use cluster_client::{
     ServiceQuery, Topology, UpdatedNode,
 };
 pub use cluster_core::{
-    Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, Delivery, Epoch, Event,
-    EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState, MemberTopology,
-    MissingCause, MissingNode, NameSet, Node, NodeName, Obstacle, PortState, Readiness, Reason, ReasonCode,
-    ReportDetails, ResyncReason, Snapshot, Start, Subscription, Suspicion, TopologyName, TopologyStatus,
-    Unknown, Witness,
+    Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, CursorError, Delivery, Epoch,
+    Event, EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState,
+    MemberTopology, MissingCause, MissingNode, NameError, NameSet, Node, NodeName, Obstacle, PortState,
+    Reach, Readiness, Reason, ReasonCode, ReportDetails, ResyncReason, Snapshot, Start, Subscription,
+    Suspicion, TopologyName, TopologyStatus, Unknown, Witness,
 };
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
-pub use cluster_plugin::{LoadError, LookupError, PluginRegistry, RejectReason, connectors};
-pub use cluster_sdk::ConfigError;
+pub use cluster_plugin::{
+    LoadError, LookupError, LookupErrorCause, PluginRegistry, RejectReason, RejectedPlugin, connectors,
+};
+pub use cluster_sdk::{ConfigDuration, ConfigError, Secret};
 pub use config::{Config, ConfigErrors};
 pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
 #[cfg(all(fuzzing, feature = "dns"))]

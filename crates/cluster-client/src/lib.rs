@@ -17,10 +17,10 @@ mod update;
 mod url;
 
 pub use cluster_core::{
-    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, Epoch, Event, EventKind, Explanation,
-    Health, Liveness, Member, MemberState, MemberTopology, MissingCause, MissingNode, Node, NodeName,
-    Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, Suspicion, TopologyName,
-    TopologyStatus, Witness,
+    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, Epoch, Event, EventKind,
+    Explanation, Health, Liveness, Member, MemberState, MemberTopology, MissingCause, MissingNode, NameError,
+    Node, NodeName, Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, Suspicion,
+    TopologyName, TopologyStatus, Witness,
 };
 
 #[cfg(feature = "tower")]

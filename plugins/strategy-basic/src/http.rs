@@ -49,6 +49,7 @@ parser_options! {
     /// Polls an HTTP API that returns JSON or one name per line. If a request fails or can't be parsed, the
     /// known nodes are kept and the topology is degraded. If a later page fails, its nodes are kept. An
     /// invalid item doesn't affect the others.
+    #[non_exhaustive]
     pub struct HttpConfig {
         /// URL to poll, such as `http://127.0.0.1:8500/v1/catalog/service/shop`. Credentials go in `headers`
         /// or `bearer`, not here.

@@ -33,6 +33,7 @@ parser_options! {
     /// Periodically runs a command that prints the nodes, as JSON or one name per line. If it fails, or its
     /// output is empty or invalid, the known nodes are kept and the topology is degraded, with the last line
     /// of standard error in the reason. Print `[]` if there are no nodes.
+    #[non_exhaustive]
     pub struct ExecConfig {
         /// Program and arguments, such as `["consul-members", "--format", "json"]`. There is no shell, so for
         /// pipes use `["bash", "-euo", "pipefail", "-c", "…"]`.

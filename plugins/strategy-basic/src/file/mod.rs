@@ -44,6 +44,7 @@ parser_options! {
     /// Watches a file that lists the nodes, as JSON or one name per line. Changes apply immediately. If the
     /// file is missing or invalid, the known nodes are kept and the topology is degraded. To update it, write
     /// a new file and rename it into place, so it is never read half-written.
+    #[non_exhaustive]
     pub struct FileConfig {
         /// Absolute path, such as "/etc/cluster/nodes". Symlinks are followed and watched, as in a mounted
         /// `ConfigMap`.

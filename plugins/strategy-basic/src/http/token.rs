@@ -29,6 +29,7 @@ const OUTPUT_BYTES_MAX: usize = 64 * 1024;
 /// Source of a bearer token that expires.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[non_exhaustive]
 pub struct TokenConfig {
     /// URL that returns the token. It uses the strategy's `timeout`, `retries` and TLS options.
     pub url: Option<Url>,

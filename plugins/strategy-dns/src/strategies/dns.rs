@@ -23,6 +23,7 @@ dns_options! {
     /// libcluster's `DNSPoll`. Each address behind a DNS name becomes the node `node_basename@ADDRESS`. If a
     /// lookup fails, the known nodes are kept and the topology is degraded. Only a successful, empty response
     /// means there are no nodes.
+    #[non_exhaustive]
     pub struct DnsConfig {
         /// DNS name, such as "app.example.com", or a list of names to combine. Without a trailing dot, the
         /// search list applies. To give one name its own basename, write "worker@jobs.example.com".

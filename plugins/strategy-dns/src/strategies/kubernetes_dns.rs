@@ -21,6 +21,7 @@ dns_options! {
     /// libcluster's `Kubernetes.DNS`. Each pod of a headless Service (`clusterIP: None`) becomes the node
     /// `application_name@ADDRESS`. It needs no Kubernetes permissions. If a lookup fails, the known nodes are
     /// kept and the topology is degraded.
+    #[non_exhaustive]
     pub struct KubernetesDnsConfig {
         /// The headless Service: "app-headless" in the pod's namespace, "app-headless.other" in another, or a
         /// full DNS name with a trailing dot.

@@ -22,6 +22,7 @@ dns_options! {
     /// `application_name@POD.service.namespace.svc.cluster.local`, a name that survives address changes. It
     /// needs a headless Service with at least one port, but no Kubernetes permissions. If a lookup fails, the
     /// known nodes are kept and the topology is degraded.
+    #[non_exhaustive]
     pub struct KubernetesDnsSrvConfig {
         /// The headless Service named in the `StatefulSet`'s `serviceName`, such as "app-headless".
         pub service: Domain,
