@@ -286,10 +286,9 @@ impl Topology {
     fn confirm_known(
         &mut self,
         nodes: Vec<Node>,
-        confirmation: Confirmation,
+        Confirmation { now, part }: Confirmation,
         accepted: &mut Accepted,
     ) -> Vec<Node> {
-        let Confirmation { now, part } = confirmation;
         let mut new = Vec::new();
         for mut node in nodes {
             let Some(known) = self.nodes.get_mut(node.name()) else {
@@ -310,7 +309,9 @@ impl Topology {
             known.ttl = node.take_ttl();
             known.is_unauthenticated = node.take_unauthenticated();
             let absence = known.absence();
-            let is_changed = absence.is_some() || known.node != node;
+            // The same description means something else in a heartbeat than in a list.
+            let is_changed =
+                absence.is_some() || known.node != node || known.is_heartbeat != self.spec.has_heartbeats;
             known.is_heartbeat = self.spec.has_heartbeats;
             known.is_learned = false;
 

@@ -7,7 +7,7 @@ use super::{
     script::{Op, name, topology},
     world::World,
 };
-use crate::{Liveness, MemberState};
+use crate::{Liveness, MemberState, ReasonCode};
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -100,5 +100,19 @@ fn a_restart_with_another_kind_of_strategy_keeps_the_state() {
                 assert_eq!(world.membership.members[&name("a")].state, state, "{}", world.output);
             }
         }
+    }
+}
+
+/// In a list, `!` says that the source terminates the node. In a heartbeat, it says that the node drains.
+#[test]
+fn an_unchanged_node_is_judged_again_when_its_topology_switches_to_heartbeats() {
+    let mut world = World::new();
+    world.run(&topology("t", None));
+    for (has_heartbeats, part, reason) in
+        [(false, "x", ReasonCode::Terminating), (true, "y", ReasonCode::Draining)]
+    {
+        world.run(&Op::Heartbeats("t", has_heartbeats));
+        world.run(&Op::Part("t", part, "a!".into()));
+        assert_eq!(world.membership.members[&name("a")].reason_code(), Some(reason), "{}", world.output);
     }
 }
