@@ -17,14 +17,14 @@ use super::{bearer_token::TokenFile, credential_file::CredentialFileError, tls::
 /// ```
 /// use cluster_host::AccessConfig;
 ///
-/// let nothing = AccessConfig::default();
-/// assert!(!nothing.needs_credentials() && nothing.open_port_error().is_some());
+/// let mut access = AccessConfig::default();
+/// assert!(!access.needs_credentials() && access.open_port_error().is_some());
 /// // A token that is sent without encryption can be read by others.
-/// let token = AccessConfig { token_file: Some("token".into()), ..nothing };
-/// assert!(token.needs_credentials() && token.open_port_error().is_some());
+/// access.token_file = Some("token".into());
+/// assert!(access.needs_credentials() && access.open_port_error().is_some());
 /// // A proxy can encrypt the connections.
-/// let behind_a_proxy = AccessConfig { allow_plaintext: true, ..token };
-/// assert_eq!(behind_a_proxy.open_port_error(), None);
+/// access.allow_plaintext = true;
+/// assert_eq!(access.open_port_error(), None);
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
