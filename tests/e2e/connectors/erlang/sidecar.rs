@@ -341,5 +341,8 @@ fn connects_a_node_that_starts_later() {
     }
     let c = site.pair(C, &[], &by_epmd(&ALL), "");
     wait_formed(pairs.iter().chain([&c]));
-    assert_eq!(reasons(&pairs[0].host, "connect_failed", C).len(), 1, "the same reason causes one event");
+    // The reason can change, because it names the unknown nodes that epmd has, and `b` may be one of them at first.
+    let failures = reasons(&pairs[0].host, "connect_failed", C);
+    let is_repeated = failures.windows(2).any(|pair| pair[0] == pair[1]);
+    assert!(!is_repeated, "the same reason causes one event: {failures:?}");
 }
