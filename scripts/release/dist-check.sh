@@ -20,7 +20,7 @@ for folder in one "another place/two"; do
     git -C "$scratch/$folder" checkout --quiet --detach "$commit"
     mkdir "$scratch/$folder/target"
     ln -s "$cross" "$scratch/$folder/target/cross"
-    "$scratch/$folder/release/dist.sh"
+    "$scratch/$folder/scripts/release/dist.sh"
     mkdir -p dist
     if [[ $folder == one ]]; then
         cp -r "$scratch/$folder/dist/." dist/
