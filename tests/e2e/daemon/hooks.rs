@@ -240,7 +240,8 @@ fn a_broken_hook_delays_no_other_hook() {
 #[test]
 #[ignore = "make soak"]
 fn soak_broken_hooks_cost_no_memory() {
-    let memory = run_with_broken_hooks(100);
+    // Now and then the allocator takes another 350 KiB at once, which looks like a leak in a short run.
+    let memory = run_with_broken_hooks(300);
     let kib = slope(&memory);
     assert!(kib < 10.0, "{kib} KiB more in each round: {memory:?}");
 }
