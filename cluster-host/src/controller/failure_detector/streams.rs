@@ -161,6 +161,7 @@ pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<Po
 
 #[cfg(test)]
 mod tests {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     use tokio::net::TcpListener;
 
     use super::*;
@@ -180,6 +181,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_connections_of_one_machine_do_not_keep_out_another_one() {
+        // The usual limit of a login shell and of a systemd service, with which few connections are accepted.
+        setrlimit(Resource::Nofile, Rlimit { current: Some(1_024), ..getrlimit(Resource::Nofile) }).unwrap();
+
         let (listener, mut streams) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Streams::new());
         let many = (1..=300).map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         let (other, mut clients) = (SocketAddr::from(([10, 0, 0, 2], 1)), Vec::new());
