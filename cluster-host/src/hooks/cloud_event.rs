@@ -4,18 +4,14 @@
 use std::time::SystemTime;
 
 use axum::body::Bytes;
-use cluster_client::{EventMessage, Resync};
+use cluster_client::{EventMessage, Resync, encode};
 use cluster_core::{Cursor, Event, NodeName, Reason, ReasonCode, Rfc3339, Snapshot};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 
 /// The event type that replaces events which the log no longer has.
 pub(super) const RESYNC: &str = "resync";
 /// The length limit for a reason in an environment variable. The JSON has the full reason.
 const VARIABLE_CHARS_MAX: usize = 1_000;
-/// The characters to escape in a URI path segment.
-const RESERVED: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@').remove(b':');
 
 /// One event for a hook.
 #[derive(Debug)]
@@ -136,9 +132,9 @@ fn variable(text: &str) -> String {
 impl EventOrigin<'_> {
     /// Returns `libcluster:CLUSTER/NODE`, or `libcluster:CLUSTER` without a local node.
     fn uri(self) -> String {
-        let cluster = utf8_percent_encode(self.cluster, RESERVED);
+        let cluster = encode(self.cluster);
         match self.node {
-            Some(node) => format!("libcluster:{cluster}/{}", utf8_percent_encode(node.as_str(), RESERVED)),
+            Some(node) => format!("libcluster:{cluster}/{}", encode(node.as_str())),
             None => format!("libcluster:{cluster}"),
         }
     }
