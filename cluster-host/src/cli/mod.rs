@@ -302,11 +302,13 @@ fn request<A>(
         let mut out = io::stdout().lock();
         let runtime = clock::runtime()?;
         let exit = match runtime.block_on(command(args, &mut out)) {
-            Err(CommandError::Daemon(error)) if error.kind == ErrorKind::NotRunning => {
+            Err(CommandError::Daemon(mut error)) if error.kind == ErrorKind::NotRunning => {
                 let choices = prefixed("; ", runtime.block_on(machine::choices()));
-                print_error(&format_args!(
-                    "{error}, which --instance, --api or CLUSTER_HOST_API sets{choices}"
+                error.help = Some(format!(
+                    "start the daemon with 'cluster-host run --config FILE', or check the address, which \
+                     --instance, --api or CLUSTER_HOST_API sets{choices}"
                 ));
+                print_error(&error);
                 Exit::Unreachable
             }
             result => result?,
