@@ -67,22 +67,23 @@ mod status;
 mod text;
 
 pub use cluster_client::{
-    DiscoveryErrors, Endpoint, Endpoints, Forgotten, Hook, HookFailure, Isolation, NodeUpdate, Preview,
-    ServiceQuery, Topology, UpdatedNode,
+    Daemon, DiscoveryErrors, Endpoint, Endpoints, Forgotten, Hook, HookFailure, Isolation, NodeUpdate,
+    Preview, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
 pub use cluster_core::{
     Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, CursorError, Delivery, Epoch,
     Event, EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState,
-    MemberTopology, MissingCause, MissingNode, NameError, NameSet, Node, NodeName, Obstacle, PortState,
-    Reach, Readiness, Reason, ReasonCode, ReportDetails, ResyncReason, Snapshot, Start, Subscription,
-    Suspicion, TopologyName, TopologyStatus, Unknown, Witness,
+    MemberTopology, MissingCause, MissingNode, NameError, NameSet, Node, NodeError, NodeName, Obstacle,
+    PortState, Reach, Readiness, Reason, ReasonCode, ReportDetails, ResyncReason, Snapshot, Start,
+    Subscription, Suspicion, TopologyName, TopologyStatus, Unknown, Witness,
 };
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
 pub use cluster_plugin::{
-    LoadError, LookupError, LookupErrorCause, PluginRegistry, RejectReason, RejectedPlugin, connectors,
+    DirectoryError, LoadError, LookupError, LookupErrorCause, PluginRegistry, RejectReason, RejectedPlugin,
+    connectors,
 };
-pub use cluster_sdk::{ConfigDuration, ConfigError, Secret};
+pub use cluster_sdk::{Check, ConfigDuration, ConfigError, ExportKind, LocalNode, Secret, SecretError};
 pub use config::{Config, ConfigErrors};
 pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
 #[cfg(all(fuzzing, feature = "dns"))]

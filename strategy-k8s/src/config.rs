@@ -105,6 +105,7 @@ pub struct KubernetesConfig {
 /// Source of the addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum LookupMode {
     /// Endpoints of Services.
     #[default]
@@ -118,6 +119,7 @@ pub enum LookupMode {
 /// Form of the host part of node names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Mode {
     /// IP address.
     #[default]
@@ -131,6 +133,7 @@ pub enum Mode {
 /// Pods to include.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Include {
     /// Pods that their Service publishes as ready.
     Ready,
@@ -152,6 +155,7 @@ pub enum IpFamily {
 
 /// Namespaces of a topology.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Namespaces {
     /// All namespaces (`"*"`).
     All,

@@ -190,7 +190,8 @@ impl Host {
         let publishing = log.clone();
         thread::spawn(move || {
             runtime.block_on(async move {
-                let limits = Limits { keep_alive_interval: Duration::from_secs(3_600), ..Limits::default() };
+                let mut limits = Limits::default();
+                limits.keep_alive_interval = Duration::from_secs(3_600);
                 let server = tokio::spawn(serve(
                     listener,
                     Arc::new(Served {

@@ -62,6 +62,7 @@ pub(super) type Shutdown = watch::Receiver<()>;
 
 /// The API's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Limits {
     /// The maximum number of connections. A further one replaces an idle connection without credentials, or else
     /// receives status 503.

@@ -56,6 +56,7 @@ pub struct ApiCounters {
 /// assert_eq!(Outcome::ALL.map(Outcome::as_str), ["succeeded", "rejected", "denied", "failed"]);
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
 pub enum Outcome {
     /// The request succeeded.
     Succeeded,

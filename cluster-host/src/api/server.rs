@@ -36,7 +36,8 @@ use crate::{
 /// let host = Host::builder(Config::default(), PluginRegistry::new()).start()?;
 /// let listener = Listener::bind(&"127.0.0.1:0".parse()?)?;
 /// let address = listener.address().to_string();
-/// let limits = Limits { connections_max: 10, ..Limits::default() };
+/// let mut limits = Limits::default();
+/// limits.connections_max = 10;
 /// let (stop, stopped) = oneshot::channel::<()>();
 /// let shutdown = async { drop(stopped.await) };
 /// let server = tokio::spawn(serve(listener, Arc::new(host.handle().clone()), limits, shutdown));

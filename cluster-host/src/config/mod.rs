@@ -56,7 +56,7 @@ mod validate;
 #[cfg(test)]
 mod tests;
 
-pub use cluster_plugin::{IsolationConfig, PluginPin, PluginsConfig, ProcessConfig, Variables};
+pub use cluster_plugin::{ContentHash, IsolationConfig, PluginPin, PluginsConfig, ProcessConfig, Variables};
 
 pub use self::{
     check::CheckConfig,

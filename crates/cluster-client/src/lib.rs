@@ -19,7 +19,7 @@ mod url;
 pub use cluster_core::{
     Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, Epoch, Event, EventKind,
     Explanation, Health, Liveness, Member, MemberState, MemberTopology, MissingCause, MissingNode, NameError,
-    Node, NodeName, Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, Suspicion,
+    Node, NodeError, NodeName, Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, Suspicion,
     TopologyName, TopologyStatus, Witness,
 };
 

@@ -91,6 +91,7 @@ pub struct LookupError {
 
 /// The kind of a [`LookupError`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum LookupErrorCause {
     /// No plugin has the name.
     Unknown {

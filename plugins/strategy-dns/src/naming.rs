@@ -25,6 +25,7 @@ pub enum IpFamily {
 /// Type of DNS records that lead to addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum ResourceType {
     /// IPv4 addresses.
     A,

@@ -48,6 +48,7 @@ pub struct PostgresConfig {
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
 pub enum SslMode {
     /// No TLS.
     Disable,

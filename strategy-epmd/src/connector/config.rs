@@ -42,6 +42,7 @@ pub struct ErlangConfig {
 /// Whether to disconnect nodes that are still running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum DisconnectLive {
     /// Only if other connections can't be affected.
     #[default]

@@ -177,7 +177,8 @@ struct Source {
 
 impl Sessions {
     /// How many bytes a datagram adds to its message.
-    pub const OVERHEAD_BYTES: usize = MAGIC.len() + 1 + 2 * size_of::<u64>() + TAG_BYTES;
+    #[cfg(test)]
+    pub(crate) const OVERHEAD_BYTES: usize = MAGIC.len() + 1 + 2 * size_of::<u64>() + TAG_BYTES;
 
     /// Creates the sessions for a daemon that listens on `port`. Call [`Sessions::set_secrets`] before using them, and
     /// give each process a different `seed`.

@@ -19,6 +19,7 @@ pub(crate) const STATIC_PROGRAM_HELP: &str =
 
 /// A plugin file that won't be loaded. None of its code has run, and other plugins are unaffected.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct RejectedPlugin {
     /// Path of the file.
     pub path: PathBuf,

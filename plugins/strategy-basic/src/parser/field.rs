@@ -13,6 +13,7 @@ use super::path::Field;
 /// Port of an address: a number, or the field that contains it.
 #[derive(Debug, Clone, PartialEq, Eq, JsonSchema)]
 #[schemars(untagged)]
+#[non_exhaustive]
 pub enum Port {
     /// Same port for all items.
     Number(#[schemars(range(min = 1))] u16),
