@@ -49,6 +49,11 @@ class Archives(Lab):
             self.assertEqual(files(archive / "docs"), files(REPOSITORY / "docs"))
             self.assertEqual(files(installed / "usr/share/doc/cluster-host/docs"), files(REPOSITORY / "docs"))
 
+    def test_man_finds_the_pages_of_an_archive_through_the_path(self):
+        archive = self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu")
+        page = run("env", "--unset=MANPATH", f"PATH={archive}/bin:/usr/bin", "man", "--where", "cluster-host-run")
+        self.assertEqual(page.strip(), f"{archive}/man/man1/cluster-host-run.1.gz")
+
     def test_the_emulated_daemon_loads_its_plugins_and_joins_a_native_daemon(self):
         # With systemd-resolved, the file is a link into /run, which is empty here.
         if (linked := pathlib.Path("/etc/resolv.conf").resolve()).is_relative_to("/run"):
