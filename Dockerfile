@@ -24,7 +24,6 @@ WORKDIR /empty/cluster-host
 FROM ${BASE}
 COPY --from=files /release/*/bin/cluster-host /usr/bin/
 COPY --from=files /release/*/lib/cluster-host/plugins/*.so /usr/lib/cluster-host/plugins/
-COPY --from=files /release/*/lib/cluster-host/shipped.sha256 /usr/lib/cluster-host/
 COPY --from=files /release/*/cluster.toml /etc/cluster-host/
 COPY --from=files /release/*/*LICEN* /release/*/sbom/*.json /usr/share/doc/cluster-host/
 # The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.

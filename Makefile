@@ -27,15 +27,10 @@ endif
 
 include scripts/make/tests.mk scripts/make/lint.mk scripts/make/reliability.mk scripts/make/bench.mk scripts/make/release.mk
 
-# The README goes on to use this build, so target/demo/ gets the layout of an installation.
+# The README goes on to use this build.
 .PHONY: demo
-demo: DEMO_PLUGINS = "$(TARGET)"/debug/deps/libstrategy_{gossip,basic}.$(SO)
 demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
 	$(CARGO) build --locked --bin cluster-host --example demo-plugins
-	umask 022; mkdir -p "$(TARGET)"/demo/{bin,lib/cluster-host/plugins}
-	install -m 755 "$(TARGET)/debug/cluster-host" "$(TARGET)/demo/bin/"
-	scripts/shipped-list.sh "$(TARGET)/demo/lib/cluster-host" $(DEMO_PLUGINS)
-	install -m 644 $(DEMO_PLUGINS) "$(TARGET)/demo/lib/cluster-host/plugins/"
 	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 # One call of Cargo builds all packages, so that each dependency has one set of features, and is compiled once.
@@ -51,18 +46,15 @@ endif
 install: build ## Install them into ~/.local. Options: PREFIX, DESTDIR, PLUGINS
 	umask 022; mkdir -p "$(ROOT)/bin" "$(ROOT)/lib/cluster-host/plugins"
 	install -m 755 "$(PROGRAM)" "$(ROOT)/bin/"
-	scripts/shipped-list.sh "$(ROOT)/lib/cluster-host" $(PLUGIN_FILES)
 	install -m 644 $(PLUGIN_FILES) "$(ROOT)/lib/cluster-host/plugins/"
 
 .PHONY: uninstall
 uninstall: ## Remove the files of `make install`. Third-party plugins stay
 	rm -f "$(ROOT)/bin/cluster-host" "$(ROOT)"/lib/cluster-host/plugins/libstrategy_{gossip,epmd,dns,k8s,postgres,basic,ec2}.$(SO)
-	rm -f "$(ROOT)/lib/cluster-host/shipped.sha256"
 	rmdir "$(ROOT)"/lib/cluster-host{/plugins,} 2>/dev/null || true
 
 .PHONY: plugins
 plugins: build ## Copy the plugins into plugins/, to run cluster-host without installing it
-	scripts/shipped-list.sh "$(dir $(PROGRAM))" $(PLUGIN_FILES)
 	install -m 644 $(PLUGIN_FILES) plugins/
 
 .PHONY: elixir

@@ -107,12 +107,11 @@ show_members() {
 
 # This directory has only one plugin, because cluster-host checks every file of its plugin directory at the
 # start.
-install -d "$dir/plugins" "$dir/bin"
-install "$program" "$dir/bin/"
-program=$dir/bin/${program##*/}
-"$(dirname "$0")/shipped-list.sh" "$dir/bin" "$plugins"/libstrategy_{gossip,basic}.$so
+# If your group is shared, it must not be able to change the plugins.
+umask 022
+mkdir "$dir/plugins"
 "$program" keygen "$dir/secret"
-install -m 644 "$plugins/libstrategy_gossip.$so" "$dir/plugins/"
+cp "$plugins/libstrategy_gossip.$so" "$dir/plugins/"
 
 # A free UDP port. Only Linux lists the used ports in a file.
 while
@@ -196,8 +195,8 @@ wait "$(pid bob)" || code=$?
 show_members
 
 step "5. Drop a plugin file into the plugin directory of the running daemons"
-echo "  \$ install -m 644 libstrategy_basic.$so plugins/"
-install -m 644 "$plugins/libstrategy_basic.$so" "$dir/plugins/"
+echo "  \$ cp libstrategy_basic.$so plugins/"
+cp "$plugins/libstrategy_basic.$so" "$dir/plugins/"
 end=$((SECONDS + deadline))
 until line=$(grep -o 'plugin file .* added ([^)]*)' "$dir/alice.log"); do
     ((SECONDS < end)) || fail "alice did not log the new plugin file"

@@ -63,7 +63,7 @@ fn a_rejected_file_is_a_warning_of_check() {
     let output = command(directory.path(), "check --config cluster.toml").output().unwrap();
     let text = String::from_utf8(output.stderr).unwrap();
     let warning =
-        "plugins/basic.so: world-writable (mode 0666), so it replaces no built-in strategy; run chmod";
+        "plugins/basic.so is world-writable (mode 0666), so it replaces no built-in strategy; run chmod";
     assert!(output.status.success() && text.contains(warning), "{text}");
 }
 

@@ -148,7 +148,7 @@ groups:
         annotations:
           summary: "{{ $value }} plugin files at {{ $labels.instance }} are rejected ({{ $labels.reason }})"
           description: >-
-            cluster-host plugins prints the reason and the command that fixes it. If the reason is not_pinned,
+            cluster-host plugins prints the reason and the command that fixes it. If the reason is other_owner,
             first find out where the file comes from.
 
       - alert: ClusterReloadRejected

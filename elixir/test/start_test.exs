@@ -183,7 +183,7 @@ defmodule StartTest do
     {:error, {reason, _child}} = call(a, :supervisor, :start_child, [:kernel_safe_sup, child])
 
     assert Exception.format_exit(reason) =~
-             ~r/\(ArgumentError\) .* is invalid:\n *topologies.shop.strategy: no plugin has the strategy "gosip"; did you/
+             ~r/\(ArgumentError\) .* is invalid:\n *topologies.shop.strategy: no plugin has the strategy "gosip".*; did you/
   end
 
   test "a node without a name, or with query: :ignore, is a cluster of one" do

@@ -47,7 +47,7 @@ check-fuzz: ## Check that the fuzz targets compile
 BUSY_FAULTS := reliability::restarts:: reliability::patroni::
 
 .PHONY: faults
-faults: debug-shipped setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
+faults: debug setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
 	scripts/setup/tests.sh faults
 	rm -rf "$(TARGET)/reliability/faults"
 	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: $(addprefix --skip ,$(BUSY_FAULTS))

@@ -37,11 +37,6 @@ RUST_TESTS = $(CARGO) $(if $(shell command -v cargo-nextest),nextest run --test-
 debug:
 	$(CARGO) test --no-run
 
-# Only plugins on this list may receive the top-level `secret`.
-.PHONY: debug-shipped
-debug-shipped: debug
-	scripts/shipped-list.sh "$(TARGET)/debug" "$(TARGET)"/debug/deps/libstrategy_{basic,dns,epmd,gossip,k8s,postgres}.so
-
 .PHONY: setup-tests
 setup-tests: ## Unpack the missing tools of `make test` below target/
 	scripts/setup/tests.sh
@@ -106,7 +101,7 @@ elixir-format:
 	$(WITH) erlang elixir -- env --chdir elixir mix format --check-formatted
 
 .PHONY: test-networks
-test-networks: debug-shipped ## Test the failure detector and gossip under faults of real networks. Options: CASES
+test-networks: debug ## Test the failure detector and gossip under faults of real networks. Options: CASES
 	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector --test \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(if $(CASES),--cases $(CASES))
 

@@ -101,7 +101,6 @@ for plugin in $plugins; do
     crates+=("$crate")
 done
 chmod 644 "$stage"/plugins/*
-scripts/shipped-list.sh "$stage" "$stage"/plugins/*
 
 $emulator "$built/cluster-host" completions bash >"$stage/completions/cluster-host.bash"
 $emulator "$built/cluster-host" completions zsh >"$stage/completions/_cluster-host"
@@ -141,7 +140,7 @@ fi
 git ls-files -z --others --exclude-standard '*.cdx.json' | xargs -0 rm
 # The program in bin/ finds its plugins here, wherever the archive is unpacked.
 mkdir -p "$stage/lib/cluster-host"
-mv "$stage"/{plugins,shipped.sha256} "$stage/lib/cluster-host/"
+mv "$stage/plugins" "$stage/lib/cluster-host/"
 scripts/release/archive.py "$stage" "dist/cluster-host-$version-$target.tar.gz"
 scripts/release/archive.py "$bundle" "dist/cluster-host-bundle-$version-$arch-$system.tar.gz"
 rm -rf "$stage" "$bundle" dist/debian dist/dynamic

@@ -5,7 +5,7 @@ mod snippet;
 use std::{
     collections::BTreeSet,
     fmt,
-    io::{self, IsTerminal as _, Write},
+    io::{self, Write},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -15,10 +15,7 @@ use cluster_core::TopologyName;
 use cluster_plugin::PluginRegistry;
 use serde::Serialize;
 
-use super::{
-    Exit, output,
-    plugins::{self, DaemonArgs},
-};
+use super::{Exit, output, plugins::DaemonArgs, sudo::Inputs};
 use crate::{
     config::{self, Config, Diagnostic},
     text::{count, joined},
@@ -93,10 +90,10 @@ struct Summary<'a> {
 }
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    args.daemon.drop_root(Some(&args.config))?;
+    let setup = args.daemon.enter(Inputs { given: Some(&args.config), ..Inputs::default() })?;
     // A problem with the plugin directory is only reported if a topology needs a plugin.
-    let mut registry = plugins::registry(&args.daemon.directories(Some(&args.config))?)?;
-    let format = match (args.json, io::stdout().is_terminal()) {
+    let mut registry = args.daemon.scan(&setup)?;
+    let format = match (args.json, output::is_for_terminal()) {
         (true, _) => Format::Json,
         (false, true) => Format::Snippets,
         (false, false) => Format::Lines,

@@ -2,7 +2,7 @@
 
 mod show;
 
-use std::{io::Write, path::Path, process::ExitCode};
+use std::{io::Write, process::ExitCode};
 
 use anyhow::{Context as _, Result};
 use cluster_plugin::{DryRun, open_plugin};
@@ -13,6 +13,7 @@ use super::{
     logging::{self, LogLevel},
     plugins::DaemonArgs,
     print_error,
+    sudo::Inputs,
 };
 use crate::{
     clock,
@@ -60,10 +61,11 @@ pub(super) struct DiscoverArgs {
 /// # Errors
 /// Fails if the strategy can't be loaded, its options can't be read, or writing to `out` fails.
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    args.daemon.drop_root(args.config.strip_prefix('@').map(Path::new))?;
+    let inputs = Inputs { strategy: Some(&args.name), options: Some(&args.config), ..Inputs::default() };
+    let setup = args.daemon.enter(inputs)?;
     logging::init(args.log_level.clone())?;
     let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;
-    let registry = args.daemon.registry(None)?;
+    let registry = args.daemon.registry(&setup, None)?;
     let source = match registry.find(ExportKind::Strategy, &args.name) {
         Ok(source) => source,
         Err(error) => {

@@ -1,16 +1,39 @@
-//! The daemons on this machine, for the commands that are about all of its services.
+//! Finds the daemons on this machine, and the config file that a command means by default.
 
-use std::{fs, path::Path, sync::Arc};
+mod process;
 
-use cluster_client::{Client, Error as ClientError, ErrorKind, Instance};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use cluster_client::{Address, Client, Error as ClientError, ErrorKind, Instance};
 use cluster_core::{Member, SERVICE_ATTRIBUTE};
+use cluster_plugin::check_protected;
 use futures_util::future::join_all;
+use nix::unistd::Uid;
 
+pub(super) use self::process::DaemonProcess;
 use super::{ApiArgs, CommandError, print_error};
 use crate::{
+    clock,
     config::{file_nodes, system_file},
+    io::handover::Handover,
     text::{joined, prefixed},
 };
+
+/// The default config file, in the current directory.
+pub(super) const LOCAL_FILE: &str = "cluster.toml";
+
+/// The running daemons, and which of them the command line selects.
+pub(super) struct Machine {
+    /// The selected instance, after [`resolve`].
+    pub(super) instance: Option<Instance>,
+    /// Where the selected daemon answers, if it's running.
+    address: Address,
+    pub(super) running: Vec<DaemonProcess>,
+}
 
 /// A daemon that runs on this machine, or that should.
 pub(super) struct LocalDaemon {
@@ -20,7 +43,47 @@ pub(super) struct LocalDaemon {
     /// Its node, or `None` if it's a watcher.
     pub(super) node: Result<Option<Arc<Member>>, ClientError>,
     /// The shared file that has its table.
-    file: Option<String>,
+    file: Option<PathBuf>,
+}
+
+impl Machine {
+    /// Asks the daemon at `address`, and those at this user's and the systemd services' default sockets.
+    pub(super) fn find(address: Option<Address>, instance: Option<&Instance>) -> io::Result<Self> {
+        let runtime = clock::runtime()?;
+        let instance = runtime.block_on(resolve(instance));
+        let selected = address.map_or_else(|| Client::local(instance.as_ref()), Client::new);
+        let address = selected.address().clone();
+
+        let mut clients = vec![selected];
+        let usual = instances().into_iter().map(|instance| Client::local(instance.as_ref()));
+        clients.extend(usual.filter(|client| *client.address() != address));
+
+        let answers = runtime.block_on(join_all(clients.iter().map(DaemonProcess::ask)));
+        Ok(Self { instance, address, running: answers.into_iter().flatten().collect() })
+    }
+
+    /// Returns the running daemon that a command is about: the one with the file `config`, or else the selected one.
+    pub(super) fn selected(&self, config: Option<&Path>) -> Option<&DaemonProcess> {
+        let has_config = |daemon: &&DaemonProcess| {
+            daemon.config_file.as_ref().zip(config).is_some_and(|(own, file)| is_same_file(own, file))
+        };
+        let by_config = self.running.iter().find(has_config);
+        by_config.or_else(|| self.running.iter().find(|daemon| daemon.address() == self.address))
+    }
+
+    /// Whether the selected daemon is expected at its default socket.
+    pub(super) fn has_default_address(&self) -> bool {
+        self.address == *Client::local(self.instance.as_ref()).address()
+    }
+
+    /// Returns the selected daemon's most likely config file, for when it isn't running. The file may not exist.
+    pub(super) fn default_file(&self) -> PathBuf {
+        let system = system_file(None);
+        if self.instance.is_none() && local_file().is_none() && system.exists() {
+            return system;
+        }
+        file_to_run(self.instance.as_ref())
+    }
 }
 
 impl LocalDaemon {
@@ -56,8 +119,12 @@ impl LocalDaemon {
         }
         let name = self.instance.as_ref();
         match &self.file {
-            Some(file) if system_file(None) != Path::new(file) => {
-                format!("run 'cluster-host run --config {file}{}'", prefixed(" --instance ", name))
+            Some(file) if system_file(None) != *file => {
+                format!(
+                    "run 'cluster-host run --config {}{}'",
+                    file.display(),
+                    prefixed(" --instance ", name)
+                )
             }
             _ => format!("run 'systemctl enable --now cluster-host{}'", prefixed("@", name)),
         }
@@ -87,14 +154,18 @@ impl ApiArgs {
 /// Returns the daemons that have a socket, followed by those that only have a table in one of their files.
 async fn all() -> Vec<LocalDaemon> {
     let mut daemons = with_sockets().await;
-    let answers = join_all(daemons.iter().filter(|it| it.node.is_ok()).map(|it| it.client.daemon())).await;
-    let mut files = Vec::from_iter(answers.into_iter().filter_map(|daemon| daemon.ok()?.config_file));
+    let answers =
+        join_all(daemons.iter().filter(|it| it.node.is_ok()).map(|it| DaemonProcess::ask(&it.client))).await;
+    let mut files = Vec::from_iter(answers.into_iter().filter_map(|daemon| daemon?.config_file));
     files.sort();
     files.dedup();
 
     for file in files {
-        let names = file_nodes(file.as_ref()).unwrap_or_else(|error| {
-            print_error(&format_args!("warning: {file} may have services without a daemon: {error}"));
+        let names = file_nodes(&file).unwrap_or_else(|error| {
+            print_error(&format_args!(
+                "warning: {} may have services without a daemon: {error}",
+                file.display()
+            ));
             Vec::new()
         });
         // In a file without `[services]`, the daemon that has named it runs `[node]`.
@@ -114,6 +185,11 @@ async fn all() -> Vec<LocalDaemon> {
 }
 
 async fn with_sockets() -> Vec<LocalDaemon> {
+    join_all(instances().into_iter().map(LocalDaemon::at_default_socket)).await
+}
+
+/// Returns the instances that have a default socket, or that should. `None` stands for the unnamed daemon.
+fn instances() -> Vec<Option<Instance>> {
     let mut instances = Instance::all();
     for instance in enabled_with_own_file().map(Some) {
         if !instances.contains(&instance) {
@@ -125,7 +201,7 @@ async fn with_sockets() -> Vec<LocalDaemon> {
     if instances.is_empty() {
         instances.push(None);
     }
-    join_all(instances.into_iter().map(LocalDaemon::at_default_socket)).await
+    instances
 }
 
 /// Returns the instances that systemd starts at boot with a file of their own. A stopped one has no other trace.
@@ -152,4 +228,27 @@ pub(super) async fn choices() -> Option<String> {
     let daemons = with_sockets().await;
     let names = joined(daemons.iter().filter(|it| it.node.is_ok()).filter_map(LocalDaemon::selector), ", ");
     (!names.is_empty()).then(|| format!("on this machine, --instance can select: {names}"))
+}
+
+/// Returns the file that `run` reads without `--config`. Instances are usually systemd services, so their files come first.
+pub(super) fn file_to_run(instance: Option<&Instance>) -> PathBuf {
+    let system = system_file(instance);
+    if instance.is_some() && (system.exists() || local_file().is_none()) { system } else { LOCAL_FILE.into() }
+}
+
+/// Returns `./cluster.toml` if it exists. Root doesn't see one that another user can change.
+pub(super) fn local_file() -> Option<PathBuf> {
+    let file = Path::new(LOCAL_FILE);
+    let is_usable = match Handover::received() {
+        // Root has already decided.
+        Some(handover) => handover.file(file).is_some(),
+        None => file.exists() && (!Uid::effective().is_root() || check_protected(file).is_ok()),
+    };
+    is_usable.then(|| file.to_owned())
+}
+
+/// Whether two paths refer to the same file, which doesn't have to exist yet.
+pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
+    let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+    resolve(one) == resolve(other)
 }

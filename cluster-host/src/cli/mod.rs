@@ -3,9 +3,9 @@
 //! Commands print results to standard output and errors to standard error. The exit code tells what kind of error
 //! occurred: see `Exit`.
 
+mod account;
 mod check;
 mod completions;
-mod daemon_files;
 mod discover;
 mod doctor;
 mod events;
@@ -32,8 +32,8 @@ mod services;
 mod status;
 mod stdio;
 pub mod strategies;
+mod sudo;
 mod topologies;
-mod user;
 mod wait;
 
 use std::{
@@ -55,7 +55,7 @@ use crate::{
 
 const AFTER_HELP: &str = "\
 Examples:
-  cluster-host run --config cluster.toml    Start the daemon
+  cluster-host run                          Start the daemon with ./cluster.toml
   cluster-host status                       See how the cluster is doing
   cluster-host help members                 Read about one command
 
@@ -67,7 +67,7 @@ Exit codes:
 
 const RUN_EXAMPLES: &str = "\
 Examples:
-  cluster-host run --config cluster.toml
+  cluster-host run
   cluster-host run --config cluster.toml --listen 127.0.0.1:4444 --log-format json
   CLUSTER_HOST_LOG=info,cluster_host::api=debug cluster-host run --config cluster.toml";
 
@@ -127,8 +127,8 @@ enum CliCommand {
 #[derive(Debug, Args)]
 #[command(after_help = format!("{RUN_EXAMPLES}\n\n{DEFAULT_ADDRESS}"))]
 struct RunArgs {
-    /// Configuration file (TOML) [default with --instance: NAME.toml in /etc/cluster-host, or else cluster.toml there]
-    #[arg(long, value_name = "FILE", required_unless_present_any = ["stdio", "instance"])]
+    /// Configuration file (TOML) [default: ./cluster.toml; with --instance, NAME.toml or cluster.toml in /etc/cluster-host come first]
+    #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Run as a child process, which its parent controls with lines of JSON on standard input and output
     #[arg(long, conflicts_with = "config")]

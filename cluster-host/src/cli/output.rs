@@ -15,6 +15,7 @@ use serde::Serialize;
 pub(super) use crate::text::{count, few};
 use crate::{
     config::Diagnostic,
+    io::handover::Handover,
     text::{joined, prefixed},
 };
 
@@ -42,7 +43,12 @@ pub(super) fn print_json(out: &mut dyn Write, value: &impl Serialize) -> anyhow:
 pub(super) fn detect_colour() {
     let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
         && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
-    IS_COLOURED.get_or_init(|| wanted && io::stdout().is_terminal());
+    IS_COLOURED.get_or_init(|| wanted && is_for_terminal());
+}
+
+/// Whether standard output ends up on a terminal. Under `sudo`, it gets there through root's process.
+pub(super) fn is_for_terminal() -> bool {
+    Handover::received().map_or_else(|| io::stdout().is_terminal(), |handover| handover.is_for_terminal)
 }
 
 pub(super) fn is_coloured() -> bool {

@@ -1,11 +1,11 @@
 //! `cluster-host plugins`: lists, installs, inspects and tests plugin files, and creates new plugins.
 
-mod daemons;
 mod directory;
 mod download;
 mod inspect;
 mod install;
 mod new;
+mod setup;
 mod store;
 mod test;
 mod trial;
@@ -14,15 +14,15 @@ mod versions;
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_plugin::{ContentHash, InspectedPlugin, PluginFile, PluginManifest, RejectedPlugin};
+use cluster_plugin::{ContentHash, PluginFile, PluginManifest, RejectedPlugin};
 use cluster_sdk::ExportKind;
 use serde::Serialize;
 
 pub(super) use self::{
-    daemons::DaemonArgs,
     directory::{BUILTINS, DirectoryArgs, registry},
+    setup::DaemonArgs,
 };
-use super::output::print_json;
+use super::{output::print_json, sudo::Inputs};
 use crate::{
     status::plugin_list,
     text::{joined, prefixed},
@@ -117,8 +117,8 @@ struct Listing<P> {
 
 fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // Whether a file is accepted depends on who loads it.
-    args.daemon.drop_root(args.config.as_deref())?;
-    let registry = args.daemon.registry(args.config.as_deref())?;
+    let setup = args.daemon.enter(Inputs { given: args.config.as_deref(), ..Inputs::default() })?;
+    let registry = args.daemon.registry(&setup, args.config.as_deref())?;
     let versions = versions::installed(registry.directories());
     if args.json {
         print_json(out, &Listing { plugins: plugin_list(&registry, None), versions })?;
@@ -129,9 +129,9 @@ fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     }
     for PluginFile { path, result } in registry.files() {
         match result {
-            Ok(InspectedPlugin { manifest, trust, .. }) => {
-                let trust = if registry.config().is_empty() { String::new() } else { format!("; {trust}") };
-                writeln!(out, "{}: {}{trust}", path.display(), summary(manifest))?;
+            Ok(plugin) => {
+                let pinned = if plugin.is_pinned() { "; pinned" } else { "" };
+                writeln!(out, "{}: {}{pinned}", path.display(), summary(&plugin.manifest))?;
             }
             Err(rejected) => writeln!(out, "{}: rejected: {}", path.display(), without_path(rejected))?,
         }

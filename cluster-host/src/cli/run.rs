@@ -12,6 +12,7 @@ use anyhow::Context as _;
 use cluster_client::default_socket;
 use cluster_plugin::PluginRegistry;
 use futures_util::FutureExt as _;
+use nix::unistd::Group;
 use tokio::{
     signal::unix::{SignalKind, signal},
     task::JoinSet,
@@ -21,9 +22,11 @@ use tracing::{Level, info, warn};
 use super::{
     Exit, RunArgs,
     logging::{self, LogFormat},
+    machine::file_to_run,
     output::config_error,
     plugins, print_error,
     stdio::{self, ParentExit, StartMessage},
+    sudo,
 };
 use crate::{
     clock,
@@ -52,7 +55,7 @@ const INSTANCE_HELP: &str = "start each further daemon of a machine with --insta
 
 /// Runs the daemon until a signal stops it.
 pub(super) fn run(mut args: RunArgs) -> ExitCode {
-    let service = select_service(&mut args);
+    let service = select_config(&mut args);
     let args = &args;
     let format = if args.stdio { LogFormat::Stdio } else { args.log_format };
     if let Err(error) = logging::init_daemon(format, args.log_level.clone()) {
@@ -68,14 +71,15 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         warn!(err = %error, "cannot raise the limit of open files");
     }
     let ended = args.stdio.then(stdio::read_start).transpose().and_then(|start| {
-        let mut registry = plugins::registry(&args.directory.plugins)?;
+        let socket_group = args.socket_group.as_deref().map(group_id).transpose()?;
+        let mut registry = plugins::registry(&args.directory.plugins, socket_group)?;
         let prepared = match start {
             Some(StartMessage { check: true, config, optional, .. }) => {
                 let errors = stdio::start::load(config, optional, &mut registry).err();
                 stdio::start::send_errors(&errors.unwrap_or_default())?;
                 return Ok(Exit::Success);
             }
-            start => prepare(args, service, start, registry)?,
+            start => prepare(args, service?, start, registry)?,
         };
         let runtime = clock::runtime()?;
         runtime.block_on(serve(args, prepared))
@@ -95,17 +99,31 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
     exit.into()
 }
 
-/// Fills in an instance's default file, and returns the table in `[services]` that the daemon runs.
-fn select_service(args: &mut RunArgs) -> Option<String> {
-    let instance = args.instance.as_ref().filter(|_| !args.stdio)?;
-    let is_default = args.config.is_none();
-    let file = args.config.get_or_insert_with(|| config::system_file(Some(instance)));
+/// Fills in the default config file, and returns the table in `[services]` that the daemon runs.
+fn select_config(args: &mut RunArgs) -> anyhow::Result<Option<String>> {
+    if args.stdio {
+        return Ok(None);
+    }
+
+    let instance = args.instance.as_ref();
+    if let Some(file) = &args.config {
+        sudo::check_links(file)?;
+        return Ok(config::service_of(instance, file));
+    }
+
+    let file = args.config.insert(file_to_run(instance));
+    anyhow::ensure!(
+        !matches!(file.try_exists(), Ok(false)),
+        "{} doesn't exist; create it, or name another config file with --config",
+        file.display()
+    );
+    sudo::check_default_file(file)?;
 
     // The shared file's `[node]` belongs to the unnamed daemon, even if the last table is gone.
-    if is_default && *file == config::system_file(None) {
-        return Some(instance.to_string());
+    if *file == config::system_file(None) {
+        return Ok(instance.map(ToString::to_string));
     }
-    config::service_of(Some(instance), file)
+    Ok(config::service_of(instance, file))
 }
 
 /// A host that is ready to start, with its sockets already bound.
@@ -143,6 +161,9 @@ fn prepare(
         if !args.stdio || warning.path != "topologies" {
             warn!(details = %warning, "configuration warning");
         }
+    }
+    if loaded.config.node.is_none() && !args.stdio {
+        info!(help = "to join as a member, add [node] to the config file", "running as a watcher");
     }
     check_instance(args, &loaded)?;
     let derived_address = loaded.derived_address;
@@ -284,12 +305,24 @@ fn bind_api(args: &RunArgs, config: &ApiConfig) -> anyhow::Result<Vec<Listener>>
         }
     }
     if let Some(group) = &args.socket_group {
-        let allowed = listeners.iter().try_for_each(|listener| listener.allow_group(group));
+        let id = group_id(group)?;
+        let allowed = listeners.iter().try_for_each(|listener| listener.allow_group(id));
         allowed.with_context(|| {
             format!("cannot apply --socket-group {group}, which must be a group of this user")
         })?;
     }
     Ok(listeners)
+}
+
+/// Looks up the value of `--socket-group`, which is a name or an ID.
+fn group_id(group: &str) -> anyhow::Result<u32> {
+    if let Ok(id) = group.parse() {
+        return Ok(id);
+    }
+    let found = Group::from_name(group)?;
+    let found = found
+        .with_context(|| format!("--socket-group: there is no group {group}; create it, or name another"))?;
+    Ok(found.gid.as_raw())
 }
 
 async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {

@@ -13,6 +13,7 @@ use super::{
     output::{Table, print_json},
     plugins::DaemonArgs,
     print_error,
+    sudo::Inputs,
 };
 use crate::config::IsolationConfig;
 
@@ -56,10 +57,9 @@ pub struct StrategiesArgs {
 /// Fails if the directory can't be read, the plugin can't be loaded, or writing to `out` fails.
 pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // Only describing a strategy runs its plugin.
-    if args.name.is_some() {
-        args.daemon.drop_root(None)?;
-    }
-    let registry = args.daemon.registry(None)?;
+    let setup =
+        if args.name.is_some() { args.daemon.enter(Inputs::default())? } else { args.daemon.find(None)?.0 };
+    let registry = args.daemon.registry(&setup, None)?;
     let Some(name) = &args.name else {
         list(&registry, args.json, out)?;
         return Ok(ExitCode::SUCCESS);

@@ -345,7 +345,7 @@ fn help_of_each_command_has_an_example() {
           -V, --version  Print version
 
         Examples:
-          cluster-host run --config cluster.toml    Start the daemon
+          cluster-host run                          Start the daemon with ./cluster.toml
           cluster-host status                       See how the cluster is doing
           cluster-host help members                 Read about one command
 
@@ -379,7 +379,6 @@ fn invalid_arguments_are_rejected() {
     for (bad, line) in [
         ("run --config c.toml --listen x", "use unix:PATH or ADDR:PORT"),
         ("run --config c.toml --log-level loud", "is not a valid log level"),
-        ("run", "--config <FILE>"),
         ("members --api ftp://a:1", "use unix:PATH, http://HOST:PORT or https://HOST:PORT"),
         ("members --cert c.pem", "--key <FILE>"),
         ("explain", "<NODE>"),

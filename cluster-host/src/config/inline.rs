@@ -10,13 +10,14 @@ use super::{document::Document, load};
 /// Returns the first error, as a single line.
 pub(crate) fn inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, String> {
     let Some(path) = text.strip_prefix('@') else {
-        return parse(text, env).map_err(|reason| format!("--config: {reason}"));
+        return parse_inline(text, env).map_err(|reason| format!("--config: {reason}"));
     };
-    let read = load::read(path.as_ref()).and_then(|text| parse(&text, env));
+    let read = load::read(path.as_ref()).and_then(|text| parse_inline(&text, env));
     read.map_err(|reason| format!("{path}: {reason}"))
 }
 
-fn parse(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, String> {
+/// Parses JSON or TOML, which may be a whole file or one inline table.
+pub(crate) fn parse_inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, String> {
     let text = text.trim();
     let not_json = match serde_json::from_str::<Value>(text) {
         Ok(value @ Value::Object(_)) => return Ok(value),

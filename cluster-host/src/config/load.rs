@@ -1,14 +1,7 @@
 //! Loads a configuration. The general settings, each topology and each hook are parsed separately.
 //! Parsing a part stops at its first error, but that doesn't hide the errors of the other parts.
 
-use std::{
-    collections::BTreeMap,
-    fs::File,
-    io::{self, Read},
-    mem,
-    path::Path,
-    sync::LazyLock,
-};
+use std::{collections::BTreeMap, fs::File, io::Read, mem, path::Path};
 
 use cluster_core::TopologyName;
 use cluster_plugin::PluginRegistry;
@@ -28,12 +21,10 @@ use super::{
     short_form::{self, Expansion},
     topology, validate,
 };
+use crate::io::handover::Handover;
 
 /// The maximum size of a config file.
 pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
-/// The variable that names a config file which root has opened as this process's standard input, before it switched to
-/// a user who may not be able to open it.
-pub(crate) const INHERITED_FILE: &str = "CLUSTER_HOST_INHERITED_FILE";
 
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
@@ -41,8 +32,6 @@ struct ConfigParser {
     errors: Problems,
     /// Whether the file has the default topology's seeds at its top level, so that is where their errors belong.
     has_short_seeds: bool,
-    /// Whether the file has `[services]`.
-    has_services: bool,
     hints: AddressHints,
     expansion: Expansion,
 }
@@ -177,6 +166,7 @@ pub(crate) fn load_plugin_settings(
 
     let mut document = read_document(path, None, env)?;
     document.errors.0.clear();
+    short_form::expand_connect(&mut document.value);
     let topologies = take_topologies(&mut document.value);
     if let Value::Object(tables) = &mut document.value {
         tables.retain(|key, _| key == "plugins" || key == "secret");
@@ -255,8 +245,7 @@ fn load(
     }
 
     let hints = AddressHints::new(&value, path, service.as_deref(), env);
-    let mut parser =
-        ConfigParser { errors, hints, has_services: !services.is_empty(), ..ConfigParser::default() };
+    let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
     let config = parser.config(value);
     let is_parsed = config.is_some();
     let mut loaded = LoadedConfig::new(config.unwrap_or_default(), path, spans);
@@ -352,21 +341,11 @@ impl ConfigParser {
 
     /// Adds the keys that follow from `service` and `port`, or from there being no node.
     fn expand_node(&mut self, value: &mut Value) {
-        let node = value.get_mut("node").and_then(Value::as_object_mut);
-        let is_watcher = node.is_none();
-        if let Some(node) = node {
+        if let Some(Value::Object(node)) = value.get_mut("node") {
             self.expansion = short_form::expand(node, &self.hints);
             self.errors.add_all("node", mem::take(&mut self.expansion.errors.0));
         }
-
-        let has_service = value.pointer("/node/service").is_some();
-        if let Some(Value::Object(topologies)) = value.get_mut("topologies") {
-            for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
-                if has_service || (is_watcher && (self.has_services || !topology.contains_key("strategy"))) {
-                    topology.entry("connect").or_insert_with(|| "none".into());
-                }
-            }
-        }
+        short_form::expand_connect(value);
     }
 
     /// Enables the failure detector, with `secret` as its default secret.
@@ -453,14 +432,15 @@ fn take_topologies(config: &mut Value) -> Option<Map<String, Value>> {
 
 /// Returns a file's text, or why it can't be used.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
-    static INHERITED: LazyLock<Result<String, String>> = LazyLock::new(|| read_text(io::stdin()));
-    if std::env::var_os(INHERITED_FILE).is_some_and(|inherited| inherited == path) {
-        return INHERITED.clone();
+    // Under `sudo`, this process's user may not be able to open the file that root was given.
+    if let Some(text) = Handover::received().and_then(|handover| handover.file(path)) {
+        return text.clone();
     }
     read_text(File::open(path).map_err(|error| format!("cannot open the file: {error}"))?)
 }
 
-fn read_text(file: impl Read) -> Result<String, String> {
+/// Like [`read`], for a file that is already open.
+pub(crate) fn read_text(file: impl Read) -> Result<String, String> {
     let mut bytes = Vec::new();
     file.take(CONFIG_BYTES_MAX + 1)
         .read_to_end(&mut bytes)

@@ -77,10 +77,9 @@ pub use self::{
 };
 pub(crate) use self::{
     failure_detector::advertised_address,
-    inline::inline,
+    inline::{inline, parse_inline},
     load::{
-        INHERITED_FILE, check_json, load_plugin_settings, load_service, pin_and_validate, read,
-        unset_variables,
+        check_json, load_plugin_settings, load_service, pin_and_validate, read, read_text, unset_variables,
     },
     node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
     services::{check_all, file_nodes, is_table_removed, service_of, system_file},

@@ -64,8 +64,7 @@ pub struct Config {
     pub api: ApiConfig,
     /// The DNS interface. Enabled by this table.
     pub dns: Option<DnsConfig>,
-    /// Pins a third-party plugin to one version. NAME is its strategy or connector. Once any plugin is
-    /// pinned, only pinned and bundled plugins are loaded.
+    /// Pins a plugin to one version. NAME is its strategy or connector. Other plugins are unaffected.
     #[serde(default)]
     pub plugins: PluginsConfig,
     /// Readiness conditions.
@@ -151,10 +150,8 @@ impl Config {
         registry.apply_config(&self.plugins);
         // This directory also holds the next secret, and those of the machine's other daemons.
         registry.hide(vec![SYSTEM_DIRECTORY.into()]);
-        if !self.secret.is_empty() {
-            let paths = self.secret.iter().filter_map(|it| it.path().or(file));
-            registry.protect_secret(paths.map(Path::to_owned).collect());
-        }
+        let secrets = self.secret.iter().filter_map(|it| it.path().or(file));
+        registry.hide(secrets.map(Path::to_owned).collect());
     }
 
     /// Asks each topology's strategy how its source behaves.

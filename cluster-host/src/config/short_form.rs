@@ -83,6 +83,21 @@ pub(super) fn expand_seeds(config: &mut Value, errors: &mut Problems) -> bool {
     written.is_none()
 }
 
+/// Makes `connect = "none"` the default for a watcher or a service, neither of which has an Erlang node to connect.
+pub(super) fn expand_connect(config: &mut Value) {
+    let may_be_erlang =
+        config.get("node").is_some_and(|node| node.is_object() && node.get("service").is_none());
+    if may_be_erlang {
+        return;
+    }
+
+    if let Some(Value::Object(topologies)) = config.get_mut("topologies") {
+        for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
+            topology.entry("connect").or_insert_with(|| "none".into());
+        }
+    }
+}
+
 impl Expansion {
     /// Returns the node's host: the one in `addresses`, an IP address in `name`, or this machine's address.
     fn host(&mut self, node: &Map<String, Value>, hints: &AddressHints) -> String {

@@ -2,8 +2,8 @@
 
 use std::num::NonZeroUsize;
 
-use cluster_core::{Allow, Reason, TopologyName};
-use cluster_plugin::{IsolationConfig, PluginHandle, PluginRegistry, Source, open_plugin};
+use cluster_core::{Allow, TopologyName};
+use cluster_plugin::{IsolationConfig, PluginHandle, PluginRegistry, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ pub struct TopologyConfig {
     #[serde(default)]
     #[schemars(
         description = "Connector. Default: \"erlang\" from libstrategy_epmd.so, or \"none\" (no connections) if [node] has \
-                       a `service`, or if there is neither a [node] nor a strategy."
+                       a `service`, or if there is no [node]."
     )]
     pub connect: ConnectConfig,
     /// Let the failure detector, if any, watch these nodes. A listed node without a connector is then `up`
@@ -59,9 +59,6 @@ pub struct TopologyConfig {
     /// Most nodes that the strategy may report. Further ones are ignored.
     #[serde(default = "members_max_default")]
     pub members_max: NonZeroUsize,
-    /// Whether `config` contains the secret of the cluster, which only a shipped plugin may receive.
-    #[serde(skip)]
-    has_cluster_secret: bool,
     /// What the strategy says about its source. Until its plugin is asked, these are the defaults.
     #[serde(skip)]
     pub(crate) properties: StrategyProperties,
@@ -87,7 +84,6 @@ pub(crate) struct PluginRef<'a> {
     pub(crate) isolation: &'a IsolationConfig,
     /// Where `config` is within the topology's table, for error messages.
     pub(crate) config_key: String,
-    has_cluster_secret: bool,
 }
 
 impl Default for SeedsConfig {
@@ -204,7 +200,6 @@ impl TopologyConfig {
             ["secret", "cookie_file", "cookie_env"].iter().any(|key| self.config.get(key).is_some());
         if self.strategy_name() == "authenticated_gossip" && !has_own {
             self.config.insert("secret", secret.clone());
-            self.has_cluster_secret = true;
         }
     }
 
@@ -216,7 +211,6 @@ impl TopologyConfig {
             config: &self.config,
             isolation: &self.opts.isolation,
             config_key: "config".to_owned(),
-            has_cluster_secret: self.has_cluster_secret,
         })
     }
 
@@ -224,14 +218,7 @@ impl TopologyConfig {
     pub(crate) fn connector_plugin(&self) -> Option<PluginRef<'_>> {
         let ConnectorConfig { name, config, isolation } = self.connect.connector()?;
         let config_key = key_path("connect", name);
-        Some(PluginRef {
-            kind: ExportKind::Connector,
-            name,
-            config,
-            isolation,
-            config_key,
-            has_cluster_secret: false,
-        })
+        Some(PluginRef { kind: ExportKind::Connector, name, config, isolation, config_key })
     }
 
     /// Returns the strategy and the connector, as far as the topology has them.
@@ -243,23 +230,11 @@ impl TopologyConfig {
     pub(super) fn open_strategy(&self, registry: &PluginRegistry) -> Option<PluginHandle> {
         let strategy = self.strategy_plugin()?;
         let source = registry.find(strategy.kind, strategy.name).ok()?;
-        strategy.check_recipient(registry, source).ok()?;
         open_plugin(registry, source, strategy.isolation, &self.config.to_value()).ok()
     }
 
     /// Returns whether two topologies share a connector, which takes the same `connect` and connection options.
     pub(crate) fn shares_connector(&self, other: &Self) -> bool {
         self.connect == other.connect && self.opts.connection_options() == other.opts.connection_options()
-    }
-}
-
-impl PluginRef<'_> {
-    /// Checks that the plugin from `source` is allowed to receive the options.
-    pub(crate) fn check_recipient(
-        &self,
-        registry: &PluginRegistry,
-        source: Source<'_>,
-    ) -> Result<(), Reason> {
-        if self.has_cluster_secret { registry.check_shipped(source) } else { Ok(()) }
     }
 }

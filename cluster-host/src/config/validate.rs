@@ -90,7 +90,6 @@ fn check_plugin(
         Err(error) if error.cause == LookupErrorCause::NotInstalled => return Ok(()),
         Err(error) => return Err(Reason::new(error.message).with_help(error.help)),
     };
-    wanted.check_recipient(registry, source)?;
 
     let table = if wanted.kind == ExportKind::Strategy { "opts" } else { wanted.config_key.as_str() };
     errors
@@ -156,8 +155,7 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
                     warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
                 }
                 (Ok(source), None) => {
-                    let is_shipped = source.manifest().is_shipped && !loaded.config.plugins.is_empty();
-                    may_stand_in |= kind == ExportKind::Strategy && (source.path().is_none() || is_shipped);
+                    may_stand_in |= kind == ExportKind::Strategy && source.path().is_none();
                 }
                 (Err(error), _) if error.cause == LookupErrorCause::NotInstalled => {
                     warnings

@@ -56,9 +56,6 @@ pub enum StartError {
         /// One error for each wrong option.
         errors: Vec<ConfigError>,
     },
-    /// The strategy's plugin isn't allowed to receive the cluster secret.
-    #[error("topology {0}: {1}; {help}", help = .1.help().unwrap_or_default())]
-    NotShipped(TopologyName, Reason),
     /// The failure detector cannot read its secret, or open its port.
     #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
     FailureDetector(Reason),
@@ -220,9 +217,6 @@ impl Resolver<'_> {
         wanted: &PluginRef<'_>,
         source: Source<'_>,
     ) -> Result<PluginHandle, StartError> {
-        let allowed = wanted.check_recipient(self.registry, source);
-        allowed.map_err(|reason| StartError::NotShipped(topology.clone(), reason))?;
-
         let config = wanted.config.to_value();
         let plugin = open_plugin(self.registry, source, wanted.isolation, &config);
         let plugin = plugin.map_err(|error| StartError::Load { topology: topology.clone(), error })?;

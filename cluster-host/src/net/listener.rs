@@ -240,17 +240,10 @@ impl Listener {
         bind_when_free(address)
     }
 
-    /// Lets the members of a group use a Unix socket. `group` is a name or an ID.
+    /// Lets the members of a group use a Unix socket.
     #[cfg(feature = "cli")]
-    pub(crate) fn allow_group(&self, group: &str) -> io::Result<()> {
+    pub(crate) fn allow_group(&self, id: u32) -> io::Result<()> {
         let ListenAddress::Unix(path) = self.address() else { return Ok(()) };
-        let id = match group.parse() {
-            Ok(id) => id,
-            Err(_name) => nix::unistd::Group::from_name(group)?
-                .ok_or_else(|| io::Error::other("the group does not exist"))?
-                .gid
-                .as_raw(),
-        };
         // Skip `chown` if possible, because the systemd service isn't allowed to call it.
         if fs::metadata(path)?.gid() != id {
             std::os::unix::fs::chown(path, None, Some(id))?;

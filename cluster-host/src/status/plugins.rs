@@ -43,7 +43,7 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
                 .rejected(None)
                 .trust(Some(
                     PluginTrust::builder()
-                        .trust(inspected.trust.to_string())
+                        .trust(if inspected.is_pinned() { "pinned" } else { "unpinned" }.to_owned())
                         .sha256(inspected.content.map(|content| content.to_string()))
                         .build(),
                 ))

@@ -395,9 +395,9 @@ pub struct PluginIdentity {
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
 #[non_exhaustive]
 pub struct PluginTrust {
-    /// `unpinned`, `shipped` or `pinned`.
+    /// `pinned` if a hash in the config file selects the file, otherwise `unpinned`.
     pub trust: String,
-    /// Hash of the file; null if no check needed it.
+    /// Hash of the file; null unless it is pinned.
     pub sha256: Option<String>,
 }
 

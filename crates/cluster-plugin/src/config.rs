@@ -1,4 +1,4 @@
-//! `[plugins.NAME]`: the exact versions of third-party plugins that may be loaded.
+//! `[plugins.NAME]`: the exact version of a plugin.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,9 @@ use serde::Deserialize;
 use crate::inspect::ContentHash;
 
 /// The pinned plugins, each under the name of its strategy or connector.
-///
-/// If there are none, any file is loaded that only root and the daemon's user can write to. Otherwise, only the pinned
-/// plugins and those that came with the program are loaded.
 pub type PluginsConfig = BTreeMap<String, PluginPin>;
 
-/// Pins a third-party plugin to one version. Name the table after its strategy or connector. Once anything is
-/// pinned, the daemon loads only pinned plugins and its own.
+/// Pins a plugin to one version. Name the table after its strategy or connector. Other plugins are unaffected.
 ///
 /// # Examples
 ///

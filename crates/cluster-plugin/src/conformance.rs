@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use self::trial::{Failure, Trial};
 use crate::{
     handle::Plugin as _,
-    inspect::{self, ExportId, InspectedPlugin, error::static_program},
+    inspect::{self, ExportId, InspectedPlugin, RejectReason},
     isolation::ProcessConfig,
     loader,
     source::Source,
@@ -105,7 +105,7 @@ fn load(
 ) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
     let failure = |error: &dyn std::fmt::Display| (error.to_string(), "the daemon would reject this file");
     if loader::is_static_program() {
-        return Err(failure(&static_program().at(path)));
+        return Err(failure(&RejectReason::StaticProgram.at(path)));
     }
 
     let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|reason| failure(&reason.at(path)))?;

@@ -26,9 +26,9 @@
 //!   exports. It can be read without running any code. `docs/internals/abi.md` in the repository has its layout.
 //! - A **sealed copy** is a copy of a plugin file that no process can change. It's what gets checked and
 //!   loaded, so the code can't be swapped in between.
-//! - A **pin** is an entry in `[plugins]` that allows one exact version of a plugin, by its hash: see
+//! - A **pin** is an entry in `[plugins]` that fixes the version of one plugin, by its hash: see
 //!   [`PluginPin`].
-//! - A **shipped** plugin is one that was installed with `cluster-host`, as opposed to a third party's.
+//! - A **shipped** plugin is one of ours, as opposed to a third party's. A flag in its handshake says so.
 
 #![cfg_attr(
     not(feature = "loader"),
@@ -48,6 +48,7 @@ mod isolation;
 #[cfg(feature = "loader")]
 mod loader;
 mod open;
+mod pins;
 mod platform;
 mod private_copy;
 mod registry;
@@ -58,7 +59,6 @@ mod source;
 mod subprocess;
 #[cfg(test)]
 mod test_plugin;
-mod trust;
 
 pub use config::{PluginPin, PluginsConfig};
 pub use dry_run::{Discovered, DryRun, DryRunResult};
@@ -66,7 +66,8 @@ pub use error::LoadError;
 pub use handle::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use inspect::{
     CodeId, ContentHash, ExportId, FileId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX,
-    PluginManifest, RejectReason, RejectedPlugin, TrustLevel, check_protected, inspect, inspect_content,
+    PluginManifest, RejectReason, RejectedPlugin, Writers, check_protected, inspect, inspect_content,
+    read_manifest,
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::{MissingPlugin, open_plugin};
@@ -78,7 +79,7 @@ pub use source::{BuiltinPlugin, Source};
 pub use {
     conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},
     loader::load,
-    subprocess::run_plugin_process,
+    subprocess::{run_plugin_process, switch_user},
 };
 
 /// Entry points of `make fuzz`.

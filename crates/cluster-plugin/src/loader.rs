@@ -13,6 +13,8 @@
 
 #![allow(unsafe_code, reason = "a shared library runs code that the compiler cannot check")]
 
+mod shared_copy;
+
 use std::{
     collections::HashMap,
     error::Error as _,
@@ -35,10 +37,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     error::LoadError,
-    inspect::{
-        self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason,
-        error::{no_sealed_copy, unreadable},
-    },
+    inspect::{self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason, Writers},
     platform::{DESCRIPTORS, LOADS_DESCRIPTORS, RTLD_NODELETE},
     private_copy::PrivateCopy,
     source::Source,
@@ -69,9 +68,7 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     // A plugin that aborts on panic would take the daemon down with it. It can still run in its own process,
     // which doesn't go through this function.
     if !plugin.manifest.unwinds {
-        let message = "built with panic=abort: a panic of the plugin would end cluster-host";
-        let advice = "build it with panic=unwind, or run it with isolation = \"process\"";
-        return Err(RejectReason::new("panic_aborts", message, advice).at(&plugin.path).into());
+        return Err(RejectReason::PanicAborts.at(&plugin.path).into());
     }
 
     // A loaded copy stays valid, even if its file has changed since.
@@ -95,7 +92,7 @@ pub(crate) fn is_static_program() -> bool {
 
 /// Returns a sealed copy of a plugin that was checked earlier. The file is only read if no copy is open yet.
 pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
-    inspect::shared_copy(checked.code_id(), || open(checked))
+    shared_copy::shared_copy(checked.code_id(), || open(checked))
 }
 
 /// Makes a new sealed copy of a plugin, and verifies that it's the plugin that was checked.
@@ -105,7 +102,8 @@ pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
     // A hash vouches for the content by itself. Without one, the permissions have to.
     let copied = match checked.content {
         Some(_) => inspect::open_sealed_copy(path),
-        None => inspect::open_protected(path).and_then(|file| inspect::inspect_copy(&file, path)),
+        None => inspect::open_protected(path, &Writers::default())
+            .and_then(|file| inspect::inspect_copy(&file, path)),
     };
     let (copy, plugin) = copied.map_err(|reason| reason.at(path))?;
 
@@ -149,9 +147,10 @@ fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library,
 
 /// Loads a library from a temporary copy, as macOS requires.
 fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    let copy =
-        PrivateCopy::new(file, PLUGIN_BYTES_MAX).map_err(|error| no_sealed_copy(error).at(&plugin.path))?;
-    let path = copy.path().canonicalize().map_err(|error| unreadable(error).at(&plugin.path))?;
+    let copy = PrivateCopy::new(file, PLUGIN_BYTES_MAX)
+        .map_err(|error| RejectReason::NoSealedCopy(error).at(&plugin.path))?;
+    let path =
+        copy.path().canonicalize().map_err(|error| RejectReason::Unreadable(error).at(&plugin.path))?;
 
     // This also checks the directories above the copy, so that no other user can swap it.
     inspect::inspect(&path).map_err(|error| error.reason.at(&plugin.path))?;
@@ -159,8 +158,8 @@ fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError
 }
 
 fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, the trust
-    // policy has accepted it, and the configuration names it. Its code is trusted from here on.
+    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, its pin
+    // or its permissions vouch for it, and the configuration names it. Its code is trusted from here on.
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
 
     // The user has never heard of the copy, so name the original file instead.

@@ -53,27 +53,16 @@ pub fn open_plugin(
     isolation: &IsolationConfig,
     config: &Value,
 ) -> Result<PluginHandle, LoadError> {
-    // Shipped plugins run in-process by default, where they could read the cluster secret. So with a secret
-    // or with pins, a plugin's own claim to be shipped isn't enough. Its hash must be on the shipped list,
-    // and then only the verified content is loaded.
-    let (verified, is_foreign) = match source {
-        Source::File(plugin) if registry.has_secret || plugin.content.is_some() => {
-            registry.shipped.verify(plugin).map_or((None, true), |it| (Some(it), false))
-        }
-        _ => (None, false),
-    };
-    let source = verified.as_ref().map_or(source, Source::File);
-
     let is_isolated = match isolation {
         // A plugin that aborts on panic keeps its configured isolation, so that the loader can refuse it if
         // that is in-process.
-        _ if registry.isolates_all && source.path().is_some() && source.manifest().unwinds => true,
+        _ if registry.is_trial && source.path().is_some() && source.manifest().unwinds => true,
         IsolationConfig::InProcess => false,
         IsolationConfig::Process(_) => true,
         IsolationConfig::ByPlugin => {
             // An embedding program may have no way to start plugin processes. Everything then runs
             // in-process.
-            registry.program.is_some() && (is_foreign || !runs_in_process_by_default(source))
+            registry.program.is_some() && !runs_in_process_by_default(source)
         }
     };
 

@@ -11,16 +11,16 @@ use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
 use crate::{
     config::PluginsConfig,
     inspect::{
-        ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, TrustLevel,
-        error::{STATIC_PROGRAM, STATIC_PROGRAM_HELP, static_program},
-        inspect,
+        ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, Writers,
+        error::{STATIC_PROGRAM, STATIC_PROGRAM_HELP},
+        inspect_protected, read_manifest,
     },
+    pins::Selection,
     scan::{self, DirectoryError, PluginFile, is_plugin_file},
     source::{BuiltinPlugin, Source},
-    trust::{self, ShippedList},
 };
 
-/// The connector for topologies that don't set `connect`.
+/// The connector for a node's topologies that don't set `connect`.
 pub const CONNECTOR_DEFAULT: &str = "erlang";
 /// The plugin file that has the default connector, without its extension.
 const CONNECTOR_DEFAULT_FILE: &str = "libstrategy_epmd";
@@ -33,8 +33,8 @@ const EC2_RECIPE: &str =
 /// The available plugins: those linked into this program, and the files of a plugin directory. None of their
 /// code has run.
 ///
-/// If several plugins have a strategy or connector of the same name, a third party's file wins over one of ours, and
-/// any file wins over a built-in plugin. A release that ships a new name therefore breaks no installed plugin.
+/// If several plugins have a strategy or connector of the same name, a pinned file comes first, then a third party's,
+/// then one of ours, and last a built-in plugin. A release that ships a new name therefore breaks no installed plugin.
 ///
 /// # Examples
 ///
@@ -59,19 +59,19 @@ pub struct PluginRegistry {
     directory_error: Option<DirectoryError>,
     builtins: Vec<BuiltinPlugin>,
     pins: PluginsConfig,
-    /// The pins whose version isn't installed.
-    missing_pins: Vec<String>,
-    pub(crate) shipped: ShippedList,
-    /// Whether the cluster has a secret, which only shipped plugins may receive.
-    pub(crate) has_secret: bool,
+    selection: Selection,
+    /// Who may be able to change a file that isn't pinned.
+    writers: Writers,
+    /// A directory that isn't searched, but in which users tend to put plugins.
+    likely_directory: Option<PathBuf>,
     /// Paths that plugin processes can't read.
     pub(crate) hidden: Vec<PathBuf>,
     /// The sockets of the daemon's API.
     pub(crate) own_sockets: Vec<PathBuf>,
     /// The program that plugin processes execute.
     pub(crate) program: Option<PathBuf>,
-    /// Whether every plugin file runs in a process of its own, whatever its configuration says.
-    pub(crate) isolates_all: bool,
+    /// Whether this registry tries out a change: see [`PluginRegistry::for_trial`].
+    pub(crate) is_trial: bool,
     /// Whether this program is statically linked, and so has no dynamic loader.
     is_static: bool,
 }
@@ -142,13 +142,18 @@ impl PluginRegistry {
     /// Checks the same directory again. The new registry has the same built-in plugins, and no pins.
     #[must_use]
     pub fn rescan(&self) -> Self {
-        Self {
-            shipped: ShippedList::new(self.shipped.path()),
+        let mut registry = Self {
+            directories: self.directories.clone(),
             builtins: self.builtins.clone(),
+            writers: self.writers.clone(),
+            likely_directory: self.likely_directory.clone(),
             program: self.program.clone(),
             own_sockets: self.own_sockets.clone(),
-            ..Self::scan_all(&self.directories)
-        }
+            is_static: self.is_static,
+            ..Self::default()
+        };
+        registry.check_files();
+        registry
     }
 
     /// Prepares the registry for trying out a change before it is made. The `ignored` files count as removed, and every
@@ -156,7 +161,7 @@ impl PluginRegistry {
     #[must_use]
     pub fn for_trial(mut self, ignored: &[PathBuf]) -> Self {
         self.ignored = ignored.to_vec();
-        self.isolates_all = true;
+        self.is_trial = true;
         self.check_files();
         self
     }
@@ -180,18 +185,21 @@ impl PluginRegistry {
         self
     }
 
-    /// Sets the file that lists the hashes of the plugins installed with this program, in `sha256sum` format.
+    /// Names the group that may use the daemon's socket. It never counts as a user's private group, so files that it can
+    /// write to are rejected.
     #[must_use]
-    pub fn with_shipped_list(mut self, path: &Path) -> Self {
-        self.shipped = ShippedList::new(Some(path));
+    pub fn with_socket_group(mut self, gid: u32) -> Self {
+        self.writers.socket_group = Some(gid);
+        self.check_files();
         self
     }
 
-    /// Keeps the cluster secret from third-party plugins. By default, they then run in separate processes
-    /// that can't read these paths.
-    pub fn protect_secret(&mut self, paths: Vec<PathBuf>) {
-        self.has_secret = true;
-        self.hide(paths);
+    /// Names a directory in which users may expect plugins to be found. Nothing is loaded from it, but if it has the
+    /// plugin that [`PluginRegistry::find`] is missing, the error says so.
+    #[must_use]
+    pub fn with_likely_directory(mut self, directory: &Path) -> Self {
+        self.likely_directory = Some(directory.to_owned());
+        self
     }
 
     /// Keeps plugin processes from reading these paths, unless their own configuration names them.
@@ -205,25 +213,7 @@ impl PluginRegistry {
         self.own_sockets.push(path.to_owned());
     }
 
-    /// Checks that a plugin may receive the cluster secret. Call [`PluginRegistry::protect_secret`] first.
-    ///
-    /// # Errors
-    /// The plugin is neither built in, nor in the list of [`PluginRegistry::with_shipped_list`].
-    pub fn check_shipped(&self, source: Source<'_>) -> Result<(), Reason> {
-        if !matches!(source, Source::File(plugin) if self.shipped.verify(plugin).is_none()) {
-            return Ok(());
-        }
-
-        let list = self.shipped.path().map(|path| format!(", according to {}", path.display()));
-        let message = format!(
-            "{source} does not receive the secret of the cluster: it was not installed with this program{}",
-            list.unwrap_or_default()
-        );
-        Err(Reason::new(message)
-            .with_help("install cluster-host again; if you trust the plugin, set `secret` in `config`"))
-    }
-
-    /// Applies `[plugins]`: selects the pinned versions, and rejects the files that are not allowed.
+    /// Applies `[plugins]`: selects the pinned versions.
     pub fn apply_config(&mut self, pins: &PluginsConfig) {
         if self.pins != *pins {
             self.pins.clone_from(pins);
@@ -253,7 +243,7 @@ impl PluginRegistry {
     /// Returns the pins whose version isn't installed.
     #[must_use]
     pub fn missing_pins(&self) -> &[String] {
-        &self.missing_pins
+        &self.selection.missing
     }
 
     /// Returns the plugin directories.
@@ -262,15 +252,15 @@ impl PluginRegistry {
         &self.directories
     }
 
-    /// Checks a file as if it were in a plugin directory, and nothing were pinned.
+    /// Checks a file as if it were in a plugin directory, and weren't pinned.
     ///
     /// # Errors
     /// [`RejectedPlugin`] if it would not be loaded.
     pub fn verify(&self, path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
         if self.is_static {
-            return Err(static_program().at(path));
+            return Err(RejectReason::StaticProgram.at(path));
         }
-        inspect(path)
+        inspect_protected(path, &self.writers)
     }
 
     /// Returns why some or all files in a plugin directory weren't checked.
@@ -344,14 +334,7 @@ impl PluginRegistry {
     /// # Errors
     /// [`LookupError`] if no plugin has it, or several have it.
     pub fn find(&self, kind: ExportKind, name: &str) -> Result<Source<'_>, LookupError> {
-        let found: Vec<_> = self.sources().filter(|source| self.provides(*source, kind, name)).collect();
-
-        // We can't see the exports of a pinned plugin that isn't installed, so we have to guess. It must have
-        // the name of its pin, and one of our plugins with that name mustn't silently run in its place. It
-        // may also have any name that no other plugin has, so such a name isn't reported as unknown.
-        let is_unclaimed =
-            found.is_empty() && !self.rejected().any(|file| file.reason.is_unpinned_with(name));
-        if self.missing_pins.iter().any(|pin| pin == name || is_unclaimed) {
+        if self.selection.awaits(kind, name) {
             return Err(LookupError {
                 message: format!("the pinned plugin with the {kind} {name:?} is not installed"),
                 help: "run 'cluster-host plugins install', or restore the previous pin".to_owned(),
@@ -359,6 +342,7 @@ impl PluginRegistry {
             });
         }
 
+        let found: Vec<_> = self.sources().filter(|source| self.provides(*source, kind, name)).collect();
         match found.as_slice() {
             [] => Err(self.unknown(kind, name)),
             [source] => Ok(*source),
@@ -381,8 +365,6 @@ impl PluginRegistry {
 
     /// Lists and checks the files from scratch, under the current pins.
     fn check_files(&mut self) {
-        // The files may have changed, so forget which ones were verified.
-        self.shipped = ShippedList::new(self.shipped.path());
         self.directory_error = None;
 
         let mut paths = Vec::new();
@@ -391,21 +373,79 @@ impl PluginRegistry {
                 self.directory_error.get_or_insert(error);
             }
         }
-        paths.retain(|path| !self.ignored.contains(path));
+        paths.retain(|path| !self.is_ignored(path));
 
         // A static program rejects every file, so its pins have nothing to select.
-        if self.pins.is_empty() || self.is_static {
-            paths.retain(|path| is_plugin_file(path));
-            self.files =
-                paths.into_iter().map(|path| PluginFile { result: self.verify(&path), path }).collect();
-            self.missing_pins.clear();
-        } else {
-            (self.files, self.missing_pins) = trust::select(&self.pins, &paths, &self.shipped);
+        if !self.is_static {
+            self.selection = Selection::new(&self.pins, &paths);
         }
+
+        self.files.clear();
+        for path in paths {
+            if let Some(pinned) = self.selection.pinned.iter().find(|plugin| plugin.path == path) {
+                self.files.push(PluginFile { result: Ok(pinned.clone()), path });
+            } else if is_plugin_file(&path) && !self.selection.versions.contains(&path) {
+                self.files.push(PluginFile { result: self.verify(&path), path });
+            }
+        }
+        scan::remove_duplicates(&mut self.files);
+    }
+
+    /// Whether a file counts as removed, or is a link to one that does.
+    fn is_ignored(&self, path: &Path) -> bool {
+        self.ignored
+            .iter()
+            .any(|ignored| ignored == path || path.canonicalize().is_ok_and(|real| real == *ignored))
+    }
+
+    /// Returns a file with this strategy or connector that is in the likely directory instead of a plugin directory.
+    fn misplaced(&self, kind: ExportKind, name: &str) -> Option<PathBuf> {
+        let likely = self.likely_directory.as_ref()?.canonicalize().ok()?;
+        let is_searched =
+            self.directories.iter().any(|it| it.canonicalize().is_ok_and(|real| real == likely));
+        if is_searched || self.is_static {
+            return None;
+        }
+
+        let mut paths = Vec::new();
+        scan::list(&likely, &mut paths).ok()?;
+        paths.retain(|path| is_plugin_file(path));
+        paths
+            .into_iter()
+            .find(|path| read_manifest(path).is_some_and(|manifest| manifest.exports(kind, name)))
+    }
+
+    /// Returns the plugin directories for a message, such as ` (searched /usr/lib/cluster-host/plugins)`.
+    fn searched(&self) -> String {
+        // A trial compares its errors with those before the change, so they mustn't name its temporary directory.
+        if self.directories.is_empty() || self.is_static || self.is_trial {
+            return String::new();
+        }
+
+        // The daemon's working directory may not be the reader's.
+        let absolute =
+            self.directories.iter().map(|it| std::path::absolute(it).unwrap_or_else(|_| it.clone()));
+        let shown: Vec<_> = absolute.map(|directory| directory.display().to_string()).collect();
+        format!(" (searched {})", shown.join(" and "))
     }
 
     /// Builds the error for a name that no plugin has, with the likely causes and the most useful fix.
     fn unknown(&self, kind: ExportKind, name: &str) -> LookupError {
+        let mut message = format!("no plugin has the {kind} {name:?}{}", self.searched());
+
+        if let Some(file) = self.misplaced(kind, name)
+            && let Some(directory) = self.directories.last()
+        {
+            return LookupError {
+                message: format!("{message}: {} has it, but isn't in a plugin directory", file.display()),
+                help: format!(
+                    "copy it to {}, or name each directory to search with --plugins",
+                    directory.display()
+                ),
+                cause: LookupErrorCause::Unknown { has_similar: false },
+            };
+        }
+
         let exports = self.exports();
         let names: BTreeSet<&str> = exports
             .iter()
@@ -441,7 +481,11 @@ impl PluginRegistry {
             reasons.push(format!("{} plugin files are not loaded in total", rejected.len()));
         }
 
-        let mut message = format!("no plugin has the {kind} {name:?}");
+        // We can't see what a plugin offers until some version of it is installed.
+        for pin in self.missing_pins() {
+            reasons.push(format!("the pinned plugin {pin} is not installed"));
+        }
+
         if !reasons.is_empty() {
             message = format!("{message}: {}", reasons.join(", "));
         }
@@ -454,6 +498,9 @@ impl PluginRegistry {
                 format!(
                     "add {CONNECTOR_DEFAULT_FILE}{DLL_SUFFIX} to the plugin directory, or set connect = \"none\""
                 )
+            }
+            _ if similar.is_none() && !self.missing_pins().is_empty() => {
+                "if the name is right, run 'cluster-host plugins install'".to_owned()
             }
             _ if names.is_empty() => self.missing_plugin_help(),
             _ => suggestion(name, &names.into_iter().collect::<Vec<_>>()),
@@ -473,11 +520,9 @@ impl PluginRegistry {
 fn precedence(source: Source<'_>) -> u8 {
     match source {
         Source::Builtin(_) => 0,
-        Source::File(plugin) => match plugin.trust {
-            TrustLevel::Unpinned if !plugin.manifest.is_shipped => 2,
-            TrustLevel::Unpinned | TrustLevel::Shipped => 1,
-            TrustLevel::Pinned => 2,
-        },
+        Source::File(plugin) if plugin.is_pinned() => 3,
+        Source::File(plugin) if plugin.manifest.is_shipped => 1,
+        Source::File(_) => 2,
     }
 }
 

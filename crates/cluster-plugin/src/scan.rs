@@ -2,7 +2,7 @@
 //!
 //! | name | content |
 //! |---|---|
-//! | `libdesks.so` | a plugin file. If nothing is pinned, these are the only files that count. |
+//! | `libdesks.so` | a plugin file, which is what gets loaded unless the plugin is pinned |
 //! | `libdesks.so.HASH` | a version of that plugin, or the manifest of a release, which a pin can select |
 //! | `libdesks.so.previous` | the file to which `cluster-host plugins rollback` returns |
 
@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin};
+use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin, inspect_content};
 
 /// How many plugin files a directory may have. Any beyond that are ignored.
 pub const PLUGIN_FILES_MAX: usize = 256;
@@ -86,4 +86,40 @@ pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), Dir
         return Err(DirectoryError::TooMany { directory: directory.to_owned(), files });
     }
     Ok(())
+}
+
+/// Keeps only one of several files that are the same plugin, because they are links or identical copies.
+pub(crate) fn remove_duplicates(files: &mut Vec<PluginFile>) {
+    // Prefer the oldest real file, so that a new link or copy doesn't restart a running strategy.
+    let mut plugins: Vec<_> = files.iter().filter_map(|file| file.result.as_ref().ok()).collect();
+    plugins.sort_by_cached_key(|plugin| {
+        let modified = plugin.path.metadata().and_then(|metadata| metadata.modified());
+        (plugin.path.is_symlink(), modified.ok())
+    });
+
+    let mut originals = Vec::<&InspectedPlugin>::new();
+    let mut duplicates = Vec::new();
+    for plugin in plugins {
+        if originals.iter().any(|original| has_same_content(original, plugin)) {
+            duplicates.push(plugin.path.clone());
+        } else {
+            originals.push(plugin);
+        }
+    }
+    files.retain(|file| !duplicates.contains(&file.path));
+}
+
+fn has_same_content(one: &InspectedPlugin, other: &InspectedPlugin) -> bool {
+    // Hashing takes a while, so settle the easy cases first.
+    if one.handshake != other.handshake {
+        return false;
+    }
+    if one.file_id == other.file_id {
+        return true;
+    }
+
+    match (inspect_content(&one.path), inspect_content(&other.path)) {
+        (Ok(one), Ok(other)) => one.content == other.content,
+        _ => false,
+    }
 }

@@ -23,6 +23,17 @@ pub(crate) const TARGET: usize = 120;
 pub(crate) const NAME: usize = 184;
 pub(crate) const EXPORTS: usize = 328;
 
+/// Asserts that a value matches a pattern, and shows the value if it doesn't.
+macro_rules! assert_matches {
+    ($value:expr, $pattern:pat $(if $guard:expr)?) => {
+        match $value {
+            $pattern $(if $guard)? => {}
+            other => panic!("{other:?} doesn't match {}", stringify!($pattern $(if $guard)?)),
+        }
+    };
+}
+pub(crate) use assert_matches;
+
 /// Returns the file of `plugin-faulty`, which Cargo puts next to the test executable because it is a
 /// dev-dependency.
 pub(crate) fn plugin() -> Vec<u8> {

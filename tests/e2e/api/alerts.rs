@@ -20,7 +20,7 @@ use test_support::{
 use super::prometheus::{Prometheus, rules_with_delay};
 use crate::harness::{
     clients::metric,
-    host::{BASIC, GOSSIP, Host, Launch, Plugins, children, cluster_host, list_shipped, outcome},
+    host::{BASIC, GOSSIP, Host, Launch, Plugins, children, cluster_host, outcome},
     lab::{self, GOSSIP_PORT, Lab, tool},
 };
 
@@ -341,7 +341,6 @@ impl<'a> Site<'a> {
     fn new(lab: &'a Lab) -> Self {
         // Prometheus runs on the switch.
         tool("ip", &["address", "add", "10.77.0.254/16", "dev", "left"], "");
-        list_shipped();
 
         Self { lab, plugins: Plugins::with(&[GOSSIP, BASIC]), daemons: Vec::new() }
     }

@@ -48,7 +48,7 @@ fn prints_the_reason_when_nothing_is_found() {
         ("panics", "{}", "30s", "the strategy panicked: "),
         ("slow", "{}", "300ms", "slow: no view within 300ms"),
         ("stuck", "{}", "300ms", "stuck: no view within 300ms"),
-        ("fixt", "{}", "30s", "no plugin has the strategy \"fixt\"; did you mean `fixed`?"),
+        ("fixt", "{}", "30s", "no plugin has the strategy \"fixt\" (searched DIR); did you mean `fixed`?"),
     ] {
         let (code, out, errors) = discover(strategy, config, &["--timeout", timeout, "--log-level", "off"]);
         assert_eq!((code, out.as_str()), (Some(1), ""), "{strategy}: {errors}");

@@ -20,7 +20,7 @@ use test_support::{
 use crate::harness::{
     clients::metric,
     dns::ask_for,
-    host::{Host, Launch, list_shipped, outcome, private_directory},
+    host::{Host, Launch, outcome, private_directory},
     lab::{self, Lab},
 };
 
@@ -32,7 +32,6 @@ const WATCHER: &str = "dns.listen = '127.0.0.1:8600'";
 
 /// Starts a daemon whose topology finds its members in this way. The timeout is long enough for a busy machine.
 fn start(lab: &Lab, machine: usize, lines: &str, discovery: &str) -> Host {
-    list_shipped();
     let config = format!(
         "cluster = 'test'\nsecret = {SECRET}\nfailure_detector.timeout = '3s'\n{lines}\n\
          topologies.lan = {{ {discovery}, connect = 'none' }}"

@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use test_support::tied;
 
 use crate::{
-    harness::host::{K8S, Plugins, list_shipped, outcome, private_directory},
+    harness::host::{K8S, Plugins, outcome, private_directory},
     strategies::kubernetes::rights,
 };
 
@@ -51,7 +51,6 @@ fn the_role_is_the_same_everywhere() {
 
 #[test]
 fn the_config_files_are_valid() {
-    list_shipped();
     let plugins = Plugins::with(&[K8S]);
     let directory = private_directory();
     let secret = directory.path().join("secret");

@@ -2,7 +2,6 @@
 
 use std::{
     fs::{self, Permissions},
-    io::Write as _,
     net::SocketAddr,
     os::unix::fs::PermissionsExt as _,
     process::Command,
@@ -11,9 +10,7 @@ use std::{
 use test_support::server::{Reply, Server};
 
 use crate::harness::{
-    host::{
-        BASIC, EPMD, GOSSIP, Host, Launch, Plugins, cluster_host, list_shipped, outcome, private_directory,
-    },
+    host::{BASIC, EPMD, GOSSIP, Host, Launch, Plugins, cluster_host, outcome, private_directory},
     lab,
     recipe::{self, SECRET},
     tools::make,
@@ -118,7 +115,6 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
 #[test]
 fn a_short_cookie_gets_a_warning_however_it_becomes_the_secret() {
     let plugins = Plugins::with(&[GOSSIP]);
-    list_shipped();
     for (head, option) in [
         ("secret = { file = '.erlang.cookie' }", ""),
         ("", "config.cookie_file = '${HOME}/.erlang.cookie'"),
@@ -152,35 +148,11 @@ fn the_log_names_a_loopback_address_with_any_strategy() {
     });
 }
 
-/// The changed file has the name, the version and the flags of the shipped one.
-#[test]
-fn only_the_shipped_gossip_plugin_receives_the_secret() {
-    let plugins = Plugins::with(&[GOSSIP]);
-    fs::File::options()
-        .append(true)
-        .open(plugins.path().join(GOSSIP))
-        .unwrap()
-        .write_all(b"changed")
-        .unwrap();
-    let config = gossip_file().replace("port = 8080", "addresses = [\"10.0.0.5:8080\"]");
-    let (code, text) = check(&config, &plugins);
-    assert!(code == Some(1) && text.contains("does not receive the secret of the cluster"), "{text}");
-    let with_own = format!("{config}config.secret = 'a secret for this plugin'");
-    assert_eq!(check(&with_own, &plugins), (Some(0), String::new()));
-}
-
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn another_plugin_cannot_read_the_file_of_the_secret() {
+fn a_plugin_process_cannot_read_the_file_of_the_secret() {
     lab::run(0, |_| {
-        list_shipped();
         let plugins = Plugins::with(&[BASIC]);
-        fs::File::options()
-            .append(true)
-            .open(plugins.path().join(BASIC))
-            .unwrap()
-            .write_all(b"changed")
-            .unwrap();
         lab::tool("mount", &["-t", "tmpfs", "tmpfs", "/etc"], "");
         fs::create_dir("/etc/cluster-host").unwrap();
         for file in ["/etc/key", "/etc/other", "/etc/cluster-host/next"] {
@@ -192,6 +164,7 @@ fn another_plugin_cannot_read_the_file_of_the_secret() {
             secret = { file = "/etc/key" }
             [topologies.files]
             strategy = "exec"
+            opts.isolation = "process"
             config.command = ["sh", "-c", "cd /etc; for f in key link cluster-host/next other; do read x < $f && echo $${f#*/}@h; done"]
             connect = "none"
             failure_detector = false"#;

@@ -36,7 +36,8 @@ mount -t tmpfs tmpfs /opt
 # The reader starts in a checkout, and sets this variable there. This one keeps the page from writing to the real
 # target/, and the installed files stand in for those of `make demo`.
 unset CLUSTER_HOST_SDK
-install -d ~/checkout/target
+install -d ~/checkout/target/debug/deps
 ln -s "$GUIDE_SOURCE/crates" ~/checkout/
-cp --archive --link ~/.local ~/checkout/target/demo
+cp ~/.local/bin/cluster-host ~/checkout/target/debug/
+cp ~/.local/lib/cluster-host/plugins/libstrategy_gossip.so ~/checkout/target/debug/deps/
 cd ~/checkout

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, Handshake, MAGIC};
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -82,15 +83,17 @@ pub(crate) fn built(file: &str) -> PathBuf {
     path
 }
 
-/// Writes the list of the shipped plugins next to the program, unless it is up to date.
-pub(crate) fn list_shipped() {
-    let directory = Path::new(env!("CARGO_BIN_EXE_cluster-host")).parent().unwrap();
-    let plugins = [BASIC, DNS, EPMD, GOSSIP, K8S, POSTGRES].map(built);
-    let modified = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
-    if modified(&directory.join("shipped.sha256")) < plugins.iter().filter_map(modified).max() {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/shipped-list.sh");
-        assert!(Command::new(script).arg(directory).args(plugins).status().unwrap().success());
-    }
+/// Returns the content of a plugin file of this workspace, with another version in its handshake.
+pub(crate) fn with_version(file: &str, version: &str) -> Vec<u8> {
+    let mut bytes = fs::read(built(file)).unwrap();
+
+    // Code that compares magic numbers contains one too, but without the size behind it.
+    let start = [MAGIC.as_slice(), &u32::try_from(HANDSHAKE_BYTES).unwrap().to_le_bytes()].concat();
+    let handshake = (0..bytes.len()).step_by(8).find(|at| bytes[*at..].starts_with(&start)).unwrap();
+
+    let field = handshake + std::mem::offset_of!(Handshake, version);
+    bytes[field..field + version.len()].copy_from_slice(version.as_bytes());
+    bytes
 }
 
 /// Copies a plugin file, with a mode that `cluster-host` accepts: only the owner can write to it.

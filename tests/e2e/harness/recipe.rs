@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{
     feed::View,
-    host::{Host, list_shipped, outcome},
+    host::{Host, outcome},
 };
 
 /// Name of the daemon that watches a rollout.
@@ -24,7 +24,6 @@ pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
     let page =
         fs::read_to_string(format!("{}/../docs/strategies/{page}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let blocks = page.split("```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));
-    list_shipped();
     blocks.map(|block| block.replace(SECRET_FILE, &format!("{SECRET:?}"))).collect()
 }
 

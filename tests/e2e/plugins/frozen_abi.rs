@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     harness::{
         c_plugin::{self, compile},
-        host::{EPMD, Host, Launch, Plugins, cluster_host, copy, list_shipped, outcome},
+        host::{EPMD, Host, Launch, Plugins, cluster_host, copy, outcome},
     },
     plugins::conformance::assert_conforms,
 };
@@ -110,7 +110,6 @@ fn a_connector_in_c_connects_reports_the_local_node_and_diagnoses() {
 
 #[test]
 fn a_connector_keeps_running_until_its_pinned_version_is_installed() {
-    list_shipped();
     let plugins = Plugins::with(&[EPMD]);
     let frozen = Path::new(ROOT).join("tests/frozen");
     compile(&frozen.join("connector.c"), &frozen, &plugins.path().join("libwire.so"));

@@ -23,7 +23,7 @@ use test_support::{
 
 use crate::harness::{
     c_plugin,
-    host::{EPMD, Plugins, built, copy, list_shipped, outcome, private_directory},
+    host::{EPMD, Plugins, built, copy, outcome, private_directory},
     lab, recipe,
 };
 
@@ -163,6 +163,24 @@ fn installs_upgrades_rolls_back_and_removes() {
     machine.write("cluster.toml", "");
     assert_eq!(machine.shell("cluster-host plugins remove ''").0, Some(2));
     assert_eq!(machine.shell("cluster-host plugins remove strategy-c"), (Some(0), String::new()));
+    assert!(files(&machine.path("plugins")).is_empty());
+}
+
+#[test]
+fn the_name_in_the_config_file_means_the_plugin_with_its_links_and_copies() {
+    let machine = Machine::new();
+    machine.configure(&format!("[plugins.unrelated]\nsha256 = '{}'", "0".repeat(64)));
+    machine.check_installs("install one.so", "one");
+    machine.shell("ln -s libstrategy_c.so plugins/a_link.so");
+    machine.check_installs("install two.so", "two");
+    machine.check_installs("rollback machines", "one");
+
+    machine.write("cluster.toml", "");
+    machine.write("plugins/a_copy.so", machine.read("two.so"));
+    machine.check_refuses("remove machines", "pass the name of one of these files");
+
+    machine.write("plugins/a_copy.so", machine.read("one.so"));
+    assert_eq!(machine.shell("cluster-host plugins remove machines"), (Some(0), String::new()));
     assert!(files(&machine.path("plugins")).is_empty());
 }
 
@@ -353,7 +371,7 @@ fn a_plugin_keeps_a_name_that_we_ship_later_but_cannot_newly_take_one() {
     machine.check_installs("install next.so", "next");
 
     machine.write("cluster.toml", "");
-    assert_eq!(machine.shell("cluster-host plugins remove strategy-c").0, Some(0));
+    assert_eq!(machine.shell("cluster-host plugins remove epmd").0, Some(0));
     machine.check_refuses("install theirs.so", "already has the strategy epmd");
     machine.write("cluster.toml", format!("[plugins.epmd]\nsha256 = '{}'", machine.hash("theirs.so")));
     assert_eq!(machine.shell("cluster-host plugins install theirs.so").0, Some(0));
@@ -434,7 +452,6 @@ fn a_key_verifies_a_release() {
 /// The commands of both containers run as printed, with the modes of a default `emptyDir`.
 #[test]
 fn the_recipe_with_an_init_container_adds_a_plugin_to_the_shipped_ones() {
-    list_shipped();
     let (machine, shipped) = (Machine::new(), Plugins::with(&[EPMD]));
     let (server, hash) =
         (serve(machine.read("one.so")), ContentHash::of_bytes(&machine.read("one.so")).to_string());
@@ -467,9 +484,6 @@ fn the_recipe_with_an_init_container_adds_a_plugin_to_the_shipped_ones() {
     );
     daemon.wait_line("topology healthy topology=hall");
     daemon.wait_line("topology healthy topology=list");
-    let (_, error) = machine
-        .shell(&format!("cluster-host plugins remove strategy-epmd --plugins {}", shipped.path().display()));
-    assert!(error.contains("belongs to cluster-host"), "{error}");
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod authoring;
 mod c_strategy;
 mod conformance;
 mod directory;
+mod drop_in;
 mod faulty_strategies;
 mod frozen_abi;
 mod install;

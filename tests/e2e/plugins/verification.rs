@@ -13,8 +13,8 @@ use tempfile::TempDir;
 use crate::harness::{
     c_plugin,
     host::{
-        EPMD, FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, list_shipped, outcome,
-        private_directory,
+        EPMD, FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome, private_directory,
+        with_version,
     },
     lan::Lan,
 };
@@ -97,24 +97,6 @@ impl Fixture {
     }
 }
 
-/// Replaces a plugin file with a copy whose handshake has another version.
-fn replace(file: &Path, version: &str) {
-    let mut bytes = fs::read(built(file.file_name().unwrap().to_str().unwrap())).unwrap();
-    let (name, from) = (b"strategy-gossip\0", version_field());
-    let at = bytes.windows(name.len()).position(|window| window == name).expect("a handshake");
-    bytes[at + from..at + from + version.len()].copy_from_slice(version.as_bytes());
-    let new = file.with_extension("new");
-    fs::write(&new, bytes).unwrap();
-    fs::set_permissions(&new, Permissions::from_mode(0o644)).unwrap();
-    fs::rename(new, file).unwrap();
-}
-
-/// Returns the distance in bytes between the name and the version in a handshake.
-fn version_field() -> usize {
-    use cluster_sdk::abi::handshake::Handshake;
-    std::mem::offset_of!(Handshake, version) - std::mem::offset_of!(Handshake, plugin)
-}
-
 fn pin(name: &str, file: &Path) -> String {
     format!("[plugins.{name}]\nsha256 = '{}'", ContentHash::of_bytes(&fs::read(file).unwrap()))
 }
@@ -125,8 +107,8 @@ fn suggested_commands_fix_refused_files() {
     let file = fixture.file(FAULTY);
     fixture.configure("");
 
-    fs::set_permissions(&file, Permissions::from_mode(0o664)).unwrap();
-    fixture.run_suggested_fix(&fixture.check_refused(": group-writable (mode 0664); "));
+    fs::set_permissions(&file, Permissions::from_mode(0o666)).unwrap();
+    fixture.run_suggested_fix(&fixture.check_refused(" is world-writable (mode 0666); "));
     fixture.check_good();
 }
 
@@ -153,11 +135,13 @@ fn a_link_is_followed_unless_another_user_could_change_where_it_leads() {
 }
 
 #[test]
-fn once_anything_is_pinned_a_file_needs_the_table_that_inspect_prints() {
+fn a_file_that_others_can_write_to_needs_the_table_that_inspect_prints() {
     let fixture = Fixture::with(&[FAULTY]);
     let other = pin("machines", &c_plugin::build(&fixture.plugins, &[]));
     fixture.configure(&other);
-    fixture.check_refused(": not pinned: ");
+    fixture.check_good();
+    fs::set_permissions(fixture.file(FAULTY), Permissions::from_mode(0o666)).unwrap();
+    fixture.check_refused("world-writable");
 
     let (code, out, errors) =
         outcome(&cluster_host(&["plugins", "inspect", fixture.file(FAULTY).to_str().unwrap()]));
@@ -174,11 +158,10 @@ fn once_anything_is_pinned_a_file_needs_the_table_that_inspect_prints() {
 /// The strategy sends heartbeats, so its members would time out if the daemon expected more of them.
 #[test]
 fn a_pin_that_arrives_before_its_plugin_stops_nothing_until_the_daemon_restarts() {
-    list_shipped();
     let lan = Lan::with(Plugins::with(&[GOSSIP]));
     let plugins = Plugins::with(&[GOSSIP, EPMD]);
     let next = Plugins::with(&[GOSSIP]);
-    replace(&next.path().join(GOSSIP), "9.9.9");
+    fs::write(next.path().join(GOSSIP), with_version(GOSSIP, "9.9.9")).unwrap();
 
     let list = "[topologies.list]\nstrategy = 'epmd'\nconnect = 'none'\nconfig.hosts = ['listed@127.0.0.1']";
     let config = lan.config(ALICE, list);

@@ -18,7 +18,7 @@ use test_support::{
 
 use crate::harness::{
     dns::ask_for,
-    host::{Host, Launch, list_shipped},
+    host::{Host, Launch},
     lab::{self, Lab},
     postgres,
     tools::need,
@@ -58,7 +58,6 @@ fn dns_never_has_two_primaries() {
     lab::run(3, |lab| {
         need("etcd", "etcd-server");
         need("patroni", "patroni");
-        list_shipped();
 
         let _etcd = start_etcd(lab);
         let _watcher = start_daemon(lab, WATCHER, &format!("dns.listen = \"127.0.0.1:{DNS_PORT}\""));

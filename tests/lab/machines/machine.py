@@ -29,7 +29,6 @@ def build_package(program, plugins, directory):
         mkdir -p deb/{{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}}
         install -s {program} deb/usr/bin/
         install -s -m 644 {plugins}/libstrategy_basic.so deb/usr/lib/cluster-host/plugins/
-        {ROOT}/scripts/shipped-list.sh deb/usr/lib/cluster-host deb/usr/lib/cluster-host/plugins/*.so
         install -m 644 {ROOT}/deploy/systemd/*.service deb/usr/lib/systemd/system/
         install -m 644 {sources}/cluster.toml deb/etc/cluster-host/
         sed 's/#DEBHELPER#/systemctl enable --now cluster-host/' {sources}/postinst | install /dev/stdin deb/DEBIAN/postinst

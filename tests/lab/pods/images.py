@@ -45,7 +45,6 @@ class Registry:
         shutil.rmtree(library, ignore_errors=True)
         plugin = library / "plugins/libstrategy_k8s.so"
         run("install", "-D", "--mode=644", plugins / plugin.name, plugin)
-        run(ROOT / "scripts/shipped-list.sh", library, plugin)
 
         dockerfile = (ROOT / "Dockerfile").read_text()
         entrypoint = json.loads(re.search(r"^ENTRYPOINT (.*)", dockerfile, re.MULTILINE)[1])

@@ -9,7 +9,6 @@ rm -rf "$destination"
 install -d "$destination/plugins"
 install "$build/cluster-host" "$destination/"
 install -m 644 "$build"/deps/libstrategy_{epmd,gossip}.so "$destination/plugins/"
-"$source/scripts/shipped-list.sh" "$destination" "$destination"/plugins/*
 "$source/scripts/elixir-package.sh" "$destination/package" "$build/cluster-host-bundle"
 cp -R "$(dirname "$0")/shop" "$destination/"
 cd "$destination/shop"

@@ -154,14 +154,14 @@ fn errors_of_plugins_have_lines_and_are_reported_with_the_other_errors() {
             DIR/host.toml:2: api.allow_writes: needs `token_file`, or `client_ca` in [api.tls]: otherwise any client could write
             DIR/host.toml:5: topologies.one.config.hots: unknown key; did you mean `hosts`? possible: `hosts`, `interval`
             DIR/host.toml:7: topologies.one.connect.tcp.prot: unknown key; did you mean `port`? possible: `connect_timeout`, `dead_after`, `hold`, `interval`, `port`
-            DIR/host.toml:9: topologies.two.strategy: no plugin has the strategy "pickey": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); did you mean `picky`? possible: `picky`
-            DIR/host.toml:10: topologies.two.connect: no plugin has the connector "tpc": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `exec`, `stdio`, `tcp`
+            DIR/host.toml:9: topologies.two.strategy: no plugin has the strategy "pickey" (searched DIR/plugins): the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); did you mean `picky`? possible: `picky`
+            DIR/host.toml:10: topologies.two.connect: no plugin has the connector "tpc" (searched DIR/plugins): the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `exec`, `stdio`, `tcp`
             DIR/host.toml:13: topologies.three.conect: unknown key; did you mean `connect`? possible: `allow`, `config`, `connect`, `failure_detector`, `members_max`, `opts`, `prune`, `seeds`, `strategy`
             DIR/host.toml:16: topologies.four.config: needs the name of the node: set [node].name
             DIR/host.toml:18: topologies.four.config.hosts[1]: has no dot
             DIR/host.toml:20: topologies.four.connect.exec.connect: must begin with the name of a program
-            DIR/host.toml:22: topologies.five.strategy: no plugin has the strategy "tcp": "tcp" is a connector, the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `picky`
-            DIR/host.toml:23: topologies.five.connect: no plugin has the connector "erlang": the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); add libstrategy_epmd.so to the plugin directory, or set connect = "none"
+            DIR/host.toml:22: topologies.five.strategy: no plugin has the strategy "tcp" (searched DIR/plugins): "tcp" is a connector, the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); possible: `picky`
+            DIR/host.toml:23: topologies.five.connect: no plugin has the connector "erlang" (searched DIR/plugins): the plugin directory DIR/plugins cannot be read: No such file or directory (os error 2); add libstrategy_epmd.so to the plugin directory, or set connect = "none"
         "#]],
     );
 }

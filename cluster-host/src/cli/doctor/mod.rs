@@ -14,7 +14,7 @@ mod topology;
 
 use std::{
     io::{self, Write},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::ExitCode,
 };
 
@@ -27,11 +27,11 @@ use serde_json::json;
 use self::report::{Entry, Report};
 use super::{
     ApiArgs, Exit,
-    daemon_files::Files,
     logging::{self, LogLevel},
+    machine::{Machine, local_file},
     output::{Table, bold, plain, plain_lines, print_json},
-    plugins::{self, DaemonArgs, DirectoryArgs},
-    user,
+    plugins::DirectoryArgs,
+    sudo::{self, Inputs},
 };
 use crate::clock;
 
@@ -88,33 +88,22 @@ impl DoctorArgs {
 
 pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
     logging::init(args.log_level.clone())?;
-    let runtime = clock::runtime()?;
-    let instance = &runtime.block_on(super::machine::resolve(args.api.instance.as_ref()));
-    let files = if args.config.is_some() {
-        let address = args.api.address.as_ref().map(ToString::to_string);
-        let daemon = DaemonArgs { directory: args.directory.clone(), instance: instance.clone(), address };
-        daemon.drop_root(args.config.as_deref())?;
-        Files {
-            plugins: daemon.directories(args.config.as_deref())?,
-            config: args.config.clone(),
-            account: None,
-        }
-    } else {
-        let client =
-            if args.without_daemon { None } else { Some(runtime.block_on(args.api.client_or(None))?) };
-        let files = runtime.block_on(Files::find(client.as_ref(), instance.as_ref()));
-        user::drop_root(files.account, files.config.as_deref())?;
-        files
-    };
+    let machine = Machine::find(args.api.address.clone(), args.api.instance.as_ref())?;
+    let given = args.config.as_deref();
+    let daemon = machine.selected(given);
+    let found = if given.is_none() { default_config(args, &machine) } else { None };
+    sudo::drop_root(daemon, Inputs { given, found: found.as_deref(), ..Inputs::default() })?;
+
+    let config = given.or(found.as_deref());
     ensure!(
-        files.config.is_some() || (args.topology.is_none() && args.node.is_none()),
+        config.is_some() || (args.topology.is_none() && args.node.is_none()),
         "--topology and --node need --config"
     );
+
     // A problem with the plugin directory is only reported if a topology needs a plugin.
-    let is_given = files.plugins.is_empty() || !args.directory.is_default();
-    let mut registry = plugins::registry(if is_given { &args.directory.plugins } else { &files.plugins })?;
-    let examined =
-        runtime.block_on(examine::examine(args, instance.as_ref(), files.config.as_deref(), &mut registry));
+    let mut registry = args.directory.scan(daemon.filter(|daemon| daemon.has_config_file()))?;
+    let runtime = clock::runtime()?;
+    let examined = runtime.block_on(examine::examine(args, machine.instance.as_ref(), config, &mut registry));
     // A hostname lookup may still be hanging, so don't wait for it.
     runtime.shutdown_background();
     let mut report = examined?;
@@ -140,6 +129,16 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
         print(&report, out)?;
     }
     Ok(Exit::success_if(healthy).into())
+}
+
+/// Returns the file to check without `--config`, or `None` if only the running daemon can be checked.
+fn default_config(args: &DoctorArgs, machine: &Machine) -> Option<PathBuf> {
+    match machine.selected(None) {
+        Some(daemon) if !args.without_daemon => daemon.trusted_config().map(Path::to_owned),
+        _ if machine.has_default_address() => Some(machine.default_file()),
+        // A daemon at another address is hardly this machine's systemd service.
+        _ => local_file(),
+    }
 }
 
 /// Prints the checks as a table, then each suggested fix, and the summary.

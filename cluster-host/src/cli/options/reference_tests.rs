@@ -44,7 +44,7 @@ In a topology, only `strategy` is required. `connect` selects the connector:
 
 | `connect =` | A connection is |
 |---|---|
-| `"erlang"` (default) | an Erlang distribution connection of the BEAM node next to the daemon. See [Erlang](../guides/erlang.md) |
+| `"erlang"` (default for a `[node]` without `service`) | an Erlang distribution connection of the BEAM node next to the daemon. See [Erlang](../guides/erlang.md) |
 | `{ tcp = { port = 9000 } }` | a port of your service that accepts TCP connections |
 | `{ exec = { connect = […], disconnect = […], list = […] } }` | made by your commands |
 | `"none"` (default with `service`) | not made: a node is up while it answers the failure detector or sends heartbeats. Without the detector, being listed is enough |

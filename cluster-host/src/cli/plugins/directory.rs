@@ -1,12 +1,25 @@
 //! The `--plugins` option, and the plugins that this program finds through it.
 
-use std::{io::ErrorKind, path::PathBuf, sync::OnceLock};
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    sync::OnceLock,
+};
 
 use anyhow::{Result, ensure};
 use cluster_plugin::{DirectoryError, PluginRegistry, connectors};
 use cluster_sdk::{ExportKind, abi::PluginEntry};
+use nix::unistd::Group;
 
-use crate::{config::SYSTEM_DIRECTORY, platform};
+use crate::{
+    cli::machine::DaemonProcess,
+    config::{SYSTEM_DIRECTORY, installation::SERVICE_USER},
+    platform,
+};
+
+/// The plugin directory of a program that isn't installed, relative to the current directory.
+const LOCAL_DIRECTORY: &str = "plugins";
 
 /// Plugins that are linked into this program.
 pub(in crate::cli) static BUILTINS: OnceLock<Vec<&'static PluginEntry>> = OnceLock::new();
@@ -23,39 +36,43 @@ impl DirectoryArgs {
     pub(in crate::cli) fn is_default(&self) -> bool {
         self.plugins == [default_directory()]
     }
+
+    /// Returns the plugins as `daemon` would find them, unless the command line names other directories.
+    pub(in crate::cli) fn scan(&self, daemon: Option<&DaemonProcess>) -> Result<PluginRegistry> {
+        let directories = match daemon {
+            Some(daemon) if self.is_default() => &daemon.plugin_directories,
+            _ => &self.plugins,
+        };
+        registry(directories, daemon.and_then(DaemonProcess::socket_group))
+    }
 }
 
 /// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise
 /// `plugins` in the current directory.
 fn default_directory() -> PathBuf {
-    installed("plugins").filter(|directory| directory.is_dir()).unwrap_or_else(|| "plugins".into())
+    installed_directory().filter(|directory| directory.is_dir()).unwrap_or_else(|| LOCAL_DIRECTORY.into())
 }
 
-/// Returns a path in `PREFIX/lib/cluster-host`, assuming that this program is in `PREFIX/bin`.
-fn installed(name: &str) -> Option<PathBuf> {
-    Some(std::env::current_exe().ok()?.parent()?.parent()?.join("lib/cluster-host").join(name))
+fn installed_directory() -> Option<PathBuf> {
+    let program = std::env::current_exe().ok()?;
+    let prefix = program.parent()?.parent()?;
+    Some(prefix.join("lib/cluster-host/plugins"))
 }
 
 /// Returns the plugins in `directories` along with the built-in ones. Plugin processes run this same program.
-pub(in crate::cli) fn registry(directories: &[PathBuf]) -> Result<PluginRegistry> {
-    let mut registry = PluginRegistry::scan_all(directories);
+pub(in crate::cli) fn registry(directories: &[PathBuf], socket_group: Option<u32>) -> Result<PluginRegistry> {
+    let mut registry = PluginRegistry::scan_all(directories).with_likely_directory(LOCAL_DIRECTORY.as_ref());
     for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
         registry = registry.with_builtin(plugin)?;
     }
-    if let Some(list) = shipped_list() {
-        registry = registry.with_shipped_list(&list);
+
+    // The systemd units give their sockets the package's group, which `check` has to know even while they're stopped.
+    let package_group = || Some(Group::from_name(SERVICE_USER).ok()??.gid.as_raw());
+    if let Some(group) = socket_group.or_else(package_group) {
+        registry = registry.with_socket_group(group);
     }
     registry.hide(vec![SYSTEM_DIRECTORY.into()]);
     Ok(registry.with_plugin_process(&platform::this_program()?))
-}
-
-/// Returns the file that lists the shipped plugins' hashes. No option can move it, so it is as trusted as the program
-/// itself. In a checkout, it sits next to the program.
-fn shipped_list() -> Option<PathBuf> {
-    const FILE: &str = "shipped.sha256";
-    let installed = installed(FILE)?;
-    let beside = std::env::current_exe().ok()?.with_file_name(FILE);
-    Some(if !installed.exists() && beside.exists() { beside } else { installed })
 }
 
 /// Fails if a plugin directory can't be read. A program with built-in strategies may lack its default directory.
@@ -67,4 +84,12 @@ pub(super) fn require_plugins(registry: &PluginRegistry, is_default: bool) -> Re
     ensure!(has_strategy, "{problem}; {}", registry.missing_plugin_help());
     ensure!(error.kind() == ErrorKind::NotFound && is_default, "{problem}");
     Ok(())
+}
+
+/// Returns the paths in a directory, sorted. An unreadable directory has none.
+pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
+    let mut paths: Vec<_> =
+        fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
+    paths.sort();
+    paths
 }

@@ -9,9 +9,9 @@ use cluster_sdk::Secret;
 use minisign_verify::{PublicKey, Signature};
 
 use super::{
-    daemons::DaemonArgs,
     download::Location,
     pin_table,
+    setup::DaemonArgs,
     store::{Package, PluginStore, is_plain_name},
     summary,
 };
@@ -51,7 +51,7 @@ pub(super) struct InstallArgs {
 
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct NameArgs {
-    /// Name of the plugin or of its file, as 'cluster-host plugins list' prints it
+    /// The strategy or connector, as in the config file, or the name of its plugin or file
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     name: String,
     #[command(flatten)]
@@ -113,10 +113,8 @@ fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs
     let package = fetch(source, args.sha256, args.key.as_ref(), None)?;
     let plugin = store.add_version(&package)?;
 
-    // If a pin selects the version, leave the plugin's own file alone for the daemons that have no pins.
-    let is_pinned =
-        plugin.manifest.exports.iter().any(|export| store.config.plugins.contains_key(&export.name));
-    let description = if is_pinned {
+    // If a pin selects the version, leave the plugin's own file alone for the daemons that don't pin it.
+    let description = if store.is_pinned(&plugin.manifest) {
         format!("installed {}", summary(&plugin.manifest))
     } else {
         store.activate(&plugin, &package.bytes)?

@@ -14,24 +14,26 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use cluster_client::Topology;
+use cluster_client::{Client, Topology};
 use cluster_core::Health;
 use cluster_plugin::{
-    ContentHash, InspectedPlugin, PluginRegistry, Source, inspect, inspect_content, is_plugin_file,
-    version_hash,
+    ContentHash, InspectedPlugin, PluginManifest, PluginRegistry, inspect, inspect_content, is_plugin_file,
+    read_manifest, version_hash,
 };
 
 use super::{
-    daemons::{DaemonArgs, LocalDaemon, entries, is_same_file},
-    directory::registry,
+    directory::entries,
+    setup::{DaemonArgs, Setup},
     summary,
     trial::{Baseline, Change},
     without_path,
 };
 use crate::{
-    cli::print_error,
+    cli::{machine::is_same_file, print_error, sudo},
+    clock,
     config::{Config, ConfigErrors},
     io::atomic_file::{atomic_write, remove_if_present},
+    text::joined,
 };
 
 /// The extension of the file that a rollback restores.
@@ -61,7 +63,9 @@ pub(super) struct PluginStore {
     /// The plugins that this configuration has before the change.
     pub(super) registry: PluginRegistry,
     /// All daemons that use the directory.
-    daemons: Vec<LocalDaemon>,
+    daemons: Vec<Setup>,
+    /// The topologies of those that are running.
+    topologies: Vec<Topology>,
     /// The selected daemon's current file, if `--config` names its successor.
     outgoing: Option<PathBuf>,
     change: Change,
@@ -71,6 +75,9 @@ pub(super) struct PluginStore {
 
 impl PluginStore {
     pub(super) fn open(args: &DaemonArgs, config_file: Option<&Path>) -> Result<Self> {
+        if let Some(file) = config_file {
+            sudo::check_links(file)?;
+        }
         let (selected, mut daemons) = args.find(config_file)?;
         let directories =
             if args.directory.is_default() { &selected.directories } else { &args.directory.plugins };
@@ -102,14 +109,26 @@ impl PluginStore {
             writeln!(io::stderr(), "configuration: {}", file.display())?;
             config = selected.load(file)?.config;
         }
-        let mut registry = registry(&selected.directories)?;
+        let mut registry = selected.registry(&selected.directories)?;
         registry.apply_config(&config.plugins);
         daemons.push(selected);
+        let topologies = running_topologies(&daemons)?;
 
         // An interrupted command may have left its files behind.
         let change = Change { staging: directory.join(".staged"), obsolete: Vec::new() };
         let _missing = fs::remove_dir_all(&change.staging);
-        Ok(Self { directory, is_new, config_file, config, registry, daemons, outgoing, change, _lock: lock })
+        Ok(Self {
+            directory,
+            is_new,
+            config_file,
+            config,
+            registry,
+            daemons,
+            topologies,
+            outgoing,
+            change,
+            _lock: lock,
+        })
     }
 
     /// Stages a version next to the others, where a pin can select it. The result has the path of the plugin's own file.
@@ -131,7 +150,8 @@ impl PluginStore {
             "the plugin's name {name:?} is not valid for a file; its author must change it"
         );
         let usual = self.directory.join(format!("lib{}{DLL_SUFFIX}", name.replace('-', "_")));
-        plugin.path = self.find(name).unwrap_or(usual);
+        let installed = self.installed().into_iter().find(|(_, manifest)| manifest.name == *name);
+        plugin.path = installed.map_or(usual, |(path, _)| path);
 
         for bytes in package.manifest.iter().chain([&package.bytes]) {
             self.stage_version(&plugin.path, bytes)?;
@@ -139,7 +159,7 @@ impl PluginStore {
         Ok(plugin)
     }
 
-    /// Stages a version as the plugin's own file, which is what daemons without pins load. Returns a description.
+    /// Stages a version as the plugin's own file, which daemons load unless they pin it. Returns a description.
     pub(super) fn activate(&mut self, plugin: &InspectedPlugin, bytes: &[u8]) -> Result<String> {
         let path = &plugin.path;
         let installed = format!("installed {}: {}", path.display(), summary(&plugin.manifest));
@@ -152,9 +172,7 @@ impl PluginStore {
 
         self.check_names(plugin, old.as_ref())?;
         let staged = self.stage(path, bytes)?;
-        if self.config.plugins.is_empty()
-            && let Err(rejected) = self.registry.verify(&staged)
-        {
+        if let Err(rejected) = self.registry.verify(&staged) {
             bail!(
                 "the daemon would refuse the plugin: {}; or pin it in the config file",
                 without_path(&rejected)
@@ -178,13 +196,22 @@ impl PluginStore {
         Ok(installed)
     }
 
+    /// Whether the config file pins this plugin.
+    pub(super) fn is_pinned(&self, manifest: &PluginManifest) -> bool {
+        let mut loadable = self.registry.files().iter().flat_map(|file| &file.result);
+        self.config.plugins.keys().any(|pin| manifest.has_name(pin))
+            || loadable.any(|plugin| plugin.is_pinned() && plugin.manifest.name == manifest.name)
+    }
+
     /// Stages the last version that ran as the plugin's own file.
     pub(super) fn rollback(&mut self, name: &str) -> Result<String> {
+        let own = self.require(name)?;
         ensure!(
-            self.config.plugins.is_empty(),
-            "the config file pins its plugins; to roll back, restore the previous `sha256` there"
+            !self.installed().iter().any(|(path, manifest)| *path == own && self.is_pinned(manifest)),
+            "the config file pins {name}; to roll back, restore the previous `sha256` there"
         );
-        let path = self.require(name)?.with_added_extension(PREVIOUS);
+
+        let path = own.with_added_extension(PREVIOUS);
         ensure!(path.exists(), "{name} has no previous version; install the version that you need");
         inspect(&path)?;
 
@@ -196,17 +223,25 @@ impl PluginStore {
     /// Marks a plugin and all its versions for removal.
     pub(super) fn remove(&mut self, name: &str) -> Result<String> {
         let path = self.require(name)?;
-        self.refuse_shipped(&path)?;
+        let mut paths = BTreeSet::from([path.clone()]);
 
-        // This also covers a daemon whose config file can't be read here.
-        if let Some(topology) = self.users_of(&path).first() {
-            bail!(
-                "the topology {} of a running daemon uses {name}; change its config file first",
-                topology.name
-            );
+        // A file's name means just that file. Otherwise, the plugin's links and copies go too.
+        if !path.ends_with(name) {
+            paths
+                .extend(self.installed().into_iter().map(|(other, _)| other).filter(|it| is_copy(it, &path)));
         }
-        self.change.obsolete.extend(self.files_of(&path));
-        Ok(format!("removed {}", path.display()))
+
+        for path in &paths {
+            // This also covers a daemon whose config file can't be read here.
+            if let Some(topology) = self.users_of(path).first() {
+                bail!(
+                    "the topology {} of a running daemon uses {name}; change its config file first",
+                    topology.name
+                );
+            }
+            self.change.obsolete.extend(self.files_of(path));
+        }
+        Ok(format!("removed {}", joined(paths.iter().map(|path| path.display()), " and ")))
     }
 
     /// Applies the staged change, unless it would cause a new problem for a daemon.
@@ -241,7 +276,8 @@ impl PluginStore {
 
         for daemon in &self.daemons {
             let Some(file) = &daemon.config else {
-                if let Some(address) = &daemon.address {
+                if let Some(process) = &daemon.process {
+                    let address = process.address();
                     print_error(&format_args!(
                         "warning: the daemon at {address} is not validated, because it has no config file of root or this user"
                     ));
@@ -292,7 +328,11 @@ impl PluginStore {
     /// already has, even if cluster-host has since started shipping them.
     fn check_names(&self, plugin: &InspectedPlugin, old: Option<&InspectedPlugin>) -> Result<()> {
         let InspectedPlugin { path, manifest, .. } = plugin;
-        self.refuse_shipped(path)?;
+        ensure!(
+            manifest.is_shipped || old.is_none_or(|old| !old.manifest.is_shipped),
+            "{} belongs to cluster-host; give your plugin another name",
+            path.display()
+        );
         if let Some(old) = old
             && old.manifest.name != manifest.name
         {
@@ -315,13 +355,6 @@ impl PluginStore {
         Ok(())
     }
 
-    fn refuse_shipped(&self, path: &Path) -> Result<()> {
-        let is_shipped = inspect_content(path)
-            .is_ok_and(|plugin| self.registry.check_shipped(Source::File(&plugin)).is_ok());
-        ensure!(!is_shipped, "{} belongs to cluster-host; upgrade cluster-host to change it", path.display());
-        Ok(())
-    }
-
     /// Whether a running daemon reports that it hasn't picked up this version, or that the version keeps crashing.
     fn has_failed(&self, plugin: &InspectedPlugin) -> bool {
         self.users_of(&plugin.path).iter().any(|topology| {
@@ -332,8 +365,8 @@ impl PluginStore {
 
     /// Returns the topologies of running daemons whose strategy comes from this plugin file.
     fn users_of(&self, path: &Path) -> Vec<&Topology> {
-        let topologies = self.daemons.iter().flat_map(|daemon| &daemon.topologies);
-        topologies
+        self.topologies
+            .iter()
             .filter(|it| it.plugin.as_ref().is_some_and(|file| is_same_file(file.as_ref(), path)))
             .collect()
     }
@@ -350,7 +383,7 @@ impl PluginStore {
             // We can't tell what this file pins, so keep everything.
             let Ok(loaded) = daemon.load(file) else { return Ok(Vec::new()) };
             let pins = loaded.config.plugins;
-            let mut registry = registry(std::slice::from_ref(&self.directory))?;
+            let mut registry = daemon.registry(std::slice::from_ref(&self.directory))?;
             registry.apply_config(&pins);
             surplus.retain(|path| !registry.files().iter().any(|file| file.path == *path));
             surplus.retain(|path| !pins.values().any(|pin| version_hash(path) == Some(pin.sha256)));
@@ -362,27 +395,45 @@ impl PluginStore {
         Vec::from_iter(entries(&self.directory).into_iter().filter(|path| own_file(path) == plugin))
     }
 
+    /// Returns the own file of the plugin that has this name, as a strategy, a connector, a plugin or a file.
     fn require(&self, name: &str) -> Result<PathBuf> {
-        self.find(name).with_context(|| {
-            format!("{} has no plugin {name}; see 'cluster-host plugins list'", self.directory.display())
-        })
+        // A damaged file has no other name.
+        let mut files = entries(&self.directory).into_iter().map(|path| own_file(&path));
+        if let Some(file) = files.find(|file| is_plugin_file(file) && file.ends_with(name)) {
+            return Ok(file);
+        }
+
+        let mut found = self.installed().into_iter().filter(|(_, manifest)| manifest.has_name(name));
+        let Some((path, manifest)) = found.next() else {
+            bail!("{} has no plugin {name}; see 'cluster-host plugins list'", self.directory.display());
+        };
+        for (other_path, other) in found {
+            ensure!(
+                other_path == path || other.is_shipped != manifest.is_shipped || is_copy(&other_path, &path),
+                "both {} and {} have {name}; pass the name of one of these files",
+                path.display(),
+                other_path.display()
+            );
+        }
+        Ok(path)
     }
 
-    /// Returns the path of a plugin's own file. If that file is damaged or missing, its versions still have the name.
-    fn find(&self, name: &str) -> Option<PathBuf> {
-        let mut found = Vec::new();
+    /// Returns each version's manifest with the path of its plugin's own file, which may be damaged or missing.
+    ///
+    /// As in the config file, a name means a third party's plugin rather than ours, so those come first. Real files come
+    /// before links.
+    fn installed(&self) -> Vec<(PathBuf, PluginManifest)> {
+        let mut installed = Vec::new();
         for path in entries(&self.directory) {
             let own = own_file(&path);
-            let manifest =
-                inspect(&path).or_else(|_| inspect_content(&path)).ok().map(|plugin| plugin.manifest);
             if is_plugin_file(&own)
-                && (own.ends_with(name) || manifest.as_ref().is_some_and(|it| it.name == name))
+                && let Some(manifest) = read_manifest(&path)
             {
-                found.push((manifest.is_some_and(|it| it.is_shipped), own));
+                installed.push((own, manifest));
             }
         }
-        // If we have since shipped a plugin with the same name, the user means the third-party one.
-        found.into_iter().min().map(|(_, path)| path)
+        installed.sort_by_cached_key(|(path, manifest)| (manifest.is_shipped, path.is_symlink()));
+        installed
     }
 }
 
@@ -405,6 +456,27 @@ pub(super) fn is_plain_name(text: &str) -> bool {
 fn own_file(path: &Path) -> PathBuf {
     let is_version = version_hash(path).is_some() || path.extension() == Some(PREVIOUS.as_ref());
     if is_version { path.with_extension("") } else { path.to_owned() }
+}
+
+fn running_topologies(daemons: &[Setup]) -> Result<Vec<Topology>> {
+    let runtime = clock::runtime()?;
+    let mut topologies = Vec::new();
+    for process in daemons.iter().filter_map(|daemon| daemon.process.as_ref()) {
+        // A daemon that has just stopped doesn't run any.
+        if let Ok(answer) = runtime.block_on(Client::new(process.address()).topologies()) {
+            topologies.extend(answer.topologies);
+        }
+    }
+    Ok(topologies)
+}
+
+/// Whether two plugin files have the same content.
+fn is_copy(one: &Path, other: &Path) -> bool {
+    // This spares us hashing every plugin in the directory.
+    if read_manifest(one) != read_manifest(other) {
+        return false;
+    }
+    matches!((inspect_content(one), inspect_content(other)), (Ok(one), Ok(other)) if one.content == other.content)
 }
 
 fn lock_directory(directory: &Path) -> io::Result<File> {

@@ -13,8 +13,7 @@ use cluster_plugin::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
 use cluster_sdk::{Check, CheckResult};
 
 use crate::{
-    cli::user::{self, Account},
-    cli::{Exit, output::plain},
+    cli::{Exit, output::plain, sudo},
     config, platform,
     text::prefixed,
 };
@@ -45,7 +44,7 @@ pub(super) struct TestArgs {
 
 pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
     if let Some(file) = args.config.strip_prefix('@') {
-        user::drop_root(Account::of_file(file.as_ref()), None)?;
+        sudo::check_safe_for_root(file.as_ref())?;
     }
 
     let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;

@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use cluster_plugin::{IsolationConfig, LookupErrorCause};
 use cluster_sdk::{ConfigError, config::key_path};
-use nix::unistd::Uid;
 
-use super::{daemons::LocalDaemon, directory::registry};
+use super::setup::Setup;
 use crate::{
-    cli::{print_error, user::Account},
+    cli::{print_error, sudo},
     config::{self, ConnectConfig, Diagnostic, LoadedConfig},
 };
 
@@ -35,7 +34,7 @@ impl Change {
     /// Returns the problems that a daemon would have with the config `file` after the change.
     pub(super) fn problems(
         &self,
-        daemon: &LocalDaemon,
+        daemon: &Setup,
         file: &Path,
         baseline: Baseline,
     ) -> Result<Vec<Diagnostic>> {
@@ -56,17 +55,14 @@ impl Change {
                 return Ok(Vec::new());
             }
         };
-        let account = daemon.account.filter(|it| !it.uid.is_root()).or_else(|| Account::of_file(file));
-        if let Some(account) = account
-            && Uid::effective().is_root()
-        {
+        if let Some(account) = sudo::account(daemon.process.as_ref(), Some(file))? {
             run_as(&account.to_string(), &mut loaded);
         }
 
         let now: Vec<_> = daemon.directories.iter().filter_map(|it| it.canonicalize().ok()).collect();
         let mut later = now.clone();
         later.extend(self.staging.canonicalize());
-        let mut found = validate(&mut loaded, &later, &self.obsolete)?;
+        let mut found = validate(daemon, &mut loaded, &later, &self.obsolete)?;
 
         // The plugin has seen `${NAME}` in place of a value that only the daemon knows.
         for ConfigError { path, .. } in unset.iter().filter(|it| it.path.starts_with("topologies")) {
@@ -74,7 +70,7 @@ impl Change {
             found.retain(|problem| !problem.is_within(path));
         }
         if baseline == Baseline::CurrentPlugins && !found.is_empty() {
-            let known = validate(&mut loaded, &now, &[])?;
+            let known = validate(daemon, &mut loaded, &now, &[])?;
             found.retain(|new| !known.iter().any(|old| old.path == new.path && old.message == new.message));
         }
         Ok(found)
@@ -83,11 +79,12 @@ impl Change {
 
 /// Validates a configuration with the plugins in these directories.
 fn validate(
+    daemon: &Setup,
     loaded: &mut LoadedConfig,
     directories: &[PathBuf],
     ignored: &[PathBuf],
 ) -> Result<Vec<Diagnostic>> {
-    let mut registry = registry(directories)?.for_trial(ignored);
+    let mut registry = daemon.registry(directories)?.for_trial(ignored);
     let mut problems = config::pin_and_validate(loaded, &mut registry);
 
     // The daemon would start without a pinned plugin, but it wouldn't work.

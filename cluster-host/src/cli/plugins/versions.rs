@@ -8,7 +8,7 @@ use std::{
 use cluster_plugin::{ContentHash, ReleaseFile, inspect_content, is_plugin_file, version_hash};
 use serde::Serialize;
 
-use super::daemons::entries;
+use super::directory::entries;
 use crate::config;
 
 /// One version of a third-party plugin.

@@ -17,7 +17,7 @@ use object::{
 
 use super::{
     GlibcVersion, RejectReason,
-    error::{damaged, not_plugin, other_target},
+    error::damaged,
     library::{PluginLibrary, check_inside, read_failed},
 };
 
@@ -51,13 +51,10 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
 
     let (symbol, address) = image.plugin_symbol()?;
     if let Some(path) = image.search_path()? {
-        // The plugin could load libraries from directories that are not checked.
-        let message = format!("has its own library search path ({path:?})");
-        return Err(RejectReason::with_command("search_path", message, "run patchelf --remove-rpath"));
+        return Err(RejectReason::SearchPath(path));
     }
     if image.has_text_relocations() {
-        let message = "has relocations in its code (TEXTREL)";
-        return Err(RejectReason::new("text_relocations", message, "build it as position-independent code"));
+        return Err(RejectReason::TextRelocations);
     }
 
     Ok(PluginLibrary {
@@ -89,11 +86,11 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     let bytes = data.len().map_err(read_failed)?;
     let start = data.read_bytes_at(0, bytes.min(IDENT_BYTES)).map_err(read_failed)?;
     if start.is_empty() {
-        return Err(RejectReason::new("empty", "empty", "copy or build it again"));
+        return Err(RejectReason::Empty);
     }
     if !start.starts_with(&elf::ELFMAG) {
         let text = String::from_utf8_lossy(start);
-        return Err(not_plugin(format!("not a shared library: it starts with {text:?}")));
+        return Err(RejectReason::UnknownFormat(text.into_owned()));
     }
 
     // `EI_CLASS` and `EI_DATA`.
@@ -103,7 +100,7 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
     };
     match elf::FileClass(*class) {
         elf::ELFCLASS64 => {}
-        elf::ELFCLASS32 => return Err(other_target("a 32-bit library, but cluster-host has 64 bits")),
+        elf::ELFCLASS32 => return Err(RejectReason::OtherTarget("32 bits".to_owned())),
         _ => return Err(damaged(format!("the class {class} does not exist"))),
     }
 
@@ -113,7 +110,7 @@ fn check_ident<'d, R: ReadRef<'d>>(data: R) -> Result<(), RejectReason> {
         _ => return Err(damaged(format!("the byte order {order} does not exist"))),
     };
     if is_big_endian != cfg!(target_endian = "big") {
-        return Err(other_target("built for the other byte order"));
+        return Err(RejectReason::OtherTarget("the other byte order".to_owned()));
     }
 
     check_inside("the ELF header", 0, size_of::<Header>() as u64, bytes)
@@ -126,7 +123,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         let bytes = data.len().map_err(read_failed)?;
         let theirs = machine_name(header.e_machine(ENDIAN));
         if theirs != ARCH {
-            return Err(other_target(format!("built for {theirs}, but this machine is {ARCH}")));
+            return Err(RejectReason::OtherTarget(theirs));
         }
 
         // `object` would reject these too, but without saying that the file is cut off.
@@ -188,7 +185,7 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
             elf::ET_CORE => "a core dump",
             _ => "an ELF file of an unknown type",
         };
-        Err(not_plugin(format!("{kind}, not a shared library")))
+        Err(RejectReason::NotLibrary(kind))
     }
 
     /// Checks that the dynamic loader's tables lie inside the mapped segments.

@@ -1,13 +1,14 @@
 //! Reasons why a plugin file is not loaded, each with its fix.
 
 use std::{
-    fmt,
+    error::Error,
+    fmt, io,
     path::{Path, PathBuf},
 };
 
-use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR};
+use cluster_sdk::abi::handshake::{ABI_MAJOR, ABI_MINOR, TARGET};
 
-use super::ExportId;
+use super::GlibcVersion;
 use crate::platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE};
 
 /// The largest plugin file that is accepted.
@@ -29,23 +30,127 @@ pub struct RejectedPlugin {
 
 /// Why a plugin file is not loaded. [`RejectReason::help`] returns the fix.
 #[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct RejectReason {
-    label: &'static str,
-    message: String,
-    fix: Fix,
+#[non_exhaustive]
+pub enum RejectReason {
+    /// The file cannot be opened or read.
+    #[error("cannot be read: {0}")]
+    Unreadable(#[from] io::Error),
+    /// The path leads to something else, such as "a directory" or "a FIFO".
+    #[error("{0}, not a regular file")]
+    NotRegular(&'static str),
+    /// The file has this many bytes, which is more than [`PLUGIN_BYTES_MAX`].
+    #[error("too large: {0} bytes, the limit is {PLUGIN_BYTES_MAX}")]
+    TooLarge(u64),
+
+    /// The file, or a directory or link on the way to it, belongs to a user who may not choose the plugins.
+    #[error("{} belongs to another user (uid {uid})", path.display())]
+    OtherOwner {
+        /// The file, directory or link.
+        path: PathBuf,
+        /// Its owner.
+        uid: u32,
+    },
+    /// Other users can write to the file, or to a directory above it, through its group or its access control list.
+    #[error("{} is group-writable (mode {mode:04o}), which can let other users change it", path.display())]
+    GroupWritable {
+        /// The file or directory.
+        path: PathBuf,
+        /// Its permission bits.
+        mode: u32,
+    },
+    /// Every user can write to the file, or to a directory above it.
+    #[error("{} is world-writable (mode {mode:04o})", path.display())]
+    WorldWritable {
+        /// The file or directory.
+        path: PathBuf,
+        /// Its permission bits.
+        mode: u32,
+    },
+
+    /// The file has no content.
+    #[error("empty")]
+    Empty,
+    /// The file is in neither ELF nor Mach-O format. These are its first bytes.
+    #[error("not a shared library: it starts with {0:?}")]
+    UnknownFormat(String),
+    /// The file is another kind of binary, such as "an executable".
+    #[error("{0}, not a shared library")]
+    NotLibrary(&'static str),
+    /// The library exports no plugin.
+    #[error("a valid shared library, but not a cluster-host plugin")]
+    NotPlugin,
+    /// The library exports all of these plugin symbols.
+    #[error("exports several plugins: {}", .0.join(", "))]
+    SeveralPlugins(Vec<String>),
+    /// The file ends too early, as after an interrupted copy.
+    #[error("cut off: {part} ends at byte {end}, the file at {bytes}")]
+    Truncated {
+        /// What is incomplete, such as "a segment".
+        part: &'static str,
+        /// The offset at which that part should end.
+        end: u64,
+        /// The file's size.
+        bytes: u64,
+    },
+    /// The file's structures contradict each other.
+    #[error("damaged library: {0}")]
+    Damaged(#[source] Cause),
+    /// The [handshake](crate#terms) is not one that the SDK writes.
+    #[error("has no valid handshake: {0}")]
+    InvalidHandshake(#[source] Cause),
+
+    /// The library would load others from this place, which isn't checked.
+    #[error("has its own library search path ({0:?})")]
+    SearchPath(String),
+    /// The dynamic loader would have to make the library's code writable.
+    #[error("has relocations in its code (TEXTREL)")]
+    TextRelocations,
+    /// The plugin aborts on a panic, so it can't run inside the daemon.
+    #[error("built with panic=abort: a panic of the plugin would end cluster-host")]
+    PanicAborts,
+
+    /// The file was built for this other target, processor, word size or byte order.
+    #[error("built for {0}, but cluster-host for {TARGET}")]
+    OtherTarget(String),
+    /// The file is a universal binary for macOS, which has no single handshake.
+    #[error("a universal file, with code for several processors")]
+    Universal,
+    /// The plugin was linked against a newer C library.
+    #[error("needs glibc {needed}, but this machine has {installed}")]
+    GlibcTooOld {
+        /// The version that the plugin needs.
+        needed: GlibcVersion,
+        /// This machine's version.
+        installed: GlibcVersion,
+    },
+    /// The plugin needs these processor features.
+    #[error("needs a processor with {}, which this machine does not have", .0.join(", "))]
+    CpuFeaturesMissing(Vec<&'static str>),
+    /// The plugin was built for another major version of the ABI.
+    #[error("{plugin} needs ABI {major}.x, but cluster-host has {ABI_MAJOR}.{ABI_MINOR}")]
+    OtherAbi {
+        /// The plugin's name, as its symbol has it.
+        plugin: String,
+        /// The major version, as the file has it.
+        major: String,
+    },
+    /// The handshake names this kind of function table, which a later version has added.
+    #[error("has interface {0}, which this version of cluster-host does not know")]
+    UnknownInterface(u32),
+    /// The handshake requires these daemon features, one bit each.
+    #[error("needs features that this version of cluster-host does not have (bits {0:#x})")]
+    FeaturesMissing(u32),
+
+    /// No private copy can be made, so the file could change between checking and loading it.
+    #[error("cannot be copied to {SEALED_COPY_PLACE}: {0}")]
+    NoSealedCopy(#[source] io::Error),
+    /// This program has no dynamic loader.
+    #[error("{STATIC_PROGRAM}")]
+    StaticProgram,
 }
 
-/// How to get a rejected file accepted. Most checks don't know the file's path, so it is added later.
-#[derive(Debug)]
-enum Fix {
-    Unknown,
-    Advice(String),
-    /// Ends in a command that takes the path as its last argument.
-    Command(String),
-    /// The file, which has these strategies and connectors, only lacks a pin.
-    Pin(Vec<ExportId>),
-}
+/// What a parser has found wrong with a file.
+type Cause = Box<dyn Error + Send + Sync>;
 
 impl RejectedPlugin {
     /// Returns the fix, if there is a known one.
@@ -62,19 +167,14 @@ impl fmt::Display for RejectedPlugin {
     }
 }
 
-impl std::error::Error for RejectedPlugin {}
+impl Error for RejectedPlugin {
+    /// Skips the reason, which is already part of this error's message.
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.reason.source()
+    }
+}
 
 impl RejectReason {
-    /// Creates a reason with its label in metrics, and advice on fixing it.
-    pub(crate) fn new(label: &'static str, message: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { label, message: message.into(), fix: Fix::Advice(advice.into()) }
-    }
-
-    /// Creates a reason whose fix is a command. The file's path is appended to it.
-    pub(super) fn with_command(label: &'static str, message: String, command: impl Into<String>) -> Self {
-        Self { label, message, fix: Fix::Command(command.into()) }
-    }
-
     /// Attaches the path of the file that this is about.
     pub(crate) fn at(self, path: &Path) -> RejectedPlugin {
         RejectedPlugin { path: path.to_owned(), reason: self }
@@ -83,80 +183,76 @@ impl RejectReason {
     /// Returns the fix for a file with this path, if there is a known one.
     #[must_use]
     pub fn help(&self, file: &Path) -> Option<String> {
-        let path = file.display();
-        match &self.fix {
-            Fix::Unknown => None,
-            Fix::Advice(advice) => Some(advice.clone()),
-            Fix::Command(command) => Some(format!("{command} {path}")),
-            Fix::Pin(_) => Some(format!(
-                "if you trust it, pin it with the table that 'cluster-host plugins inspect {path}' prints"
-            )),
-        }
+        let help = match self {
+            Self::Unreadable(_) => return None,
+            Self::NotRegular(_) | Self::UnknownFormat(_) | Self::NotLibrary(_) | Self::NotPlugin => {
+                "remove it from the plugin directory"
+            }
+            Self::TooLarge(_) => "build it in release mode and strip it",
+            // The path may be someone's home directory, so `chown` would be bad advice.
+            Self::OtherOwner { .. } => {
+                "if you trust the plugin, pin it, or make sure that it and its directories belong to root, the \
+                 daemon's user or the program's owner"
+            }
+            Self::GroupWritable { path, .. } => &format!("run chmod g-w {}", path.display()),
+            Self::WorldWritable { path, .. } => &format!("run chmod go-w {}", path.display()),
+            Self::Empty | Self::Truncated { .. } | Self::Damaged(_) => "copy or build it again",
+            Self::SeveralPlugins(_) => "call export_plugin! once",
+            Self::InvalidHandshake(_) => "build it with cluster-sdk's export_plugin!",
+            Self::SearchPath(_) if file.extension().is_some_and(|extension| extension == "dylib") => {
+                "link it without -rpath, and only to libraries with absolute paths"
+            }
+            Self::SearchPath(_) => &format!("run patchelf --remove-rpath {}", file.display()),
+            Self::TextRelocations => "build it as position-independent code",
+            Self::PanicAborts => "build it with panic=unwind, or run it with isolation = \"process\"",
+            Self::OtherTarget(_) => "build it for this machine",
+            Self::Universal => "extract the code for this machine with lipo -thin",
+            Self::GlibcTooOld { installed, .. } => {
+                &format!("build it on a system with glibc {installed} or older")
+            }
+            Self::CpuFeaturesMissing(_) => "build it without target-cpu=native",
+            Self::OtherAbi { .. } => "install the version of the plugin for this cluster-host",
+            Self::UnknownInterface(_) | Self::FeaturesMissing(_) => "install a newer cluster-host",
+            Self::NoSealedCopy(_) => SEALED_COPY_HELP,
+            Self::StaticProgram => STATIC_PROGRAM_HELP,
+        };
+        Some(help.to_owned())
     }
 
-    /// Returns the kind of the reason, such as `damaged` or `writable`. It is the label in metrics.
+    /// Returns the reason's label in metrics, such as `damaged` or `writable`.
     #[must_use]
     pub fn label(&self) -> &'static str {
-        self.label
+        match self {
+            Self::Unreadable(_) => "unreadable",
+            Self::NotRegular(_) => "not_regular",
+            Self::TooLarge(_) => "too_large",
+            Self::OtherOwner { .. } => "other_owner",
+            Self::GroupWritable { .. } | Self::WorldWritable { .. } => "writable",
+            Self::Empty => "empty",
+            Self::UnknownFormat(_) | Self::NotLibrary(_) | Self::NotPlugin => "not_plugin",
+            Self::SeveralPlugins(_) => "several_plugins",
+            Self::Truncated { .. } | Self::Damaged(_) => "damaged",
+            Self::InvalidHandshake(_) => "invalid_handshake",
+            Self::SearchPath(_) => "search_path",
+            Self::TextRelocations => "text_relocations",
+            Self::PanicAborts => "panic_aborts",
+            Self::OtherTarget(_) | Self::Universal => "other_target",
+            Self::GlibcTooOld { .. } => "glibc_too_old",
+            Self::CpuFeaturesMissing(_) => "cpu_features_missing",
+            Self::OtherAbi { .. } | Self::UnknownInterface(_) => "other_abi",
+            Self::FeaturesMissing(_) => "features_missing",
+            Self::NoSealedCopy(_) => "no_sealed_copy",
+            Self::StaticProgram => "static_program",
+        }
     }
-
-    /// Whether the file has a strategy or connector of this name, and is rejected only because it has no pin.
-    pub(crate) fn is_unpinned_with(&self, name: &str) -> bool {
-        matches!(&self.fix, Fix::Pin(exports) if exports.iter().any(|export| export.name == name))
-    }
 }
 
-/// The file cannot be opened or read.
-pub(crate) fn unreadable(error: impl fmt::Display) -> RejectReason {
-    RejectReason { label: "unreadable", message: format!("cannot be read: {error}"), fix: Fix::Unknown }
+/// Creates a [`RejectReason::Damaged`] from a parser's error or a description.
+pub(super) fn damaged(cause: impl Into<Cause>) -> RejectReason {
+    RejectReason::Damaged(cause.into())
 }
 
-/// The configuration pins plugins, but not the one with these strategies and connectors.
-pub(crate) fn not_pinned(exports: Vec<ExportId>) -> RejectReason {
-    let message = "not pinned: the config file pins plugins, but not this file".to_owned();
-    RejectReason { label: "not_pinned", message, fix: Fix::Pin(exports) }
-}
-
-/// No private copy can be made, so the file could change between checking and loading it.
-pub(crate) fn no_sealed_copy(error: impl fmt::Display) -> RejectReason {
-    let message = format!("cannot be copied to {SEALED_COPY_PLACE}: {error}");
-    RejectReason::new("no_sealed_copy", message, SEALED_COPY_HELP)
-}
-
-/// This program has no dynamic loader.
-pub(crate) fn static_program() -> RejectReason {
-    RejectReason::new("static_program", STATIC_PROGRAM, STATIC_PROGRAM_HELP)
-}
-
-/// The file is a FIFO, a device, a socket or a directory.
-pub(super) fn not_regular(kind: &str) -> RejectReason {
-    let message = format!("{kind}, not a regular file");
-    RejectReason::new("not_regular", message, "remove it from the plugin directory")
-}
-
-/// The file is something other than a plugin.
-pub(super) fn not_plugin(message: impl Into<String>) -> RejectReason {
-    RejectReason::new("not_plugin", message, "remove it from the plugin directory")
-}
-
-/// The file's structures contradict each other.
-pub(super) fn damaged(cause: impl fmt::Display) -> RejectReason {
-    RejectReason::new("damaged", format!("damaged library: {cause}"), "copy or build it again")
-}
-
-/// The file was built for another processor or system.
-pub(super) fn other_target(message: impl Into<String>) -> RejectReason {
-    RejectReason::new("other_target", message, "build it for this machine")
-}
-
-/// The plugin was built for another major version of the ABI.
-pub(super) fn other_abi(plugin: &str, major: impl fmt::Display) -> RejectReason {
-    let message = format!("{plugin} needs ABI {major}.x, but cluster-host has {ABI_MAJOR}.{ABI_MINOR}");
-    RejectReason::new("other_abi", message, "install the version of the plugin for this cluster-host")
-}
-
-/// The [handshake](crate#terms) is not one that the SDK writes.
-pub(super) fn invalid_handshake(cause: impl fmt::Display) -> RejectReason {
-    let message = format!("has no valid handshake: {cause}");
-    RejectReason::new("invalid_handshake", message, "build it with cluster-sdk's export_plugin!")
+/// Creates a [`RejectReason::InvalidHandshake`] from a parser's error or a description.
+pub(super) fn invalid_handshake(cause: impl Into<Cause>) -> RejectReason {
+    RejectReason::InvalidHandshake(cause.into())
 }

@@ -1,11 +1,10 @@
 //! What ELF and Mach-O libraries have in common.
 
+use std::io;
+
 use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, SYMBOL_PREFIX, SYMBOL_PREFIX_ANY_MAJOR};
 
-use super::{
-    GlibcVersion, RejectReason,
-    error::{not_plugin, other_abi, unreadable},
-};
+use super::{GlibcVersion, RejectReason};
 
 /// How many of a plugin's library dependencies are listed.
 pub(super) const LIBRARIES_MAX: usize = 64;
@@ -47,28 +46,33 @@ impl<'d> PluginSymbols<'d> {
     pub(super) fn into_only(self) -> Result<(String, u64), RejectReason> {
         match (self.plugins.as_slice(), self.other_abi) {
             ([(name, address)], _) => Ok(((*name).to_owned(), *address)),
-            ([], Some((major, plugin))) => Err(other_abi(plugin, major)),
-            ([], None) => Err(not_plugin("a valid shared library, but not a cluster-host plugin")),
+            ([], Some((major, plugin))) => {
+                Err(RejectReason::OtherAbi { plugin: plugin.to_owned(), major: major.to_owned() })
+            }
+            ([], None) => Err(RejectReason::NotPlugin),
             (several, _) => {
-                let names: Vec<_> = several.iter().map(|(name, _)| *name).collect();
-                let message = format!("exports several plugins: {}", names.join(", "));
-                Err(RejectReason::new("several_plugins", message, "call export_plugin! once"))
+                let names = several.iter().map(|(name, _)| (*name).to_owned());
+                Err(RejectReason::SeveralPlugins(names.collect()))
             }
         }
     }
 }
 
 /// Checks that a part of a file doesn't extend past its end. Loading such a file would kill the process with SIGBUS.
-pub(super) fn check_inside(part: &str, start: u64, size: u64, bytes: u64) -> Result<(), RejectReason> {
+pub(super) fn check_inside(
+    part: &'static str,
+    start: u64,
+    size: u64,
+    bytes: u64,
+) -> Result<(), RejectReason> {
     let end = start.saturating_add(size);
     if end > bytes {
-        let message = format!("cut off: {part} ends at byte {end}, the file at {bytes}");
-        return Err(RejectReason::new("damaged", message, "copy or build it again"));
+        return Err(RejectReason::Truncated { part, end, bytes });
     }
     Ok(())
 }
 
 /// Replaces the error of a failed read, for which `object` gives no cause.
 pub(super) fn read_failed((): ()) -> RejectReason {
-    unreadable("reading the file failed")
+    RejectReason::Unreadable(io::Error::other("reading the file failed"))
 }

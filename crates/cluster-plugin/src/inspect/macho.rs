@@ -11,7 +11,7 @@ use object::{
 
 use super::{
     RejectReason,
-    error::{damaged, invalid_handshake, not_plugin},
+    error::{damaged, invalid_handshake},
     library::{PluginLibrary, PluginSymbols, check_inside, read_failed},
 };
 
@@ -30,13 +30,7 @@ pub(super) fn is_macho<'d, R: ReadRef<'d>>(data: R) -> bool {
 /// Reads and checks a plugin file.
 pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectReason> {
     if starts_with(data, UNIVERSAL_MAGIC) {
-        // It has no single handshake.
-        let message = "a universal file, with code for several processors";
-        return Err(RejectReason::new(
-            "other_target",
-            message,
-            "extract the code for this machine with lipo -thin",
-        ));
+        return Err(RejectReason::Universal);
     }
 
     let bytes = data.len().map_err(read_failed)?;
@@ -46,8 +40,8 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     check_inside("the list of load commands", header_bytes, header.sizeofcmds(ENDIAN).into(), bytes)?;
     match header.filetype(ENDIAN) {
         macho::MH_DYLIB | macho::MH_BUNDLE => {}
-        macho::MH_EXECUTE => return Err(not_plugin("an executable, not a shared library")),
-        _ => return Err(not_plugin("a Mach-O file of another type, not a shared library")),
+        macho::MH_EXECUTE => return Err(RejectReason::NotLibrary("an executable")),
+        _ => return Err(RejectReason::NotLibrary("a Mach-O file of another type")),
     }
 
     let mut segments = Vec::new();
@@ -81,9 +75,7 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
 
     let (symbol, address) = plugin_symbol(data, table)?;
     if let Some(path) = search_path {
-        let message = format!("has its own library search path ({:?})", String::from_utf8_lossy(path));
-        let advice = "link it without -rpath, and only to libraries with absolute paths";
-        return Err(RejectReason::new("search_path", message, advice));
+        return Err(RejectReason::SearchPath(String::from_utf8_lossy(path).into_owned()));
     }
     let handshake = segments.iter().find_map(|segment| handshake(data, segment, address));
     let handshake = handshake.ok_or_else(|| invalid_handshake("its symbol is outside of the file"))?;
@@ -133,7 +125,7 @@ mod tests {
     use super::*;
     use crate::{
         inspect::{PluginManifest, parse_library},
-        test_plugin::patched,
+        test_plugin::{assert_matches, patched},
     };
 
     /// `examples/strategy-c`, linked for `aarch64-apple-darwin`. Its README has the command.
@@ -157,7 +149,9 @@ mod tests {
         assert_eq!(manifest.names(cluster_sdk::ExportKind::Strategy), ["machines"]);
         match parse_library(&*plugin()) {
             Ok(_) => assert_eq!(cluster_sdk::abi::handshake::TARGET, manifest.target),
-            Err(reason) => assert!(reason.to_string().starts_with("built for aarch64-apple-darwin, but ")),
+            Err(reason) => {
+                assert!(matches!(reason, RejectReason::OtherTarget(target) if target == manifest.target));
+            }
         }
     }
 
@@ -165,26 +159,25 @@ mod tests {
     fn rejects_unsuitable_files() {
         const FILE_TYPE: usize = 12;
         const LC_UUID: [u8; 8] = [0x1b, 0, 0, 0, 24, 0, 0, 0];
-        for (content, reason) in [
-            (
-                patched(&plugin(), 0, b"\xca\xfe\xba\xbe"),
-                "a universal file, with code for several processors",
-            ),
-            (patched(&plugin(), FILE_TYPE, &[2]), "an executable, not a shared library"),
-            (replaced(b"_v2__", b"_v3__"), "strategy_c needs ABI 3.x, but cluster-host has 2.1"),
-            (replaced(b"_libcluster_", b"_other"), "a valid shared library, but not a cluster-host plugin"),
-            (
-                replaced(b"/usr/lib/libSystem", b"@rpath/x\0"),
-                "has its own library search path (\"@rpath/x\")",
-            ),
-            // `LC_RPATH` with the same size.
-            (
-                replaced(&LC_UUID, b"\x1c\0\0\x80\x18\0\0\0\x0c\0\0\0/opt\0"),
-                "has its own library search path (\"/opt\")",
-            ),
-        ] {
-            assert_eq!(parse_library(&*content).unwrap_err().to_string(), reason);
-        }
+        const LC_RPATH_OF_THE_SAME_SIZE: &[u8] = b"\x1c\0\0\x80\x18\0\0\0\x0c\0\0\0/opt\0";
+
+        let universal = patched(&plugin(), 0, b"\xca\xfe\xba\xbe");
+        assert_matches!(parse_library(&*universal), Err(RejectReason::Universal));
+
+        let executable = patched(&plugin(), FILE_TYPE, &[2]);
+        assert_matches!(parse_library(&*executable), Err(RejectReason::NotLibrary(_)));
+
+        let next_abi = replaced(b"_v2__", b"_v3__");
+        assert_matches!(parse_library(&*next_abi), Err(RejectReason::OtherAbi { major, .. }) if major == "3");
+
+        let other_library = replaced(b"_libcluster_", b"_other");
+        assert_matches!(parse_library(&*other_library), Err(RejectReason::NotPlugin));
+
+        let relative = replaced(b"/usr/lib/libSystem", b"@rpath/x\0");
+        assert_matches!(parse_library(&*relative), Err(RejectReason::SearchPath(path)) if path == "@rpath/x");
+
+        let with_rpath = replaced(&LC_UUID, LC_RPATH_OF_THE_SAME_SIZE);
+        assert_matches!(parse_library(&*with_rpath), Err(RejectReason::SearchPath(path)) if path == "/opt");
     }
 
     #[test]
@@ -192,7 +185,7 @@ mod tests {
         let plugin = plugin();
         for length in (MAGIC.len()..plugin.len()).rev().step_by(7) {
             let reason = read(&plugin[..length]).unwrap_err();
-            assert!(reason.to_string().starts_with("cut off: "), "{length}: {reason}");
+            assert!(matches!(reason, RejectReason::Truncated { .. }), "{length}: {reason}");
         }
     }
 

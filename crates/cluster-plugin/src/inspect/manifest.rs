@@ -8,10 +8,7 @@ use cluster_sdk::{
     },
 };
 
-use super::{
-    ExportId, RejectReason,
-    error::{invalid_handshake, other_abi},
-};
+use super::{ExportId, RejectReason, error::invalid_handshake};
 
 /// A plugin's name, version and exports.
 ///
@@ -59,7 +56,8 @@ impl PluginManifest {
     pub(super) fn parse(symbol: &str, bytes: &[u8; HANDSHAKE_BYTES]) -> Result<Self, RejectReason> {
         let handshake = Handshake::parse(bytes).map_err(|error| match error {
             HandshakeError::Major { major } => {
-                other_abi(symbol.rsplit("__").next().unwrap_or_default(), major)
+                let plugin = symbol.rsplit("__").next().unwrap_or_default().to_owned();
+                RejectReason::OtherAbi { plugin, major: major.to_string() }
             }
             HandshakeError::Magic => invalid_handshake("the magic number is wrong"),
             error => invalid_handshake(error),
@@ -74,10 +72,7 @@ impl PluginManifest {
             return Err(invalid_handshake(format!("its size is {bytes} bytes, not {HANDSHAKE_BYTES}")));
         }
         if !matches!(handshake.interface, INTERFACE_ABI_STABLE | INTERFACE_C) {
-            let interface = handshake.interface;
-            let message =
-                format!("has interface {interface}, which this version of cluster-host does not know");
-            return Err(RejectReason::new("other_abi", message, "install a newer cluster-host"));
+            return Err(RejectReason::UnknownInterface(handshake.interface));
         }
         Ok(Self {
             name: string("plugin name", &handshake.plugin)?,
@@ -105,6 +100,12 @@ impl PluginManifest {
     pub fn names(&self, kind: ExportKind) -> Vec<&str> {
         let exports = self.exports.iter().filter(|export| export.kind == kind);
         exports.map(|export| export.name.as_str()).collect()
+    }
+
+    /// Whether a pin or a command can mean this plugin by `name`: that of a strategy, a connector or the plugin itself.
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        self.name == name || self.exports.iter().any(|export| export.name == name)
     }
 
     /// Whether the plugin has a strategy or connector with this name.
@@ -170,17 +171,8 @@ mod tests {
 
     #[test]
     fn rejects_invalid_exports() {
-        for (list, reason) in [
-            ("", "it lists no strategy and no connector"),
-            ("x:new", "it lists no strategy and no connector"),
-            ("gossip", r#"the export "gossip" is not s:NAME or c:NAME"#),
-            ("s:", r#"the export "s:" has no valid name"#),
-            ("s:../x", r#"the export "s:../x" has no valid name"#),
-            ("s:-x", r#"the export "s:-x" has no valid name"#),
-            ("s:Gossip", r#"the export "s:Gossip" has no valid name"#),
-            ("s:a s:a", r#"the export "s:a" is listed twice"#),
-        ] {
-            assert_eq!(exports(list).unwrap_err().to_string(), format!("has no valid handshake: {reason}"));
+        for list in ["", "x:new", "gossip", "s:", "s:../x", "s:-x", "s:Gossip", "s:a s:a"] {
+            assert!(matches!(exports(list), Err(RejectReason::InvalidHandshake(_))), "{list:?}");
         }
     }
 

@@ -1,10 +1,9 @@
 //! Checks a plugin file without running any of its code.
 //!
 //! Loading a plugin runs its code as the daemon's user, so we first have to know that no other user can have
-//! changed it. There are two ways to do that. [`inspect`] relies on permissions: only root and the daemon's
-//! user may be able to change the file, or any directory above it. [`inspect_content`] ignores permissions
-//! and hashes a [sealed copy](crate#terms) instead, so that the caller can compare it with a
-//! [pin](crate#terms).
+//! changed it. There are two ways to do that. [`inspect`] relies on permissions: only the [`Writers`] may be able to
+//! change the file, or any directory above it. [`inspect_content`] ignores permissions and hashes a
+//! [sealed copy](crate#terms) instead, so that the caller can compare it with a [pin](crate#terms).
 
 mod content_hash;
 mod elf;
@@ -18,31 +17,27 @@ mod machine;
 mod macho;
 mod manifest;
 mod permissions;
-mod shared_copy;
+mod writers;
 
 use std::{
-    fmt,
-    fs::File,
-    os::unix::fs::MetadataExt as _,
+    fs::{File, Metadata},
+    io,
+    os::unix::fs::{FileTypeExt as _, MetadataExt as _},
     path::{Path, PathBuf},
-    sync::Arc,
 };
 
 use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, TARGET};
 use object::{ReadCache, ReadRef};
-use rustix::fs::{Mode, OFlags, Stat, fstat, open, stat};
+use rustix::fs::{Mode, OFlags, open};
 
-pub(crate) use self::shared_copy::shared_copy;
+use self::library::PluginLibrary;
 pub use self::{
     content_hash::{ContentHash, NotAHash},
     error::{PLUGIN_BYTES_MAX, RejectReason, RejectedPlugin},
     export_id::ExportId,
     glibc_version::GlibcVersion,
     manifest::PluginManifest,
-};
-use self::{
-    error::{no_sealed_copy, not_regular, other_target, unreadable},
-    library::PluginLibrary,
+    writers::Writers,
 };
 use crate::platform;
 
@@ -62,38 +57,13 @@ pub struct InspectedPlugin {
     pub glibc_needed: Option<GlibcVersion>,
     /// Shared libraries that the plugin needs, such as `libc.so.6`.
     pub libraries: Vec<String>,
-    /// The content's hash, if it was computed. In that case, no other content will be loaded.
+    /// The content's hash, if it vouches for the file in place of its permissions. No other content will be loaded.
     pub content: Option<ContentHash>,
-    /// Why the file may be loaded.
-    pub trust: TrustLevel,
     /// The exported symbol that makes the file a plugin.
     pub(crate) symbol: String,
     /// Bytes that must be at the symbol once the file is loaded.
     pub(crate) handshake: [u8; HANDSHAKE_BYTES],
     pub(crate) file_id: FileId,
-    /// Keeps the copy that was hashed open, so that the loader finds it with [`shared_copy()`].
-    pub(crate) copy: Option<Arc<File>>,
-}
-
-/// Why a plugin file may be loaded.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_plugin::TrustLevel;
-///
-/// assert_eq!(TrustLevel::default().to_string(), "unpinned");
-/// assert_eq!(TrustLevel::Pinned.to_string(), "pinned");
-/// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum TrustLevel {
-    /// Nothing is pinned, and only root and the daemon's user can write to the file.
-    #[default]
-    Unpinned,
-    /// The file was installed with this program.
-    Shipped,
-    /// The configuration pins the file's hash.
-    Pinned,
 }
 
 /// Identifies a plugin's code, so that a replaced file can be told from the original.
@@ -124,13 +94,13 @@ pub struct FileId {
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::inspect;
+/// use cluster_plugin::{RejectReason, inspect};
 ///
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("libnotes.so");
 /// std::fs::write(&file, "not a library")?;
 /// let rejected = inspect(&file).unwrap_err();
-/// assert_eq!(rejected.reason.label(), "not_plugin");
+/// assert!(matches!(rejected.reason, RejectReason::UnknownFormat(_)));
 /// assert_eq!(rejected.help().as_deref(), Some("remove it from the plugin directory"));
 /// # Ok::<(), std::io::Error>(())
 /// ```
@@ -138,17 +108,20 @@ pub struct FileId {
 /// # Errors
 /// [`RejectedPlugin`] with the first reason that was found.
 pub fn inspect(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    let inspected = open_protected(path).and_then(|file| inspect_open_file(&file, path));
+    inspect_protected(path, &Writers::default())
+}
+
+/// Like [`inspect`], for these `writers`.
+pub(crate) fn inspect_protected(path: &Path, writers: &Writers) -> Result<InspectedPlugin, RejectedPlugin> {
+    let inspected = open_protected(path, writers).and_then(|file| inspect_open_file(&file, path));
     inspected.map_err(|reason| reason.at(path))
 }
 
-/// Checks a file like [`inspect`], and also hashes its content.
-///
-/// The result holds on to the sealed copy that was hashed. Loading the plugin uses that copy, not the file.
-pub(crate) fn inspect_and_hash(path: &Path) -> Result<InspectedPlugin, RejectReason> {
-    let (copy, mut plugin) = inspect_hashed_copy(&open_protected(path)?, path)?;
-    plugin.copy = Some(shared_copy(plugin.code_id(), || Ok::<_, RejectReason>(copy))?);
-    Ok(plugin)
+/// Returns what a file says about itself, if it's a plugin for this machine. That doesn't mean that it may be loaded.
+#[must_use]
+pub fn read_manifest(path: &Path) -> Option<PluginManifest> {
+    let file = open_regular(path, READ_FLAGS).ok()?;
+    Some(inspect_open_file(&file, path).ok()?.manifest)
 }
 
 /// Checks and hashes a file's content, regardless of its owner and mode. Follows symbolic links.
@@ -162,13 +135,8 @@ pub fn inspect_content(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
 /// Makes a copy that no process can change, and checks that. Another user may have written the file, so the
 /// caller must compare the hash.
 pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    inspect_hashed_copy(&open_checked(path, READ_FLAGS, permissions::check_type)?, path)
-}
-
-/// Like [`inspect_copy`], but adds the hash. The returned copy is rewound.
-fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    let (copy, mut plugin) = inspect_copy(file, path)?;
-    plugin.content = Some(ContentHash::of(&copy).map_err(unreadable)?);
+    let (copy, mut plugin) = inspect_copy(&open_regular(path, READ_FLAGS)?, path)?;
+    plugin.content = Some(ContentHash::of(&copy)?);
     Ok((copy, plugin))
 }
 
@@ -179,39 +147,52 @@ fn inspect_hashed_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugi
 /// [`RejectReason`] with the first owner or mode that lets another user in.
 pub fn check_protected(path: &Path) -> Result<(), RejectReason> {
     let existing = path.ancestors().find(|it| it.symlink_metadata().is_ok()).unwrap_or_else(|| ".".as_ref());
-    let resolved = permissions::resolve(existing)?;
-    if resolved.is_dir() { Ok(()) } else { open_protected(&resolved).map(drop) }
+    permissions::resolve(existing, &Writers::this_user()).map(drop)
 }
 
-/// Opens a file, provided that only root and the daemon's user can change it, or any link or directory on its way.
-pub(crate) fn open_protected(path: &Path) -> Result<File, RejectReason> {
+/// Opens a file, provided that only `writers` can change it, or any link or directory on its way.
+pub(crate) fn open_protected(path: &Path, writers: &Writers) -> Result<File, RejectReason> {
     if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
-        return Err(not_regular("a symbolic link to a missing file"));
+        return Err(RejectReason::NotRegular("a symbolic link to a missing file"));
     }
-    open_checked(&permissions::resolve(path)?, READ_FLAGS | OFlags::NOFOLLOW, permissions::check_file)
+    // Advice on permissions would be misleading for something that can't be a plugin anyway.
+    check_regular(&path.metadata()?)?;
+
+    let resolved = permissions::resolve(path, writers)?;
+    let file = open_regular(&resolved, READ_FLAGS | OFlags::NOFOLLOW)?;
+    permissions::check_entry(&resolved, &file.metadata()?, writers)?;
+    Ok(file)
 }
 
-/// Opens a file that passes a check.
-fn open_checked(
-    path: &Path,
-    flags: OFlags,
-    check: fn(&Stat) -> Result<(), RejectReason>,
-) -> Result<File, RejectReason> {
+/// Opens a regular file that isn't too large for a plugin.
+fn open_regular(path: &Path, flags: OFlags) -> Result<File, RejectReason> {
     // Check before opening, because opening a device or a FIFO can have side effects.
-    check(&stat(path).map_err(unreadable)?)?;
+    check_regular(&path.metadata()?)?;
 
     // The file may have been swapped since, so check what was actually opened too.
-    let file = open(path, flags, Mode::empty()).map_err(unreadable)?;
-    check(&fstat(&file).map_err(unreadable)?)?;
-    Ok(file.into())
+    let file = File::from(open(path, flags, Mode::empty()).map_err(io::Error::from)?);
+    check_regular(&file.metadata()?)?;
+    Ok(file)
+}
+
+/// Checks a file's type and size.
+fn check_regular(metadata: &Metadata) -> Result<(), RejectReason> {
+    match metadata.file_type() {
+        kind if kind.is_dir() => Err(RejectReason::NotRegular("a directory")),
+        kind if kind.is_fifo() => Err(RejectReason::NotRegular("a FIFO")),
+        kind if kind.is_socket() => Err(RejectReason::NotRegular("a socket")),
+        kind if !kind.is_file() => Err(RejectReason::NotRegular("a device")),
+        _ if metadata.len() > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge(metadata.len())),
+        _ => Ok(()),
+    }
 }
 
 /// Copies an open file so that no process can change it, and checks the copy.
 pub(crate) fn inspect_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(no_sealed_copy)?;
+    let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(RejectReason::NoSealedCopy)?;
 
     // The file may have grown since it was opened.
-    permissions::check_size(copy.metadata().map_err(unreadable)?.len())?;
+    check_regular(&copy.metadata()?)?;
 
     let mut plugin = inspect_open_file(&copy, path)?;
 
@@ -229,11 +210,9 @@ pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlu
         glibc_needed: library.glibc_needed,
         libraries: library.libraries,
         content: None,
-        trust: TrustLevel::default(),
         symbol: library.symbol,
         handshake: library.handshake,
         file_id: FileId::of(file)?,
-        copy: None,
     })
 }
 
@@ -248,31 +227,30 @@ fn parse_library<'d, R: ReadRef<'d>>(data: R) -> Result<(PluginLibrary, PluginMa
 /// Checks that the plugin can run on this machine and in this program.
 fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>) -> Result<(), RejectReason> {
     if manifest.target != TARGET {
-        return Err(other_target(format!("built for {}, but cluster-host for {TARGET}", manifest.target)));
+        return Err(RejectReason::OtherTarget(manifest.target.clone()));
     }
-    if let (Some(needed), Some(have)) = (glibc_needed, machine::glibc())
-        && needed > have
+    if let (Some(needed), Some(installed)) = (glibc_needed, machine::glibc())
+        && needed > installed
     {
-        let message = format!("needs glibc {needed}, but this machine has {have}");
-        let advice = format!("build it on a system with glibc {have} or older");
-        return Err(RejectReason::new("glibc_too_old", message, advice));
+        return Err(RejectReason::GlibcTooOld { needed, installed });
     }
     if manifest.features_needed != 0 {
-        let bits = manifest.features_needed;
-        let message =
-            format!("needs features that this version of cluster-host does not have (bits {bits:#x})");
-        return Err(RejectReason::new("features_missing", message, "install a newer cluster-host"));
+        return Err(RejectReason::FeaturesMissing(manifest.features_needed));
     }
     let missing = machine::missing_cpu_features(manifest.cpu_features);
     if !missing.is_empty() {
-        let message =
-            format!("needs a processor with {}, which this machine does not have", missing.join(", "));
-        return Err(RejectReason::new("cpu_features_missing", message, "build it without target-cpu=native"));
+        return Err(RejectReason::CpuFeaturesMissing(missing));
     }
     Ok(())
 }
 
 impl InspectedPlugin {
+    /// Whether a pin has selected this file. A registry hashes no others.
+    #[must_use]
+    pub fn is_pinned(&self) -> bool {
+        self.content.is_some()
+    }
+
     /// Returns the identity of the code.
     #[must_use]
     pub fn code_id(&self) -> CodeId {
@@ -282,23 +260,13 @@ impl InspectedPlugin {
 
 impl FileId {
     fn of(file: &File) -> Result<Self, RejectReason> {
-        let metadata = file.metadata().map_err(unreadable)?;
+        let metadata = file.metadata()?;
         Ok(Self {
             device: metadata.dev(),
             inode: metadata.ino(),
             bytes: metadata.len(),
             modified_s: metadata.mtime(),
             modified_ns: metadata.mtime_nsec(),
-        })
-    }
-}
-
-impl fmt::Display for TrustLevel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unpinned => "unpinned",
-            Self::Shipped => "shipped",
-            Self::Pinned => "pinned",
         })
     }
 }

@@ -14,32 +14,31 @@ use object::{
     NativeEndian, elf,
     read::elf::{FileHeader as _, SectionHeader as _},
 };
-use rustix::fs::{CWD, FileType, mknodat};
+use rustix::fs::{CWD, FileType, XattrFlags, mknodat, setxattr};
 
 use super::*;
-use crate::test_plugin::{self as test, padded, patched, plugin, protected_directory, with_handshake, write};
+use crate::test_plugin::{
+    self as test, assert_matches, padded, patched, plugin, protected_directory, with_handshake, write,
+};
 
-const NOT_A_PLUGIN: &str = "remove it from the plugin directory";
 const DT_TEXTREL: u64 = 22;
 const DT_RUNPATH: u64 = 29;
 
-/// Returns why a file is rejected, without its path.
+/// Returns why a file is rejected.
 #[track_caller]
-fn rejection(path: &Path) -> String {
-    let line = inspect(path).unwrap_err().to_string();
-    assert!(!line.contains('\n'), "{line}");
-    let line = line.strip_prefix(&format!("{}: ", path.display())).unwrap();
-    line.replace(path.to_str().unwrap(), "FILE").replace(path.parent().unwrap().to_str().unwrap(), "DIR")
+fn rejection(path: &Path) -> RejectReason {
+    let rejected = inspect(path).unwrap_err();
+    assert!(!rejected.to_string().contains(char::is_control), "not one plain line: {rejected}");
+    rejected.reason
 }
 
-/// Checks that a file with this content is rejected for a reason that starts and ends with these texts.
+/// Returns why a file with this content is rejected.
 #[track_caller]
-fn expect_rejected(content: &[u8], reason: &str, help: &str) {
+fn rejection_of(content: &[u8]) -> RejectReason {
     let directory = protected_directory();
     let path = directory.path().join("x.so");
     write(&path, content);
-    let line = rejection(&path);
-    assert!(line.starts_with(reason) && line.ends_with(&format!("; {help}")), "{line}");
+    rejection(&path)
 }
 
 /// Returns the plugin with another string near its beginning, where the dynamic loader has its strings.
@@ -73,57 +72,53 @@ fn accepts_a_plugin() {
 
 #[test]
 fn rejects_other_files() {
-    expect_rejected(b"hello", "not a shared library: it starts with \"hello\"", NOT_A_PLUGIN);
-    expect_rejected(b"", "empty", "copy or build it again");
+    assert_matches!(rejection_of(b"hello"), RejectReason::UnknownFormat(start) if start == "hello");
+    assert_matches!(rejection_of(b""), RejectReason::Empty);
+
     let executable = fs::read(std::env::current_exe().unwrap()).unwrap();
-    expect_rejected(&executable, "an executable, not a shared library", NOT_A_PLUGIN);
+    assert_matches!(rejection_of(&executable), RejectReason::NotLibrary(_));
+
     // These libraries are loaded into each test.
     let maps = fs::read_to_string("/proc/self/maps").unwrap();
     for name in ["libc.so.6", "libgcc_s.so.1"] {
         let mut paths = maps.lines().filter_map(|line| line.split_whitespace().nth(5));
         let library = fs::read(paths.find(|path| path.ends_with(name)).unwrap()).unwrap();
-        expect_rejected(&library, "a valid shared library, but not a cluster-host plugin", NOT_A_PLUGIN);
+        assert_matches!(rejection_of(&library), RejectReason::NotPlugin);
     }
 }
 
 #[test]
 fn rejects_plugins_for_other_machines() {
-    const HELP: &str = "build it for this machine";
+    const MUSL: &str = "x86_64-unknown-linux-musl";
     let plugin = plugin();
-    expect_rejected(&patched(&plugin, 4, &[1]), "a 32-bit library, but cluster-host has 64 bits", HELP);
-    let other_order = if cfg!(target_endian = "big") { 1 } else { 2 };
-    expect_rejected(&patched(&plugin, 5, &[other_order]), "built for the other byte order", HELP);
+
+    let narrow = patched(&plugin, 4, &[1]);
+    assert_matches!(rejection_of(&narrow), RejectReason::OtherTarget(_));
+
+    let other_order = patched(&plugin, 5, &[if cfg!(target_endian = "big") { 1 } else { 2 }]);
+    assert_matches!(rejection_of(&other_order), RejectReason::OtherTarget(_));
+
     let s390x = patched(&plugin, 18, &22_u16.to_le_bytes());
-    expect_rejected(&s390x, "built for s390x, but this machine is ", HELP);
-    let musl = with_handshake(&plugin, test::TARGET, &padded("x86_64-unknown-linux-musl", 64));
-    expect_rejected(&musl, "built for x86_64-unknown-linux-musl, but cluster-host for ", HELP);
+    assert_matches!(rejection_of(&s390x), RejectReason::OtherTarget(target) if target == "s390x");
+
+    let musl = with_handshake(&plugin, test::TARGET, &padded(MUSL, 64));
+    assert_matches!(rejection_of(&musl), RejectReason::OtherTarget(target) if target == MUSL);
+
     let newer_glibc = replaced(&plugin, b"GLIBC_2.2.5\0", b"GLIBC_9.2.5\0");
-    let directory = protected_directory();
-    let path = directory.path().join("x.so");
-    write(&path, &newer_glibc);
-    let error = inspect(&path).unwrap_err();
-    assert!(error.reason.to_string().starts_with("needs glibc 9.2, but this machine has "), "{error}");
-    assert!(error.help().unwrap().starts_with("build it on a system with glibc "));
-    expect_rejected(
-        &with_handshake(&plugin, test::CPU_FEATURES, &(1_u64 << 63).to_le_bytes()),
-        "needs a processor with features that this version of cluster-host does not know",
-        "build it without target-cpu=native",
+    assert_matches!(
+        rejection_of(&newer_glibc),
+        RejectReason::GlibcTooOld { needed, .. } if needed.to_string() == "9.2"
     );
+
+    let newer_processor = with_handshake(&plugin, test::CPU_FEATURES, &(1_u64 << 63).to_le_bytes());
+    assert_matches!(rejection_of(&newer_processor), RejectReason::CpuFeaturesMissing(_));
 }
 
 #[test]
 fn rejects_unsafe_libraries() {
     let plugin = plugin();
-    expect_rejected(
-        &with_dynamic_tag(&plugin, DT_RUNPATH),
-        "has its own library search path (",
-        "run patchelf --remove-rpath FILE",
-    );
-    expect_rejected(
-        &with_dynamic_tag(&plugin, DT_TEXTREL),
-        "has relocations in its code (TEXTREL)",
-        "build it as position-independent code",
-    );
+    assert_matches!(rejection_of(&with_dynamic_tag(&plugin, DT_RUNPATH)), RejectReason::SearchPath(_));
+    assert_matches!(rejection_of(&with_dynamic_tag(&plugin, DT_TEXTREL)), RejectReason::TextRelocations);
 }
 
 #[test]
@@ -134,36 +129,35 @@ fn rejects_too_many_library_versions() {
     let sections = header.section_headers(endian, &*plugin).unwrap();
     let needs = sections.iter().find(|section| section.sh_type(endian) == elf::SHT_GNU_VERNEED).unwrap();
     let position = usize::try_from(needs.sh_offset(endian)).unwrap() + COUNT_OFFSET;
-    let reason = super::elf::read(&*patched(&plugin, position, &[0xff, 0xff])).unwrap_err().to_string();
-    assert!(reason.contains("more than 1024 library versions"), "{reason}");
+
+    // Our own limit must stop this, before the parser trips over anything.
+    let reason = rejection_of(&patched(&plugin, position, &[0xff, 0xff]));
+    assert_matches!(reason, RejectReason::Damaged(cause) if !cause.is::<object::Error>());
 }
 
 #[test]
 fn rejects_plugins_for_other_versions() {
-    const OTHER_VERSION: &str = "install the version of the plugin for this cluster-host";
-    const NEWER: &str = "install a newer cluster-host";
     let plugin = plugin();
+
     let other_symbol = replaced(&plugin, b"libcluster_plugin_v2__", b"libcluster_plugin_v3__");
-    expect_rejected(&other_symbol, "plugin_faulty needs ABI 3.x, but cluster-host has 2.1", OTHER_VERSION);
+    assert_matches!(rejection_of(&other_symbol), RejectReason::OtherAbi { major, .. } if major == "3");
+
     let other_major = with_handshake(&plugin, test::ABI_MAJOR, &7_u32.to_le_bytes());
-    expect_rejected(&other_major, "plugin_faulty needs ABI 7.x, but cluster-host has 2.1", OTHER_VERSION);
+    assert_matches!(rejection_of(&other_major), RejectReason::OtherAbi { major, .. } if major == "7");
+
     let other_interface = with_handshake(&plugin, test::INTERFACE, &9_u32.to_le_bytes());
-    expect_rejected(&other_interface, "has interface 9, ", NEWER);
+    assert_matches!(rejection_of(&other_interface), RejectReason::UnknownInterface(9));
+
     let other_features = with_handshake(&plugin, test::FEATURES_NEEDED, &4_u32.to_le_bytes());
-    expect_rejected(&other_features, "needs features that this version of cluster-host does not have", NEWER);
+    assert_matches!(rejection_of(&other_features), RejectReason::FeaturesMissing(4));
 }
 
 #[test]
 fn rejects_invalid_handshakes() {
-    const HELP: &str = "build it with cluster-sdk's export_plugin!";
     let plugin = plugin();
-    for (offset, bytes, reason) in [
-        (0, b"X".as_slice(), "the magic number is wrong"),
-        (test::NAME, b"\x1b[2J", "the plugin name is not a valid string"),
-        (test::EXPORTS, b"s:../../x ", "the export \"s:../../x\" has no valid name"),
-    ] {
+    for (offset, bytes) in [(0, b"X".as_slice()), (test::NAME, b"\x1b[2J"), (test::EXPORTS, b"s:../../x ")] {
         let content = with_handshake(&plugin, offset, bytes);
-        expect_rejected(&content, &format!("has no valid handshake: {reason}"), HELP);
+        assert_matches!(rejection_of(&content), RejectReason::InvalidHandshake(_));
     }
 }
 
@@ -183,21 +177,21 @@ fn rejects_files_that_are_not_regular() {
     symlink(&target, &path).unwrap();
     assert_eq!(inspect(&path).unwrap().manifest.name, "plugin-faulty");
     fs::remove_file(&target).unwrap();
-    assert_eq!(
-        rejection(&path),
-        "a symbolic link to a missing file, not a regular file; remove it from the plugin directory"
-    );
+    assert_matches!(rejection(&path), RejectReason::NotRegular(_));
     fs::remove_file(&path).unwrap();
 
     fs::create_dir(&path).unwrap();
-    assert_eq!(rejection(&path), format!("a directory, not a regular file; {NOT_A_PLUGIN}"));
+    assert_matches!(rejection(&path), RejectReason::NotRegular(_));
     fs::remove_dir(&path).unwrap();
 
     let socket = UnixListener::bind(&path).unwrap();
-    assert_eq!(rejection(&path), format!("a socket, not a regular file; {NOT_A_PLUGIN}"));
+    assert_matches!(rejection(&path), RejectReason::NotRegular(_));
     drop(socket);
     fs::remove_file(&path).unwrap();
-    assert_eq!(rejection(&path), "cannot be read: No such file or directory (os error 2)");
+
+    let missing = rejection(&path);
+    let source = std::error::Error::source(&missing).unwrap();
+    assert_eq!(source.downcast_ref::<io::Error>().unwrap().kind(), io::ErrorKind::NotFound);
 }
 
 #[test]
@@ -207,8 +201,8 @@ fn does_not_wait_for_the_writer_of_a_fifo() {
     mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o644), 0).unwrap();
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || sender.send(rejection(&path)).unwrap());
-    let line = receiver.recv_timeout(Duration::from_secs(20)).unwrap();
-    assert_eq!(line, format!("a FIFO, not a regular file; {NOT_A_PLUGIN}"));
+    let reason = receiver.recv_timeout(Duration::from_secs(20)).unwrap();
+    assert_matches!(reason, RejectReason::NotRegular(_));
 }
 
 #[test]
@@ -216,28 +210,66 @@ fn rejects_files_that_other_users_can_write_to() {
     let directory = protected_directory();
     let path = directory.path().join("x.so");
     write(&path, &plugin());
-    for (mode, line) in [
-        (0o664, "group-writable (mode 0664); run chmod g-w FILE"),
-        (0o666, "world-writable (mode 0666); run chmod go-w FILE"),
-        (0o642, "world-writable (mode 0642); run chmod go-w FILE"),
-    ] {
-        fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-        assert_eq!(rejection(&path), line);
+
+    // The sticky bit only protects directories.
+    for open in [0o666, 0o642, 0o1666] {
+        fs::set_permissions(&path, Permissions::from_mode(open)).unwrap();
+        assert_matches!(rejection(&path), RejectReason::WorldWritable { mode, .. } if mode == open);
+    }
+}
+
+#[test]
+fn the_group_of_the_socket_is_never_private() {
+    let directory = protected_directory();
+    let file = directory.path().join("x.so");
+    write(&file, &plugin());
+    let mut writers = Writers::this_user();
+    writers.socket_group = Some(file.metadata().unwrap().gid());
+    inspect_protected(&file, &writers).unwrap();
+
+    for entry in [&file, directory.path()] {
+        fs::set_permissions(entry, Permissions::from_mode(0o775)).unwrap();
+        let reason = inspect_protected(&file, &writers).unwrap_err().reason;
+        assert_matches!(reason, RejectReason::GroupWritable { path, .. } if path == entry);
     }
 }
 
 #[test]
 #[ignore = "needs root"]
-fn as_root_rejects_files_and_directories_of_other_users() {
+fn as_root_rejects_files_and_directories_of_other_users_and_groups() {
     let directory = protected_directory();
-    let path = directory.path().join("x.so");
-    write(&path, &plugin());
-    chown(&path, Some(1234), None).unwrap();
-    let line = "belongs to uid 1234, but cluster-host runs as uid 0; if you trust it, run chown 0 FILE";
-    assert_eq!(rejection(&path), line);
-    chown(&path, Some(0), None).unwrap();
-    chown(directory.path(), Some(1234), None).unwrap();
-    assert!(rejection(&path).starts_with("the directory DIR belongs to uid 1234, but "));
+    let file = directory.path().join("x.so");
+    write(&file, &plugin());
+
+    for entry in [&file, directory.path()] {
+        chown(entry, Some(1234), None).unwrap();
+        assert_matches!(rejection(&file), RejectReason::OtherOwner { path, uid: 1234 } if path == entry);
+
+        chown(entry, Some(0), Some(1234)).unwrap();
+        fs::set_permissions(entry, Permissions::from_mode(0o775)).unwrap();
+        assert_matches!(rejection(&file), RejectReason::GroupWritable { path, .. } if path == entry);
+    }
+}
+
+#[test]
+#[ignore = "needs root, and a file system with access control lists"]
+fn as_root_rejects_a_file_that_an_access_control_list_opens_to_another_user() {
+    let directory = protected_directory();
+    let file = directory.path().join("x.so");
+    write(&file, &plugin());
+
+    // This is what `setfacl -m u:1234:rw` stores, in the format of Linux's `posix_acl_xattr.h`.
+    let mut list = 2_u32.to_le_bytes().to_vec();
+    for (tag, permissions, id) in
+        [(0x01_u16, 6_u16, 0_u32), (0x02, 6, 1234), (0x04, 4, 0), (0x10, 6, 0), (0x20, 4, 0)]
+    {
+        list.extend(tag.to_le_bytes());
+        list.extend(permissions.to_le_bytes());
+        list.extend(id.to_le_bytes());
+    }
+    setxattr(&file, "system.posix_acl_access", &list, XattrFlags::empty()).unwrap();
+
+    assert_matches!(rejection(&file), RejectReason::GroupWritable { .. });
 }
 
 #[test]
@@ -250,13 +282,8 @@ fn rejects_files_below_directories_that_other_users_can_write_to() {
     write(&path, &plugin());
     for directory in [directory.as_path(), above.path()] {
         fs::set_permissions(directory, Permissions::from_mode(0o777)).unwrap();
-        let shown = directory.display();
-        let rejected = inspect(&path).unwrap_err();
-        assert_eq!(
-            rejected.reason.to_string(),
-            format!("the directory {shown} is world-writable (mode 0777)")
-        );
-        assert_eq!(rejected.help(), Some(format!("run chmod go-w {shown}")));
+        assert_matches!(rejection(&path), RejectReason::WorldWritable { path, .. } if path == directory);
+
         // In a sticky directory, other users cannot replace the file.
         fs::set_permissions(directory, Permissions::from_mode(0o1777)).unwrap();
         inspect(&path).unwrap();
@@ -274,7 +301,7 @@ fn rejects_truncated_plugins() {
     for length in lengths {
         file.set_len(length as u64).unwrap();
         let reason = inspect(&path).unwrap_err().reason;
-        assert!(reason.to_string().starts_with("cut off: "), "{length}: {reason}");
+        assert!(matches!(reason, RejectReason::Truncated { .. }), "{length}: {reason}");
     }
 }
 

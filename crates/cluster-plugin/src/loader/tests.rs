@@ -73,7 +73,7 @@ fn does_not_load_a_plugin_whose_panics_abort() {
     let registry = PluginRegistry::scan(directory.path());
     let error = load(registry.find(ExportKind::Strategy, "fixed").unwrap()).unwrap_err();
     let LoadError::Rejected(rejected) = error else { panic!("{error}") };
-    assert_eq!(rejected.reason.label(), "panic_aborts");
+    test::assert_matches!(rejected.reason, RejectReason::PanicAborts);
     #[cfg(target_os = "linux")]
     assert_eq!(mappings(&path), 0);
 }

@@ -2,10 +2,7 @@
 
 use std::{fs::File, io, os::unix::net::UnixStream, path::PathBuf, sync::Once, thread, time::Duration};
 
-use rustix::{
-    event::{PollFd, PollFlags, Timespec, poll},
-    fs::Stat,
-};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{Socket, TcpKeepalive};
 use tracing::warn;
 
@@ -23,11 +20,6 @@ pub(crate) const SEALED_COPY_HELP: &str = "set TMPDIR to a writable directory wi
 
 /// How long a plugin process can outlive a killed daemon.
 const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-#[allow(clippy::useless_conversion, reason = "the mode has 16 bits on macOS, and 32 on Linux")]
-pub(crate) fn mode(stat: &Stat) -> u32 {
-    stat.st_mode.into()
-}
 
 /// The copy is open for reading only and has no name, so no process can open it for writing.
 pub(crate) fn sealed_copy(file: &File, bytes_max: u64) -> io::Result<File> {

@@ -1,3 +1,9 @@
+use std::{
+    fs::{self, File},
+    os::unix::fs::symlink,
+    time::UNIX_EPOCH,
+};
+
 use super::*;
 use crate::{
     connectors,
@@ -49,6 +55,24 @@ fn a_name_of_several_plugins_is_an_error_when_it_is_used() {
 }
 
 #[test]
+fn a_link_or_an_identical_copy_is_the_same_plugin() {
+    let directory = protected_directory();
+    let [link, hard_link, copy, original] =
+        ["a.so", "e.so", "c.so", "d.so"].map(|it| directory.path().join(it));
+    write(&original, &plugin());
+    File::open(&original).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    symlink("d.so", link).unwrap();
+    fs::hard_link(&original, hard_link).unwrap();
+    write(&copy, &plugin());
+
+    let registry = PluginRegistry::scan(directory.path());
+    assert_eq!(registry.find(ExportKind::Strategy, "fixed").unwrap().path(), Some(&*original));
+
+    write(&copy, &[plugin(), b"another build".to_vec()].concat());
+    assert_eq!(unknown_strategy(directory.path(), "fixed").cause, LookupErrorCause::Ambiguous);
+}
+
+#[test]
 fn a_file_replaces_only_the_builtin_exports_of_the_same_kind_and_name() {
     let directory = protected_directory();
     let path = directory.path().join("a.so");
@@ -75,7 +99,6 @@ fn a_third_party_keeps_a_name_that_a_later_release_ships() {
     let found = registry.find(ExportKind::Strategy, "redis").unwrap();
     assert_eq!(found.path(), Some(&*theirs));
     assert_eq!(registry.replaced(ExportKind::Strategy, "redis").unwrap().path(), Some(&*ours));
-    assert!(registry.check_shipped(found).is_err());
 }
 
 #[test]
@@ -112,11 +135,14 @@ fn an_unknown_name_has_a_suggestion() {
     let directory = protected_directory();
     write(&directory.path().join("a.so"), &with_exports(&plugin(), "s:gossip s:epmd c:erlang"));
     let similar = unknown_strategy(directory.path(), "gosip");
-    assert_eq!(similar.message, r#"no plugin has the strategy "gosip""#);
+    assert_eq!(similar.message, r#"no plugin has the strategy "gosip" (searched DIR)"#);
     assert_eq!(similar.help, "did you mean `gossip`? possible: `epmd`, `gossip`");
     assert_eq!(similar.cause, LookupErrorCause::Unknown { has_similar: true });
     let connector = unknown_strategy(directory.path(), "erlang");
-    assert_eq!(connector.message, r#"no plugin has the strategy "erlang": "erlang" is a connector"#);
+    assert_eq!(
+        connector.message,
+        r#"no plugin has the strategy "erlang" (searched DIR): "erlang" is a connector"#
+    );
     assert_eq!(connector.help, "possible: `epmd`, `gossip`");
 }
 
@@ -127,7 +153,7 @@ fn an_unknown_name_can_belong_to_a_rejected_file() {
     let error = unknown_strategy(directory.path(), "gossip");
     assert_eq!(
         error.message,
-        r#"no plugin has the strategy "gossip": DIR/a.so is not loaded: not a shared library: it starts with "text""#
+        r#"no plugin has the strategy "gossip" (searched DIR): DIR/a.so is not loaded: not a shared library: it starts with "text""#
     );
     assert_eq!(error.help, "remove it from the plugin directory");
 }
@@ -136,7 +162,7 @@ fn an_unknown_name_can_belong_to_a_rejected_file() {
 fn an_unknown_name_without_any_plugin_has_the_directory() {
     let directory = protected_directory();
     let error = unknown_strategy(directory.path(), "gossip");
-    assert_eq!(error.message, r#"no plugin has the strategy "gossip""#);
+    assert_eq!(error.message, r#"no plugin has the strategy "gossip" (searched DIR)"#);
     assert_eq!(
         error.help,
         "add the plugin to DIR, choose another directory with --plugins, or use cluster-host-bundle, which contains \
@@ -145,6 +171,6 @@ fn an_unknown_name_without_any_plugin_has_the_directory() {
     let error = unknown_strategy(&directory.path().join("missing"), "gossip");
     assert_eq!(
         error.message,
-        r#"no plugin has the strategy "gossip": the plugin directory DIR cannot be read: No such file or directory (os error 2)"#
+        r#"no plugin has the strategy "gossip" (searched DIR): the plugin directory DIR cannot be read: No such file or directory (os error 2)"#
     );
 }

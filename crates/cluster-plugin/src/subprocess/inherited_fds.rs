@@ -1,6 +1,6 @@
-//! Cleans up a new plugin process's file descriptors.
+//! Keeps a new process from inheriting open files, or another user's terminal.
 //!
-//! The process gets its socket as standard input, and a pipe as standard output and standard error. It can
+//! A plugin process gets its socket as standard input, and a pipe as standard output and standard error. It can
 //! inherit other descriptors if a library in `cluster-host` opened them without `O_CLOEXEC`.
 
 #![allow(unsafe_code, reason = "inherited descriptors are only known by their numbers")]
@@ -9,11 +9,17 @@ use std::{
     fs, io,
     os::{
         fd::{FromRawFd as _, OwnedFd, RawFd},
-        unix::net::UnixStream,
+        unix::{net::UnixStream, process::CommandExt as _},
     },
+    process::Command,
 };
 
-use rustix::{fs as file, io::fcntl_dupfd_cloexec, stdio};
+use nix::{
+    errno::Errno,
+    libc,
+    unistd::{setgid, setuid},
+};
+use rustix::{fs as file, io::fcntl_dupfd_cloexec, process::setsid, stdio};
 
 use crate::platform::DESCRIPTORS;
 
@@ -23,13 +29,7 @@ const SOCKET: RawFd = 3;
 /// Closes all descriptors except standard input, output and error. Then moves the socket away from standard
 /// input, which becomes `/dev/null`. Call this first, while there is only one thread.
 pub(super) fn take_socket() -> io::Result<UnixStream> {
-    let mut inherited = Vec::new();
-    for entry in fs::read_dir(DESCRIPTORS)? {
-        let number = entry?.file_name().to_str().and_then(|name| name.parse::<RawFd>().ok());
-        inherited.extend(number.filter(|number| *number >= SOCKET));
-    }
-
-    for number in inherited {
+    for number in extra_descriptors()? {
         // The list includes the directory's own descriptor, which is closed by now. macOS returns an error
         // for that one.
         if fs::exists(format!("{DESCRIPTORS}/{number}")).unwrap_or(false) {
@@ -46,4 +46,46 @@ pub(super) fn take_socket() -> io::Result<UnixStream> {
         io::Error::other("this command is internal: cluster-host runs it to start a plugin")
     })?;
     Ok(socket.into())
+}
+
+/// Makes a command of root run as another user, with these supplementary `groups`.
+///
+/// The process leads a new session and process group, so it has no controlling terminal through which it could read or
+/// type root's input. It inherits no open files except the standard streams, which the caller has to replace.
+///
+/// # Errors
+/// Fails if this process's open files can't be listed.
+pub fn switch_user(command: &mut Command, uid: u32, gid: u32, groups: Vec<u32>) -> io::Result<()> {
+    let descriptors = extra_descriptors()?;
+    #[allow(clippy::useless_conversion, reason = "the count is an `int` on macOS")]
+    let group_count = groups.len().try_into().map_err(io::Error::other)?;
+
+    // All of this has to happen before the program starts, because from then on its user can take control of it.
+    let prepare = move || {
+        for number in &descriptors {
+            // SAFETY: this only sets a flag, and fails harmlessly if the descriptor has been closed since.
+            unsafe { libc::fcntl(*number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+        setsid()?;
+
+        // SAFETY: `groups` has that many elements.
+        Errno::result(unsafe { libc::setgroups(group_count, groups.as_ptr()) })?;
+        setgid(gid.into())?;
+        setuid(uid.into())?;
+        Ok(())
+    };
+
+    // SAFETY: the closure only makes system calls. It doesn't allocate or take a lock, so it can run after `fork`.
+    unsafe { command.pre_exec(prepare) };
+    Ok(())
+}
+
+/// Returns the numbers of this process's open files, apart from the standard streams.
+fn extra_descriptors() -> io::Result<Vec<RawFd>> {
+    let mut numbers = Vec::new();
+    for entry in fs::read_dir(DESCRIPTORS)? {
+        let number = entry?.file_name().to_str().and_then(|name| name.parse::<RawFd>().ok());
+        numbers.extend(number.filter(|number| *number > libc::STDERR_FILENO));
+    }
+    Ok(numbers)
 }

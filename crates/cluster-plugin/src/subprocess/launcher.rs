@@ -28,6 +28,7 @@ use super::{
     ARGUMENT,
     files::Files,
     frame::to_frame,
+    inherited_fds::switch_user,
     instance::ProcessInstance,
     message::{Init, PluginId, Request, StartRequest, ToPlugin, to_json},
     not_started, one_shot,
@@ -110,7 +111,6 @@ impl Launcher {
         let environment = self.process.environment().variables();
         self.send_init(&ours, files)?;
 
-        // The process gets its own group, so that killing it also kills whatever it starts.
         let mut command = Command::new(&self.program);
         command
             .arg0(format!("cluster-host: {label}"))
@@ -118,10 +118,13 @@ impl Launcher {
             .env_clear()
             .envs(std::env::var_os(BACKTRACE).filter(|value| value != "0").map(|value| (BACKTRACE, value)))
             .envs(environment)
-            .stdin(OwnedFd::from(theirs))
-            .process_group(0);
+            .stdin(OwnedFd::from(theirs));
+
+        // Either way, the process gets its own group, so that killing it also kills whatever it starts.
         if let Some(User { uid, gid }) = self.user {
-            command.uid(uid).gid(gid);
+            switch_user(&mut command, uid, gid, Vec::new())?;
+        } else {
+            command.process_group(0);
         }
         Ok((command, ours))
     }

@@ -42,6 +42,7 @@ use std::{
 
 use cluster_sdk::{abi::PluginEntry, host::PluginError};
 
+pub use self::inherited_fds::switch_user;
 pub(crate) use self::launcher::Launcher;
 
 /// The first argument of a plugin process.

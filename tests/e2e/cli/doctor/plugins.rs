@@ -20,15 +20,15 @@ fn passes_with_the_needed_plugin() {
 fn reports_an_unknown_strategy() {
     let plugins = Plugins::with(&[]);
     Setup::new(CONFIG, plugins.path()).diagnose().check(&expect![[r#"
-        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed"
+        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS)
           fix: add the plugin to PLUGINS, choose another directory with --plugins, or use cluster-host-bundle, which contains the standard strategies
-        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed"; to fix it: add the plugin to PLUGINS, choose another directory with --plugins, or use cluster-host-bundle, which contains the standard strategies.
+        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS); to fix it: add the plugin to PLUGINS, choose another directory with --plugins, or use cluster-host-bundle, which contains the standard strategies.
     "#]]);
     let plugins = Plugins::with(&[FAULTY]);
     Setup::new(&CONFIG.replace("fixed", "fixd"), plugins.path()).diagnose().check(&expect![[r#"
-        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd"
+        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd" (searched PLUGINS)
           fix: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`
-        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd"; to fix it: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`.
+        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixd" (searched PLUGINS); to fix it: did you mean `fixed`? possible: `breaks`, `fails`, `finishes`, `fixed`, `noisy`, `panics`, `reports_empty`, `slow`, `static_list`, `stuck`, `too_many`.
     "#]]);
 }
 
@@ -39,9 +39,9 @@ fn names_the_fix_for_a_refused_plugin() {
     let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
     fs::set_permissions(plugins.path().join(FAULTY), mode).unwrap();
     Setup::new(CONFIG, plugins.path()).diagnose().check(&expect![[r#"
-        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed": PLUGINS/libplugin_faulty.so is not loaded: world-writable (mode 0666)
+        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS): PLUGINS/libplugin_faulty.so is not loaded: PLUGINS/libplugin_faulty.so is world-writable (mode 0666)
           fix: run chmod go-w PLUGINS/libplugin_faulty.so
-        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed": PLUGINS/libplugin_faulty.so is not loaded: world-writable (mode 0666); to fix it: run chmod go-w PLUGINS/libplugin_faulty.so.
+        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS): PLUGINS/libplugin_faulty.so is not loaded: PLUGINS/libplugin_faulty.so is world-writable (mode 0666); to fix it: run chmod go-w PLUGINS/libplugin_faulty.so.
     "#]]);
 }
 

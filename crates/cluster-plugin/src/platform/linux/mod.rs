@@ -11,10 +11,7 @@ use std::{
     time::Duration,
 };
 
-use rustix::{
-    event::{PollFd, PollFlags, poll},
-    fs::Stat,
-};
+use rustix::event::{PollFd, PollFlags, poll};
 use socket2::Socket;
 
 #[cfg(feature = "loader")]
@@ -35,11 +32,6 @@ pub(crate) const ADMIN_GROUP: Option<u32> = None;
 pub(crate) const SEALED_COPY_PLACE: &str = "protected memory, or to a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str =
     "allow the system call memfd_create, or set TMPDIR to a writable directory with free space";
-
-/// Returns a file's type and permission bits.
-pub(crate) fn mode(stat: &Stat) -> u32 {
-    stat.st_mode
-}
 
 /// Opens the same content again, with an independent file position.
 pub(crate) fn reopen(file: &File) -> io::Result<File> {

@@ -5,7 +5,7 @@ use std::{
     os::unix::fs::{PermissionsExt as _, symlink},
 };
 
-use cluster_sdk::{ExportKind, abi::handshake::TARGET};
+use cluster_sdk::abi::handshake::TARGET;
 use rustix::fs::{CWD, FileType, mknodat};
 use serde_json::json;
 use tempfile::TempDir;
@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::*;
 use crate::{
     registry::{LookupErrorCause, PluginRegistry},
+    scan::PluginFile,
     test_plugin::{self, protected_directory, write},
 };
 
@@ -58,8 +59,7 @@ impl Fixture {
 
     /// Returns the plugins with `[plugins.fixed]` pinned to this hash.
     fn pinned(&self, hash: ContentHash) -> PluginRegistry {
-        let mut registry =
-            PluginRegistry::scan(&self.path("plugins")).with_shipped_list(&self.path("shipped.sha256"));
+        let mut registry = PluginRegistry::scan(&self.path("plugins"));
         registry.apply_config(
             &serde_json::from_value(json!({ "fixed": { "sha256": hash.to_string() } })).unwrap(),
         );
@@ -83,6 +83,12 @@ fn plugin(mark: &str) -> Vec<u8> {
     [&test_plugin::plugin(), mark.as_bytes()].concat()
 }
 
+/// Returns a plugin with another name, and with these exports.
+fn other_plugin(exports: &str) -> Vec<u8> {
+    let renamed = test_plugin::with_handshake(&plugin(""), test_plugin::NAME, b"second");
+    test_plugin::with_exports(&renamed, exports)
+}
+
 #[test]
 fn without_a_pin_only_the_plugin_file_counts_and_nothing_is_hashed() {
     let fixture = Fixture::new();
@@ -90,7 +96,7 @@ fn without_a_pin_only_the_plugin_file_counts_and_nothing_is_hashed() {
 
     let registry = PluginRegistry::scan(&fixture.path("plugins"));
     let [PluginFile { result: Ok(found), .. }] = registry.files() else { panic!("{registry:?}") };
-    assert_eq!((&found.path, found.content, found.trust), (&fixture.file(), None, TrustLevel::Unpinned));
+    assert_eq!((&found.path, found.content), (&fixture.file(), None));
 }
 
 #[test]
@@ -134,16 +140,25 @@ fn a_release_for_other_platforms_is_not_installed() {
 }
 
 #[test]
-fn a_missing_plugin_may_have_any_name_except_that_of_a_file_without_a_pin() {
+fn a_pin_affects_no_other_plugin() {
     let fixture = Fixture::new();
-    write(&fixture.path("plugins/other.so"), &test_plugin::with_exports(&plugin("other"), "s:other"));
-    let registry = fixture.pinned(ContentHash::of_bytes(b"the next version"));
-    let error = |name| registry.find(ExportKind::Strategy, name).unwrap_err();
+    let other = fixture.path("plugins/other.so");
 
-    for name in ["fixed", "breaks", "new_in_the_next_version"] {
-        assert_eq!(error(name).cause, LookupErrorCause::NotInstalled);
+    for pin in [fixture.install("one"), ContentHash::of_bytes(b"the next version")] {
+        write(&other, &other_plugin("s:other"));
+        let unpinned = PluginRegistry::scan(&fixture.path("plugins"));
+        assert_eq!(
+            fixture.pinned(pin).find(ExportKind::Strategy, "other").unwrap().code_id(),
+            unpinned.find(ExportKind::Strategy, "other").unwrap().code_id(),
+            "adding a pin must not restart another strategy"
+        );
+
+        fs::set_permissions(&other, Permissions::from_mode(0o666)).unwrap();
+        for name in ["other", "mistyped"] {
+            let error = fixture.pinned(pin).find(ExportKind::Strategy, name).unwrap_err();
+            test_plugin::assert_matches!(error.cause, LookupErrorCause::Unknown { .. });
+        }
     }
-    assert!(error("other").message.contains("other.so is not loaded: not pinned"));
 }
 
 #[test]
@@ -161,28 +176,35 @@ fn a_hash_replaces_the_rules_for_owner_and_mode() {
 }
 
 #[test]
-fn a_shipped_plugin_needs_no_pin_if_only_the_owner_can_write_the_list() {
-    let fixture = Fixture::new();
-    let list = fixture.path("shipped.sha256");
-    fs::write(&list, format!("{}  libplugin_faulty.so\n", fixture.install("shipped"))).unwrap();
+fn no_unpinned_file_supplies_a_name_of_a_pinned_plugin() {
+    // The second set of flags says that the file is one of ours.
+    for flags in [1_u32, 3] {
+        let fixture = Fixture::new();
+        let other = other_plugin("s:breaks s:other");
+        let other = test_plugin::with_handshake(&other, test_plugin::FLAGS, &flags.to_le_bytes());
+        write(&fixture.path("plugins/other.so"), &other);
 
-    for (mark, mode, expected) in
-        [("shipped", 0o644, true), ("shipped", 0o666, false), ("foreign", 0o644, false)]
-    {
-        fixture.install(mark);
-        fs::set_permissions(&list, Permissions::from_mode(mode)).unwrap();
-        let registry = fixture.pinned(ContentHash::of_bytes(b"another plugin"));
-        assert_eq!(registry.sources().count() == 1, expected, "{mark} {mode:o}");
+        let installed = fixture.pinned(fixture.install("one"));
+        let missing = fixture.pinned(ContentHash::of_bytes(b"the next version"));
+        for name in ["fixed", "breaks"] {
+            assert_eq!(installed.find(ExportKind::Strategy, name).unwrap().path(), Some(&*fixture.file()));
+            assert_eq!(
+                missing.find(ExportKind::Strategy, name).unwrap_err().cause,
+                LookupErrorCause::NotInstalled
+            );
+        }
+        for registry in [installed, missing] {
+            registry.find(ExportKind::Strategy, "other").unwrap();
+        }
     }
 }
 
 #[test]
-fn a_shipped_plugin_never_stands_in_for_a_pinned_one_of_the_same_name() {
+fn a_pin_with_the_hash_of_another_plugin_allows_no_version() {
     let fixture = Fixture::new();
-    write(&fixture.path("shipped.sha256"), format!("{}  plugin\n", fixture.install("shipped")).as_bytes());
-    let theirs = ContentHash::of_bytes(&plugin("theirs"));
-    assert_eq!(selected(&fixture.pinned(theirs)), Err(LookupErrorCause::NotInstalled));
+    let other = other_plugin("s:other");
+    write(&fixture.path("plugins/other.so"), &other);
 
-    fixture.add_version(&plugin("theirs"));
-    assert_eq!(selected(&fixture.pinned(theirs)), Ok(theirs));
+    let registry = fixture.pinned(ContentHash::of_bytes(&other));
+    assert_eq!(selected(&registry), Err(LookupErrorCause::NotInstalled));
 }

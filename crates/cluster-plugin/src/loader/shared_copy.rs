@@ -9,12 +9,12 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::CodeId;
+use crate::inspect::CodeId;
 
 /// Returns the sealed copy of this code if one is still open, and otherwise calls `create`.
 ///
 /// A sealed copy never changes, so it doesn't have to be checked again.
-pub(crate) fn shared_copy<E>(code: CodeId, create: impl FnOnce() -> Result<File, E>) -> Result<Arc<File>, E> {
+pub(super) fn shared_copy<E>(code: CodeId, create: impl FnOnce() -> Result<File, E>) -> Result<Arc<File>, E> {
     static COPIES: LazyLock<Mutex<HashMap<CodeId, Weak<File>>>> = LazyLock::new(Mutex::default);
 
     let mut copies = COPIES.lock();

@@ -1,11 +1,10 @@
 //! Plugin files that are replaced or changed between the check and the loading.
 
-use std::{os::unix::fs::FileExt as _, sync::Arc, thread};
+use std::{os::unix::fs::FileExt as _, thread};
 
 use super::*;
 use crate::{
     error::LoadError,
-    inspect::inspect,
     loader::{self, load},
     source::Source,
     test_plugin::content,
@@ -29,26 +28,6 @@ fn opens_only_the_pinned_content() {
     fs::write(fixture.file(), plugin("two")).unwrap();
     assert_eq!(plugin_file.content, Some(one));
     assert!(content(&opened) == plugin("one"));
-}
-
-#[test]
-fn a_shipped_plugin_is_loaded_from_the_copy_that_was_verified() {
-    let fixture = Fixture::new();
-    let list = fixture.path("shipped.sha256");
-    write(&list, format!("{}  plugin\n", fixture.install("shipped")).as_bytes());
-
-    let verify = || {
-        let scanned = inspect(&fixture.file()).unwrap();
-        ShippedList::new(Some(&list)).verify(&scanned).unwrap()
-    };
-    let verified = verify();
-    let after_reload = verify();
-    fixture.install("replaced");
-
-    let copy = loader::open_shared(&verified).unwrap();
-    assert!(content(&copy) == plugin("shipped"));
-    assert!(Arc::ptr_eq(&copy, after_reload.copy.as_ref().unwrap()), "a reload keeps no second copy");
-    load(Source::File(&verified)).unwrap();
 }
 
 #[test]

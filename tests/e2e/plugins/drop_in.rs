@@ -1,0 +1,148 @@
+//! The shortest way to use a plugin: `cp` it into `plugins/`, name it in `cluster.toml`, and run `cluster-host run`.
+
+use std::{fs, process::Command};
+
+use tempfile::TempDir;
+use test_support::{Process, free_port, tied};
+
+use crate::harness::{
+    host::{BASIC, DNS, EPMD, FAULTY, GOSSIP, built, outcome, private_directory, with_version},
+    recipe,
+};
+
+/// Sets the umask as a distribution does: 002 if the user has a private group. With a shared group, that umask would
+/// let other users replace the plugins.
+const LOGIN: &str = r#"
+    umask 022
+    if [ "$(getent group "$(id -g)")" = "$(id -un):x:$(id -g):" ] &&
+        [ "$(cut -d : -f 4 /etc/passwd | grep -cx "$(id -g)")" = 1 ]; then
+        umask 002
+    fi"#;
+
+/// A user's working directory, with the program and some plugins in `target/`.
+struct Checkout(TempDir);
+
+impl Checkout {
+    fn with(plugins: &[&str]) -> Self {
+        let checkout = Self(private_directory());
+        checkout
+            .run(&format!("mkdir target plugins; ln -s '{}' target/", env!("CARGO_BIN_EXE_cluster-host")));
+
+        // Cargo leaves a library with every permission that the umask allows.
+        for plugin in plugins {
+            checkout.run(&format!("cp '{}' target/; chmod +rwx target/{plugin}", built(plugin).display()));
+        }
+        checkout
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let home = self.0.path();
+        let mut command = tied("sh");
+        command.args(["-ec", &format!("{LOGIN}\nPATH=$PWD/target:$PATH\n{script}")]);
+        command.current_dir(home).env("HOME", home).env("XDG_STATE_HOME", home);
+        command.env("CLUSTER_HOST_API", "unix:one.sock");
+        command
+    }
+
+    #[track_caller]
+    fn run(&self, script: &str) -> String {
+        recipe::output(&mut self.shell(script))
+    }
+
+    fn configure(&self, text: &str) {
+        self.run(&format!("cat > next.toml <<'EOF'\n{text}\nEOF\nmv next.toml cluster.toml"));
+    }
+
+    /// Starts a daemon. Other tests run at the same time, so it can't have the default socket.
+    fn start(&self, name: &str) -> Process {
+        let daemon = Process::start(
+            &mut self.shell(&format!("NAME={name} exec cluster-host run --listen unix:{name}.sock")),
+        );
+        daemon.wait_line("cluster-host started");
+        daemon
+    }
+
+    /// Gives a plugin in `target/` another version, as a new build would.
+    fn rebuild(&self, plugin: &str, version: &str) {
+        let file = self.0.path().join("target").join(plugin);
+        fs::write(file, with_version(plugin, version)).unwrap();
+    }
+}
+
+/// Returns the README's config file, with ports that no other test uses.
+fn readme_config() -> String {
+    let readme = include_str!("../../../README.md");
+    let (_, rest) = readme.split_once("cat > cluster.toml <<'EOF'\n").unwrap();
+    let (config, _) = rest.split_once("EOF\n").unwrap();
+
+    let config = config.replace("config = { ", &format!("config = {{ port = {}, ", free_port()));
+
+    // Each further daemon on a machine takes the next port.
+    let [first, _, _] = [free_port(), free_port(), free_port()];
+    format!("failure_detector.port = {first}\n{config}")
+}
+
+#[test]
+fn cp_installs_and_upgrades_our_plugin_and_that_of_a_third_party() {
+    let checkout = Checkout::with(&[GOSSIP, FAULTY]);
+    let config = readme_config();
+    checkout.run(&format!("cp target/{GOSSIP} plugins/; cluster-host keygen secret"));
+    checkout.configure(&config);
+    let one = checkout.start("one");
+    let _two = checkout.start("two");
+    checkout.run("cluster-host wait --members 2 --timeout 2m");
+
+    checkout.run(&format!("cp target/{FAULTY} plugins/"));
+    checkout.configure(&format!(
+        "{config}[topologies.theirs]\nstrategy = 'fixed'\nconfig.nodes = ['listed@127.0.0.1']\nfailure_detector = false"
+    ));
+    checkout.run("cluster-host wait --members 3 --timeout 2m");
+
+    // `cp` writes into the very file that the daemons have loaded.
+    for (plugin, version) in [(GOSSIP, "8.8.8"), (FAULTY, "9.9.9")] {
+        checkout.rebuild(plugin, version);
+        checkout.run(&format!("cp target/{plugin} plugins/"));
+        one.wait_for(version, || {
+            checkout.run("cluster-host topologies --json").contains(version).then_some(())
+        });
+    }
+
+    let _three = checkout.start("three");
+    checkout.run("cluster-host wait --members 4 --timeout 2m");
+    assert!(!checkout.run("cluster-host events --since 0").contains("node_left"));
+}
+
+#[test]
+fn a_file_with_only_a_topology_makes_a_watcher() {
+    for (plugin, topology) in [
+        (
+            GOSSIP,
+            format!("strategy = 'gossip'\nconfig = {{ multicast_if = '127.0.0.1', port = {} }}", free_port()),
+        ),
+        (EPMD, "strategy = 'epmd'\nconfig.hosts = ['a@127.0.0.1']".to_owned()),
+        (BASIC, "strategy = 'exec'\nconfig.command = ['echo', 'a@127.0.0.1']".to_owned()),
+        (FAULTY, "strategy = 'fixed'\nconfig.nodes = ['a@127.0.0.1']".to_owned()),
+    ] {
+        let checkout = Checkout::with(&[plugin]);
+        checkout.run(&format!("cp target/{plugin} plugins/"));
+        checkout.configure(&format!("[topologies.t]\n{topology}"));
+
+        let daemon = checkout.start("one");
+        daemon.wait_line("running as a watcher");
+        daemon.wait_line("topology healthy");
+    }
+}
+
+#[test]
+fn an_error_says_where_the_plugin_is_and_where_it_belongs() {
+    let checkout = Checkout::with(&[DNS]);
+    checkout.run(&format!("cp target/{DNS} plugins/; mkdir installed"));
+    checkout.configure("[topologies.t]\nstrategy = 'dns'");
+
+    let (code, _, error) = outcome(&checkout.shell("cluster-host run --plugins installed").output().unwrap());
+    assert_eq!(code, Some(2), "{error}");
+    let root = checkout.0.path().canonicalize().unwrap();
+    for path in [root.join("installed"), root.join("plugins").join(DNS)] {
+        assert!(error.contains(path.to_str().unwrap()), "{error}");
+    }
+}
