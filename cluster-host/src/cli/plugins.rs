@@ -11,7 +11,7 @@ mod test;
 mod trial;
 mod versions;
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{collections::BTreeSet, io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
 use cluster_plugin::{ContentHash, PluginFile, PluginManifest, RejectedPlugin};
@@ -152,11 +152,13 @@ fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the TOML table that pins a plugin in the config file.
-fn pin_table(manifest: &PluginManifest, url: Option<String>, sha256: ContentHash) -> String {
-    let name = manifest.exports.first().map_or(&manifest.name, |export| &export.name);
+/// Returns the TOML that pins a plugin in the config file.
+///
+/// Each of its names gets a table, because once the file is gone, the config file is the only record of them.
+fn pin_tables(manifest: &PluginManifest, url: Option<String>, sha256: ContentHash) -> String {
+    let names = BTreeSet::from_iter(manifest.exports.iter().map(|export| &export.name));
     let source = url.map(|url| format!("source = {url:?}\n")).unwrap_or_default();
-    format!("[plugins.{name}]\n{source}sha256 = \"{sha256}\"")
+    joined(names.iter().map(|name| format!("[plugins.{name}]\n{source}sha256 = \"{sha256}\"")), "\n\n")
 }
 
 /// Formats a plugin's name, version and exports: `strategy-ec2 1.0.0: strategy ec2`.

@@ -45,10 +45,14 @@ pub(super) fn drop_root(daemon: Option<&DaemonProcess>, inputs: Inputs<'_>) -> R
     if let Some(file) = given {
         check_links(file)?;
     }
+
+    // This error comes first, because with no user to switch to, naming the file wouldn't help.
+    let existing_default = default_file.filter(|file| file.exists());
+    let account = account(daemon, given.or(existing_default))?;
     if let Some(file) = default_file {
         check_default_file(file)?;
     }
-    let Some(account) = account(daemon, given.or(default_file))? else { return Ok(()) };
+    let Some(account) = account else { return Ok(()) };
 
     let mut variables = Variables::new();
     variables.add_for_strategy(inputs.strategy.unwrap_or_default());

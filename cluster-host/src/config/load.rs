@@ -1,11 +1,19 @@
 //! Loads a configuration. The general settings, each topology and each hook are parsed separately.
 //! Parsing a part stops at its first error, but that doesn't hide the errors of the other parts.
 
-use std::{collections::BTreeMap, fs::File, io::Read, mem, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::Read,
+    mem,
+    os::unix::fs::FileTypeExt as _,
+    path::{Path, PathBuf},
+};
 
 use cluster_core::TopologyName;
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::config::{ConfigError, key_path};
+use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -436,6 +444,16 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
     if let Some(text) = Handover::received().and_then(|handover| handover.file(path)) {
         return text.clone();
     }
+
+    // A pipe can only be read once, but a command reads its config file several times.
+    if path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo()) {
+        static PIPES: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
+        return PIPES.lock().entry(path.to_owned()).or_insert_with(|| read_file(path)).clone();
+    }
+    read_file(path)
+}
+
+fn read_file(path: &Path) -> Result<String, String> {
     read_text(File::open(path).map_err(|error| format!("cannot open the file: {error}"))?)
 }
 

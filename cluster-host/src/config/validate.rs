@@ -2,8 +2,8 @@
 
 use cluster_core::Reason;
 use cluster_plugin::{
-    CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, connectors::stdio,
-    open_plugin,
+    CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, Source,
+    connectors::stdio, open_plugin,
 };
 use cluster_sdk::{ConfigError, ExportKind, Secret, host::PluginError};
 
@@ -149,9 +149,20 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
         let path = topology::path(topology_name);
         for (kind, name) in topology.components() {
             match (registry.find(kind, name), registry.replaced(kind, name)) {
+                (Ok(Source::File(plugin)), _)
+                    if plugin.is_pinned() && !loaded.config.plugins.contains_key(name) =>
+                {
+                    let message = format!(
+                        "the {kind} {name} is pinned under another name, so an unpinned plugin could supply it if {} \
+                         were deleted",
+                        plugin.path.display()
+                    );
+                    let help = format!("add [plugins.{name}] with the same `sha256`");
+                    warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
+                }
                 (Ok(source), Some(replaced)) => {
                     let message = format!("{source} replaces the {kind} {name} of {replaced}");
-                    let help = "to use the one that comes with cluster-host, remove that file";
+                    let help = "if you meant the latter, remove the former, along with any pin for it";
                     warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
                 }
                 (Ok(source), None) => {

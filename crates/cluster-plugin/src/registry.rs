@@ -337,7 +337,7 @@ impl PluginRegistry {
         if self.selection.awaits(kind, name) {
             return Err(LookupError {
                 message: format!("the pinned plugin with the {kind} {name:?} is not installed"),
-                help: "run 'cluster-host plugins install', or restore the previous pin".to_owned(),
+                help: "copy its file into the plugin directory, run 'cluster-host plugins install', or restore the previous pin".to_owned(),
                 cause: LookupErrorCause::NotInstalled,
             });
         }
@@ -349,8 +349,11 @@ impl PluginRegistry {
             several => {
                 let sources: Vec<_> = several.iter().map(ToString::to_string).collect();
                 let message = format!("several plugins have the {kind} {name:?}: {}", sources.join(" and "));
-                let help = "remove all but one of them".to_owned();
-                Err(LookupError { message, help, cause: LookupErrorCause::Ambiguous })
+                let help = match several.first() {
+                    Some(Source::File(plugin)) if plugin.is_pinned() => "pin only one of them in [plugins]",
+                    _ => "remove all but one of them",
+                };
+                Err(LookupError { message, help: help.to_owned(), cause: LookupErrorCause::Ambiguous })
             }
         }
     }

@@ -172,6 +172,7 @@ fn the_name_in_the_config_file_means_the_plugin_with_its_links_and_copies() {
     machine.configure(&format!("[plugins.unrelated]\nsha256 = '{}'", "0".repeat(64)));
     machine.check_installs("install one.so", "one");
     machine.shell("ln -s libstrategy_c.so plugins/a_link.so");
+    machine.write("plugins/a_copy.so", machine.read("one.so"));
     machine.check_installs("install two.so", "two");
     machine.check_installs("rollback machines", "one");
 

@@ -80,9 +80,10 @@ configure /run/lab/volume/cluster.toml 0
 # Without a daemon or the package, root only acts on its own files.
 runs_as 0 doctor --config /run/lab/etc/cluster.toml
 (cd /run/lab/etc && runs_as 0 doctor)
+echo 'unknown = 1' | refuses 'unknown key' check --config /dev/stdin
 refuses 'without sudo' doctor --config /run/lab/alice/cluster.toml
 for directory in alice volume; do
-    (cd /run/lab/$directory && refuses 'pass `--config cluster.toml`' doctor)
+    (cd /run/lab/$directory && refuses 'without sudo' doctor)
     (cd /run/lab/$directory && refuses 'pass `--config cluster.toml`' run)
     (cd /run/lab/$directory && refuses 'root ignores ./cluster.toml' plugins install)
 done

@@ -155,6 +155,26 @@ fn a_file_that_others_can_write_to_needs_the_table_that_inspect_prints() {
     assert_eq!(fixture.run(&["plugins"]).1.matches("; pinned\n").count(), 2);
 }
 
+#[test]
+fn the_printed_pin_covers_every_name_even_after_the_file_is_gone() {
+    let fixture = Fixture::with(&[FAULTY]);
+    let file = fixture.file(FAULTY);
+    fixture.configure(&pin("breaks", &file));
+    assert!(fixture.run(&["check"]).1.contains("add [plugins.fixed]"));
+
+    let (_, out, _) = outcome(&cluster_host(&["plugins", "inspect", file.to_str().unwrap()]));
+    let (_, tables) = out.split_once("\n\n").unwrap();
+    fs::remove_file(file).unwrap();
+
+    for name in ["fixed", "noisy"] {
+        c_plugin::build(&fixture.plugins, &[("s:machines", &format!("s:{name}"))]);
+        fs::write(fixture.path("host.toml"), format!("{tables}\n[topologies.t]\nstrategy = '{name}'"))
+            .unwrap();
+        let (_, out) = fixture.run(&["check"]);
+        assert!(out.contains("is not installed"), "{out}");
+    }
+}
+
 /// The strategy sends heartbeats, so its members would time out if the daemon expected more of them.
 #[test]
 fn a_pin_that_arrives_before_its_plugin_stops_nothing_until_the_daemon_restarts() {

@@ -5,7 +5,7 @@ use std::{io::Write, path::PathBuf, process::ExitCode};
 use anyhow::Result;
 use cluster_plugin::inspect_content;
 
-use super::{exports, pin_table};
+use super::{exports, pin_tables};
 use crate::cli::{Exit, output::plain, print_error};
 
 #[derive(Debug, Clone, clap::Args)]
@@ -33,7 +33,7 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
     line("needs", &plain(&inspected.libraries.join(", ")))?;
     line("built", &format!("ABI {}, SDK {}, rustc {}", manifest.abi(), manifest.sdk, manifest.rustc))?;
     if let Some(content) = inspected.content {
-        writeln!(out, "\n{}", pin_table(manifest, None, content))?;
+        writeln!(out, "\n{}", pin_tables(manifest, None, content))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,6 +1,6 @@
 //! `cluster-host plugins install`, `rollback` and `remove`.
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{collections::HashSet, io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
@@ -10,7 +10,7 @@ use minisign_verify::{PublicKey, Signature};
 
 use super::{
     download::Location,
-    pin_table,
+    pin_tables,
     setup::DaemonArgs,
     store::{Package, PluginStore, is_plain_name},
     summary,
@@ -122,8 +122,8 @@ fn install_source(store: &mut PluginStore, source: &Location, args: &InstallArgs
 
     let pin = ContentHash::of_bytes(package.manifest.as_ref().unwrap_or(&package.bytes));
     Ok(format!(
-        "{description}\nthis table in the config file pins this version:\n\n{}",
-        pin_table(&plugin.manifest, url, pin)
+        "{description}\nto pin this version, add this to the config file:\n\n{}",
+        pin_tables(&plugin.manifest, url, pin)
     ))
 }
 
@@ -140,8 +140,16 @@ fn install_pinned(store: &mut PluginStore) -> Result<String> {
         .config
         .plugins;
 
+    // A plugin with several names has a table for each, and only one of them needs the source.
+    let mut pins = Vec::from_iter(pins);
+    pins.sort_by_key(|(_, pin)| pin.source.is_none());
+    let mut seen = HashSet::new();
+
     let mut lines = Vec::new();
     for (name, pin) in pins {
+        if !seen.insert(pin.sha256) {
+            continue;
+        }
         if !store.registry.missing_pins().contains(&name) {
             lines.push(format!("{name} is up to date"));
             continue;

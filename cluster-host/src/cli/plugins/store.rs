@@ -83,7 +83,8 @@ impl PluginStore {
             if args.directory.is_default() { &selected.directories } else { &args.directory.plugins };
         let directory = directories.last().context("the daemon has no plugin directory; pass --plugins")?;
         if args.directory.is_default() {
-            selected.check_path(directory, "--plugins")?;
+            // The error suggests passing this path, which must not look like the default again.
+            selected.check_path(&std::path::absolute(directory)?, "--plugins")?;
         }
         if let (None, Some(file)) = (config_file, &selected.config) {
             selected.check_path(file, "--config")?;
@@ -192,6 +193,13 @@ impl PluginStore {
         let previous = path.with_added_extension(PREVIOUS);
         if is_protected && (!previous.exists() || !self.has_failed(&old)) {
             self.stage(&previous, &old_bytes)?;
+        }
+
+        // An identical copy is the same plugin, so it has to stay identical. A link does that by itself.
+        for other in entries(&self.directory) {
+            if other != *path && is_plugin_file(&other) && !other.is_symlink() && is_copy(&other, path) {
+                self.stage(&other, bytes)?;
+            }
         }
         Ok(installed)
     }

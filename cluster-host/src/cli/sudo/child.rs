@@ -43,7 +43,7 @@ pub(super) fn run(
     let user = User::from_uid(account.uid)?;
     let name = user.as_ref().map_or_else(|| account.uid.to_string(), |user| user.name.clone());
     let home = user.as_ref().map_or_else(|| Path::new("/"), |user| &user.dir);
-    print_error(&format_args!("running as the user {name}, like the daemon, instead of as root"));
+    print_error(&format_args!("running as the user {name} instead of as root"));
 
     let mut arguments = std::env::args_os();
     let mut command = Command::new(platform::this_program()?);

@@ -191,7 +191,7 @@ impl RejectReason {
             Self::TooLarge(_) => "build it in release mode and strip it",
             // The path may be someone's home directory, so `chown` would be bad advice.
             Self::OtherOwner { .. } => {
-                "if you trust the plugin, pin it, or make sure that it and its directories belong to root, the \
+                "if you trust the plugin, make sure that it and its directories belong to root, the \
                  daemon's user or the program's owner"
             }
             Self::GroupWritable { path, .. } => &format!("run chmod g-w {}", path.display()),
