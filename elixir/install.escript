@@ -38,7 +38,7 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
             check_platform(Program, "CLUSTER_HOST_PROGRAM", "set it to a cluster-host-bundle for that platform"),
             replace(Priv, [{"cluster-host", Program}]);
         unset when is_map_key(Platform, Checksums) ->
-            install_archive(Priv, Platform ++ linking(Platform), Downloads);
+            install_archives(Priv, archives(Platform), Downloads);
         unset when Platform =:= "none" ->
             replace(Priv, []);
         unset when Origin =:= this_machine ->
@@ -77,12 +77,15 @@ program_platform(<<16#FEEDFACF:32/little, 16#01000007:32/little, _/binary>>) -> 
 program_platform(<<16#FEEDFACF:32/little, 16#0100000C:32/little, _/binary>>) -> "aarch64-macos";
 program_platform(_) -> unknown.
 
-%% Returns the suffix of the archive. Only a dynamic program can load plugin files. Those for macOS are always dynamic.
-linking(Platform) ->
-    case variable(["CLUSTER_HOST_LINKING"], "static") of
-        "static" -> "";
-        "dynamic" -> lists:append(["-dynamic" || lists:suffix("-linux", Platform)]);
-        Other -> fail("CLUSTER_HOST_LINKING: \"~ts\" is not valid; use static or dynamic", [Other])
+%% Returns the suffix of each archive that a platform needs, with its directory in `priv`.
+%%
+%% Linux has a static program that runs everywhere, and a dynamic one that can load plugin files. We can't choose between
+%% them yet: a dependency is compiled only once, often before the project has its plugins. `cluster_host_config` chooses
+%% when the application starts.
+archives(Platform) ->
+    case lists:suffix("-linux", Platform) of
+        true -> [{Platform, ""}, {Platform ++ "-dynamic", "dynamic/"}];
+        false -> [{Platform, ""}]
     end.
 
 %% Returns what has chosen the platform of the build, and that platform. Nerves and other cross builds set TARGET_ARCH and
@@ -104,20 +107,25 @@ platform("arm64", System) -> platform("aarch64", System);
 platform("amd64", System) -> platform("x86_64", System);
 platform(Processor, System) -> Processor ++ "-" ++ System.
 
-install_archive(Priv, Platform, #{version := Version, repository := Repository, sha256 := Checksums}) ->
-    Name = "cluster-host-bundle-" ++ Version ++ "-" ++ Platform,
-    Checksum = list_to_binary(maps:get(Platform, Checksums)),
+install_archives(Priv, Archives, #{sha256 := Checksums} = Downloads) ->
+    Wanted = iolist_to_binary([[maps:get(Suffix, Checksums), $\n] || {Suffix, _} <- Archives]),
     case file:read_file(filename:join(Priv, "archive.sha256")) of
-        {ok, Checksum} ->
+        {ok, Wanted} ->
             ok;
         _ ->
-            Mirror = variable(["CLUSTER_HOST_MIRROR"], Repository ++ "/releases/download/v" ++ Version),
-            Archive = archive(string:trim(Mirror, trailing, "/"), Name ++ ".tar.gz", Checksum),
-            {ok, Entries} = erl_tar:extract({binary, Archive}, [compressed, memory]),
-            Files = [{string:prefix(Path, Name ++ "/"), Content} || {Path, Content} <- Entries],
-            %% The checksum is written last, so that an interrupted installation is repeated.
-            replace(Priv, Files ++ [{"archive.sha256", Checksum}])
+            Files = lists:append([unpack(Suffix, Directory, Downloads) || {Suffix, Directory} <- Archives]),
+            %% The checksums are written last, so that an interrupted installation is repeated.
+            replace(Priv, Files ++ [{"archive.sha256", Wanted}])
     end.
+
+%% Returns the path in `priv` and the content of each file in an archive.
+unpack(Suffix, Directory, #{version := Version, repository := Repository, sha256 := Checksums}) ->
+    Name = "cluster-host-bundle-" ++ Version ++ "-" ++ Suffix,
+    Checksum = list_to_binary(maps:get(Suffix, Checksums)),
+    Mirror = variable(["CLUSTER_HOST_MIRROR"], Repository ++ "/releases/download/v" ++ Version),
+    Archive = archive(string:trim(Mirror, trailing, "/"), Name ++ ".tar.gz", Checksum),
+    {ok, Entries} = erl_tar:extract({binary, Archive}, [compressed, memory]),
+    [{Directory ++ string:prefix(Path, Name ++ "/"), Content} || {Path, Content} <- Entries].
 
 %% Returns the verified content of an archive.
 archive(Mirror, File, Checksum) ->
@@ -238,7 +246,7 @@ replace(Priv, Files) ->
     Install = fun({Name, Content}) ->
         Path = filename:join(Priv, Name),
         Check(write(Path, Content)),
-        Check(file:change_mode(Path, case Name of "cluster-host" -> 8#755; _ -> 8#644 end))
+        Check(file:change_mode(Path, case filename:basename(Name) of "cluster-host" -> 8#755; _ -> 8#644 end))
     end,
     lists:foreach(Install, Files).
 

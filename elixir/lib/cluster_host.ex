@@ -30,7 +30,7 @@ defmodule ClusterHost do
   | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
   | `await_peer` | How long the start waits for another node to connect, in milliseconds and on top of `start_timeout`. Set it if your strategy only announces this node, as libcluster_postgres does. Default: 0. |
   | `program` | Default: the program in this package; without one, `cluster-host` on the `PATH`. |
-  | `plugin_directory` | Directory of plugin files. On Linux, build the release with `CLUSTER_HOST_LINKING=dynamic`. Default: none; without a program in this package, that of the installed program. |
+  | `plugin_directory` | Directory of plugin files, such as `Application.app_dir(:shop, "priv/plugins")`. Default: none; without a program in this package, that of the installed program. |
 
   Any other option is a key of the configuration file of `cluster-host`, such as `api: [listen: "127.0.0.1:4444"]`.
 

@@ -2,9 +2,9 @@
 %%
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
--export([options/1, program/1, start_message/1, functions/1, warnings/1, delegated/1, uses_cookie/1, is_alone/1]).
+-export([options/1, program/1, dynamic_program/0, start_message/1, functions/1, warnings/1, delegated/1]).
 -export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1, supervisor_options/0]).
--export([instance_options/0]).
+-export([instance_options/0, uses_cookie/1, is_alone/1]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
@@ -164,7 +164,7 @@ only(Keys, Options) ->
 %% installed program finds its own.
 -spec program(map()) -> {file:filename_all(), [file:filename_all()]}.
 program(Options) ->
-    Included = filename:join(priv_directory(), "cluster-host"),
+    Included = included_program(Options),
     Defaults =
         case filelib:is_regular(Included) of
             true -> #{program => Included, plugin_directory => filename:join(priv_directory(), "plugins")};
@@ -177,6 +177,32 @@ program(Options) ->
         false -> {Name, Arguments};
         Found -> {Found, Arguments}
     end.
+
+%% On Linux, the Hex package has two programs. Only the dynamic one can load plugin files, but it needs glibc.
+included_program(Options) ->
+    case has_plugin_files(Options) andalso filelib:is_regular(dynamic_program()) of
+        true -> dynamic_program();
+        false -> filename:join(priv_directory(), "cluster-host")
+    end.
+
+has_plugin_files(#{plugin_directory := Directory}) ->
+    case file:list_dir(Directory) of
+        {ok, Names} -> lists:any(fun is_plugin_file/1, Names);
+        {error, enoent} -> false;
+        %% There may be some, and the dynamic program will say why it can't read them.
+        {error, _} -> true
+    end;
+has_plugin_files(_) ->
+    false.
+
+%% `cluster-host plugins install` appends the hash to the name of a pinned version.
+is_plugin_file(Name) ->
+    re:run(Name, "\\.(so|dylib)(\\.[0-9a-f]{64})?$", [unicode]) =/= nomatch.
+
+%% Returns where `install.escript` puts the dynamically linked program for Linux.
+-spec dynamic_program() -> file:filename_all().
+dynamic_program() ->
+    filename:join([priv_directory(), "dynamic", "cluster-host"]).
 
 priv_directory() ->
     case code:priv_dir(cluster_host) of

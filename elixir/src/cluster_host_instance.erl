@@ -143,14 +143,29 @@ check(Options) ->
         {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->
             Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- lists:map(fun message/1, Lines)],
             %% An error of the program has its own fix.
-            no_program(Options, ["it ended with status ", integer_to_list(Status), Logged | [?PLATFORM_HELP || Logged =:= []]]);
-        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Options, [Reason, ?PLATFORM_HELP]);
+            Details =
+                case Logged of
+                    [] -> platform_help(Program);
+                    _ -> Logged
+                end,
+            no_program(Options, ["it ended with status ", integer_to_list(Status), Details]);
+        {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Options, [Reason, platform_help(Program)]);
         %% The program ended before it had read its input.
-        {'DOWN', Monitor, _, _, _} -> no_program(Options, ["it ended immediately", ?PLATFORM_HELP])
+        {'DOWN', Monitor, _, _, _} -> no_program(Options, ["it ended immediately", platform_help(Program)])
     after ?CHECK_MS_MAX ->
         exit(Pid, kill),
         demonitor(Monitor, [flush]),
         []
+    end.
+
+%% Returns the fix for a program that doesn't run on this machine.
+platform_help(Program) ->
+    case cluster_host_config:dynamic_program() of
+        Program ->
+            "; plugin files need glibc 2.28 or newer, which Alpine lacks; use a system such as Debian, or remove the plugin "
+            "files; if this system has glibc, build the release on the platform where it runs";
+        _ ->
+            ?PLATFORM_HELP
     end.
 
 %% A node with a name would stay alone unnoticed. Tests and development must also work on other platforms.

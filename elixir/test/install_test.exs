@@ -24,7 +24,7 @@ defmodule InstallTest do
     # A script takes the place of the program, which is too large to compress in a test.
     for platform <- @platforms do
       name = "cluster-host-bundle-#{@version}-#{platform}"
-      script = "#!/bin/sh\n# #{platform}\nexec '#{program}' \"$@\"\n"
+      script = "#!/bin/sh\n# #{platform}\necho #{platform} > '#{root}/started'\nexec '#{program}' \"$@\"\n"
       files = [{~c"#{name}/cluster-host", script}, {~c"#{name}/LICENSE", "MIT"}]
       :ok = :erl_tar.create("#{root}/assets/#{archive(platform)}", files, [:compressed])
     end
@@ -75,43 +75,62 @@ defmodule InstallTest do
   end
 
   @tag :dynamic
-  test "mix release carries a plugin in priv/", %{root: root} do
-    write("#{root}/shop/mix.exs", @project)
-    write("#{root}/machines", "db@127.0.0.9")
-    File.mkdir_p!("#{root}/shop/priv/plugins")
-    source = System.fetch_env!("GUIDE_SOURCE")
-    files = ["#{source}/examples/strategy-c/machines.c", "-o", "priv/plugins/libstrategy_c.so"]
+  test "a plugin that is copied into priv/plugins after the first build runs in the release", %{root: root} do
+    shell = &run(root, &1, ["sh", "-ec", "umask 002; " <> &2], CLUSTER_HOST_MIRROR: "#{root}/assets")
+
+    # Mix compiles a Git dependency only once, like one from Hex. A path dependency is compiled with every build.
+    commit = "git -c user.name=test -c user.email=test@example.org -c commit.gpgsign=false commit -m package"
+    assert {_, 0} = shell.("package", "git init; git add .; #{commit}")
+
+    write(
+      "#{root}/shop/mix.exs",
+      String.replace(@project, ~s(path: "../package"), ~s(git: "#{root}/package"))
+    )
+
+    assert {_, 0} = shell.("shop", "mix deps.get; mix release --path ../release")
+
+    assert {_, 0} = start_release(root, "topologies: []")
+    assert File.read!("#{root}/started") == "#{@native}\n"
 
     assert {_, 0} =
-             run(
-               root,
-               "shop",
-               ~w(cc -fPIC -shared -pthread -I#{source}/crates/cluster-sdk/include) ++ files,
-               []
-             )
+             shell.("shop", """
+             cc -fPIC -shared -pthread -I"$GUIDE_SOURCE/crates/cluster-sdk/include" \
+               "$GUIDE_SOURCE/examples/strategy-c/machines.c" -o ../libstrategy_c.so
+             mkdir -p priv/plugins
+             cp ../libstrategy_c.so priv/plugins/
+             mix release --overwrite --path ../release
+             """)
 
-    env = [CLUSTER_HOST_MIRROR: "#{root}/assets", CLUSTER_HOST_LINKING: "dynamic"]
-    assert {_, 0} = run(root, "shop", ~w(mix release --quiet), env)
-    File.rename!("#{root}/shop/_build/dev/rel/shop", "#{root}/release")
     Enum.each(~w(shop package assets), &File.rm_rf!("#{root}/#{&1}"))
-
-    assert File.read!("#{root}/release/lib/cluster_host-#{@version}/priv/cluster-host") =~
-             "#{@native}-dynamic"
-
-    code = """
-    hall = [strategy: :machines, config: [file: "#{root}/machines"], connect: :none]
-    directory = Application.app_dir(:shop, "priv/plugins")
-    {:ok, _} = ClusterHost.start_link(topologies: [hall: hall], plugin_directory: directory)
-    IO.inspect(Enum.map(ClusterHost.members(), & &1.name))
-    """
-
-    command = ["#{root}/release/bin/shop", "eval", code]
-    assert {output, 0} = run(root, ".", command, ELIXIR_ERL_OPTIONS: "-name carrier@127.0.0.1")
+    write("#{root}/machines", "db@127.0.0.9")
+    hall = ~s(topologies: [hall: [strategy: :machines, config: [file: "#{root}/machines"], connect: :none]])
+    assert {output, 0} = start_release(root, hall)
     assert output =~ ~s(:"db@127.0.0.9")
+    assert File.read!("#{root}/started") == "#{@native}-dynamic\n"
+
+    # The guide's pin admits a file that is otherwise refused.
+    File.chmod!("#{root}/release/lib/shop-1.0.0/priv/plugins/libstrategy_c.so", 0o666)
+    assert {_, 1} = start_release(root, hall)
+
+    guide = File.read!(Path.join(System.fetch_env!("GUIDE_SOURCE"), "docs/guides/elixir.md"))
+    assert [_, example] = Regex.run(~r/`(plugins: .*?)`/, guide)
+    assert {<<hash::binary-64, _::binary>>, 0} = shell.(".", "sha256sum libstrategy_c.so")
+    pin = example |> String.replace("inventory", "machines") |> String.replace("…", hash)
+    assert {output, 0} = start_release(root, "#{hall}, #{pin}")
+    assert output =~ ~s(:"db@127.0.0.9")
+
+    # Without glibc, the program's interpreter is missing.
+    File.write!(
+      "#{root}/release/lib/cluster_host-#{@version}/priv/dynamic/cluster-host",
+      "#!/missing/ld.so\n"
+    )
+
+    assert {output, 1} = start_release(root, hall)
+    assert output =~ "plugin files need glibc"
   end
 
   @tag :rebar3
-  test "rebar3 release contains the program", %{root: root} do
+  test "rebar3 release contains both programs", %{root: root} do
     write("#{root}/shop/rebar.config", """
     {deps, [cluster_host]}.
     {relx, [{release, {shop, "1"}, [cluster_host]}, {dev_mode, false}, {include_erts, false}]}.
@@ -120,14 +139,17 @@ defmodule InstallTest do
     File.mkdir!("#{root}/shop/_checkouts")
     File.rename!("#{root}/package", "#{root}/shop/_checkouts/cluster_host")
     assert {_, 0} = run(root, "shop", ~w(rebar3 release), CLUSTER_HOST_MIRROR: "#{root}/assets")
-    program = "#{root}/shop/_build/default/rel/shop/lib/cluster_host-#{@version}/priv/cluster-host"
-    assert System.cmd(program, ["--version"]) == {"cluster-host #{@version}\n", 0}
+    priv = "#{root}/shop/_build/default/rel/shop/lib/cluster_host-#{@version}/priv"
+
+    for program <- ["cluster-host", "dynamic/cluster-host"] do
+      assert System.cmd("#{priv}/#{program}", ["--version"]) == {"cluster-host #{@version}\n", 0}
+    end
   end
 
   test "downloads from the repository through a proxy, and verifies each certificate", %{root: root} do
     manifest = File.read!(Path.join(System.fetch_env!("GUIDE_SOURCE"), "Cargo.toml"))
     [_, host, path] = Regex.run(~r|^repository = "https://([^/]+)(.*)"|m, manifest)
-    asset = "#{path}/releases/download/v#{@version}/#{archive(@native)}"
+    assets = "#{path}/releases/download/v#{@version}"
     certificate = certificate("#{root}/ca.pem", [host, "*.files.test"])
     certificate("#{root}/other.pem", [host])
 
@@ -141,7 +163,7 @@ defmodule InstallTest do
 
           with {:ok, tls} <- :ssl.handshake(socket, [log_level: :none] ++ certificate) do
             if String.starts_with?(request, "#{host}:443 "),
-              do: redirect(tls, asset, "https://#{storage}/#{archive(@native)}"),
+              do: redirect(tls, assets, "https://#{storage}"),
               else: send_file(:ssl, tls, root)
           end
         end)
@@ -193,10 +215,6 @@ defmodule InstallTest do
 
     assert installed(root) =~ "aarch64-macos"
 
-    dynamic = [CLUSTER_HOST_MIRROR: "#{root}/assets", CLUSTER_HOST_LINKING: "dynamic"]
-    assert install(root, [CLUSTER_HOST_PLATFORM: "x86_64-macos"] ++ dynamic) == {"", 0}
-    assert installed(root) =~ "x86_64-macos\n"
-
     File.write!("#{root}/own", "own program")
     assert install(root, CLUSTER_HOST_PROGRAM: "#{root}/own") == {"", 0}
     assert installed(root) == "own program"
@@ -206,7 +224,6 @@ defmodule InstallTest do
 
     for {env, text} <- [
           {[CLUSTER_HOST_PLATFORM: "arm-linux"], ~s(no program for "arm-linux"; use aarch64-linux, )},
-          {[CLUSTER_HOST_LINKING: "shared"], ~s(CLUSTER_HOST_LINKING: "shared" is not valid; use static or)},
           {[CLUSTER_HOST_MIRROR: "assets"], ~r/CLUSTER_HOST_MIRROR: .* use an absolute path/}
         ] do
       assert {output, 1} = install(root, env)
@@ -258,8 +275,24 @@ defmodule InstallTest do
   defp install(root, env), do: run(root, "package", ["escript", "install.escript", "#{root}/app"], env)
   defp installed(root), do: File.read!("#{root}/app/priv/cluster-host")
 
+  # Starts a cluster in the release, with the guide's `plugin_directory`, and prints its members.
+  defp start_release(root, options) do
+    code = """
+    directory = Application.app_dir(:shop, "priv/plugins")
+    {:ok, _} = ClusterHost.start_link(plugin_directory: directory, #{options})
+    IO.inspect(Enum.map(ClusterHost.members(), & &1.name))
+    """
+
+    run(root, ".", ["#{root}/release/bin/shop", "eval", code], ELIXIR_ERL_OPTIONS: "-name carrier@127.0.0.1")
+  end
+
   defp run(root, directory, [program | arguments], env) do
-    clean = Map.new(~w(MIX_ENV TARGET_ARCH TARGET_OS) ++ @variables, &{&1, nil})
+    clean =
+      Map.new(
+        ~w(MIX_ENV TARGET_ARCH TARGET_OS GIT_DIR GIT_INDEX_FILE GIT_WORK_TREE) ++ @variables,
+        &{&1, nil}
+      )
+
     env = for {name, value} <- [XDG_CACHE_HOME: "#{root}/cache"] ++ env, into: clean, do: {"#{name}", value}
     System.cmd(program, arguments, cd: Path.join(root, directory), env: env, stderr_to_stdout: true)
   end
@@ -308,8 +341,11 @@ defmodule InstallTest do
   end
 
   defp redirect(tls, from, to) do
-    status = if requested_path(:ssl, tls) == from, do: "302 Found\r\nlocation: #{to}", else: "404 Not Found"
-    respond(:ssl, tls, status, "")
+    path = requested_path(:ssl, tls)
+
+    if Path.dirname(path) == from,
+      do: respond(:ssl, tls, "302 Found\r\nlocation: #{to}/#{Path.basename(path)}", ""),
+      else: respond(:ssl, tls, "404 Not Found", "")
   end
 
   defp requested_path(transport, socket) do

@@ -15,8 +15,7 @@ use crate::platform::{SEALED_COPY_HELP, SEALED_COPY_PLACE};
 pub const PLUGIN_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// Why a program without a dynamic loader rejects every file, and the fix.
 pub(crate) const STATIC_PROGRAM: &str = "this program is linked statically, and cannot load plugin files";
-pub(crate) const STATIC_PROGRAM_HELP: &str =
-    "use a cluster-host that is linked dynamically (in an Elixir release: CLUSTER_HOST_LINKING=dynamic)";
+pub(crate) const STATIC_PROGRAM_HELP: &str = "use a cluster-host that is linked dynamically (the Hex package does so when its plugin_directory option leads to a plugin file)";
 
 /// A plugin file that won't be loaded. None of its code has run, and other plugins are unaffected.
 #[derive(Debug)]

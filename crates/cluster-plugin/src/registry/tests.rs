@@ -126,7 +126,7 @@ fn a_static_program_refuses_plugin_files_and_their_configuration() {
     assert_eq!(
         error(true, false).unwrap(),
         "DIR/a.so cannot be used: this program is linked statically, and cannot load plugin files; use a \
-         cluster-host that is linked dynamically (in an Elixir release: CLUSTER_HOST_LINKING=dynamic), or remove the plugin files"
+         cluster-host that is linked dynamically (the Hex package does so when its plugin_directory option leads to a plugin file), or remove the plugin files"
     );
 }
 
