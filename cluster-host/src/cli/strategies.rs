@@ -62,6 +62,7 @@ pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode
     let registry = args.daemon.registry(&setup, None)?;
     let Some(name) = &args.name else {
         list(&registry, args.json, out)?;
+        warn_about_rejected_files(&registry);
         return Ok(ExitCode::SUCCESS);
     };
 
@@ -94,6 +95,15 @@ fn list(registry: &PluginRegistry, json: bool, out: &mut dyn Write) -> Result<()
         listing.insert(key, offers);
     }
     if json { print_json(out, &listing) } else { Ok(table.print(out)?) }
+}
+
+/// Explains why a file's strategies are missing from the list.
+fn warn_about_rejected_files(registry: &PluginRegistry) {
+    for rejected in registry.files().iter().filter_map(|file| file.result.as_ref().err()) {
+        let path = rejected.path.display();
+        let help = rejected.help().map(|help| format!("; {help}")).unwrap_or_default();
+        print_error(&format_args!("warning: {path} is not loaded: {}{help}", rejected.reason));
+    }
 }
 
 /// Prints a strategy's or connector's options. If there is one of each with this name, both are described.

@@ -110,6 +110,16 @@ fn incomplete_tables_are_rejected() {
 }
 
 #[test]
+fn the_list_of_strategies_warns_about_a_rejected_file() {
+    let plugins = Plugins::with(&[]);
+    fs::write(plugins.path().join("libempty.so"), "").unwrap();
+
+    let (code, _, errors) =
+        outcome(&cluster_host(&["strategies", "--plugins", plugins.path().to_str().unwrap()]));
+    assert!(code == Some(0) && errors.contains("libempty.so is not loaded: "), "{errors}");
+}
+
+#[test]
 fn the_example_has_less_than_100_lines() {
     let lines = include_str!("../../../examples/strategy-c/machines.c").lines().count();
     assert!(lines < 100, "{lines}");
