@@ -44,7 +44,7 @@ spec:
             sleep: { seconds: 5 }
         resources:
           requests: { cpu: 100m, memory: 32Mi }
-          limits: { memory: 768Mi }
+          limits: { memory: 128Mi }
         securityContext:
           allowPrivilegeEscalation: false
           readOnlyRootFilesystem: true

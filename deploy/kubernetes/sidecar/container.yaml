@@ -31,7 +31,7 @@ spec:
           periodSeconds: 2
         resources:
           requests: { cpu: 10m, memory: 32Mi }
-          limits: { memory: 768Mi }
+          limits: { memory: 128Mi }
         securityContext:
           runAsNonRoot: true
           runAsUser: 65532

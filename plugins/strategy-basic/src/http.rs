@@ -13,8 +13,8 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, Reason, Result, Secret, View,
     http::{HttpClient, HttpError, HttpOptions, Pages, Pagination, Response, StatusCode, Url},
-    serde_json::{Map, Value},
 };
+use serde::de::IgnoredAny;
 use tokio::time::Instant;
 
 use self::{
@@ -287,7 +287,7 @@ impl Http {
 
 /// Whether a page has a key that the previous one lacks, as an error message would.
 fn has_new_keys(page: &Response, previous: Option<&Response>) -> bool {
-    let keys = Response::json::<Map<String, Value>>;
+    let keys = Response::json::<BTreeMap<String, IgnoredAny>>;
     match (keys(page), previous.map(keys)) {
         (Ok(page), Some(Ok(previous))) => page.keys().any(|key| !previous.contains_key(key)),
         _ => true,

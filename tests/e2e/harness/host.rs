@@ -140,12 +140,19 @@ impl Host {
     /// Returns the resident memory that the daemon has allocated, in KiB. The pages of its program don't count,
     /// because the kernel loads and drops them as it likes.
     pub(crate) fn memory_kib(&self) -> u64 {
+        self.status_kib("RssAnon:") + self.status_kib("RssShmem:")
+    }
+
+    /// Returns the peak of the daemon's anonymous memory, in KiB. The kernel only records the peak of all resident pages,
+    /// so this subtracts those of the program and its plugins.
+    pub(crate) fn peak_memory_kib(&self) -> u64 {
+        self.status_kib("VmHWM:") - self.status_kib("RssFile:") - self.status_kib("RssShmem:")
+    }
+
+    fn status_kib(&self, key: &str) -> u64 {
         let status = fs::read_to_string(self.proc("status")).unwrap();
-        let kib = |key: &str| -> u64 {
-            let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
-            line.split_whitespace().next().unwrap().parse().unwrap()
-        };
-        kib("RssAnon:") + kib("RssShmem:")
+        let line = status.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+        line.split_whitespace().next().unwrap().parse().unwrap()
     }
 
     /// Returns the number of open file descriptors. Only root may list them, but newer kernels report their

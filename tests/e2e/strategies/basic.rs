@@ -8,7 +8,7 @@ use std::{
     },
 };
 
-use serde_json::json;
+use serde_json::{Value, json};
 use test_support::{
     Process, free_port,
     server::{Reply, Server},
@@ -138,6 +138,63 @@ fn http_reads_nodes_from_a_server() {
     }
     failing.store(0, Ordering::Relaxed);
     host.wait_health("t", "running", &[]);
+}
+
+/// A tree of this answer alone would take more than the sidecar's 128 MiB. Nested lists, filters and page tokens must
+/// not build one either.
+#[test]
+#[ignore = "make test-long"]
+fn ten_thousand_consul_entries_fit_the_default_limit_and_the_sidecar() {
+    let entries: Vec<_> = (0..10_000).map(|number| consul_entry(number).to_string()).collect();
+    let list = format!("[{}]", entries.join(","));
+    assert!(list.len() > 11 << 20, "{}", list.len());
+    let nested = format!(r#"{{ "zones": {{ "a": {{ "entries": {list} }} }}, "next": null }}"#);
+    let nested_options = "select = \"$.zones.*.entries[?@.Service.ID != '$']\"\nnext = '/next'";
+
+    let plugins = Plugins::with(&[BASIC]);
+    for (answer, options) in [(list, ""), (nested, nested_options)] {
+        let server = Server::http(move |_| Reply::ok(answer.clone()));
+        let config = format!(
+            "url = '{}'\ninterval = '100ms'\nname_template = 'shop@{{Service.Address}}'\nport = 'Service.Port'\n{options}",
+            server.url("/v1/health/service/shop")
+        );
+        let host = start(&plugins, "http", &config, "\"none\"");
+        host.wait_health("t", "running", &[]);
+        host.wait("every entry", |view| view.members.len() >= entries.len());
+        host.wait_for("a second poll to finish", || (host.counter("t", "pages") > 2).then_some(()));
+
+        let peak_mib = host.peak_memory_kib() / 1024;
+        assert!(peak_mib < 128, "{peak_mib} MiB with {options:?}");
+    }
+}
+
+/// Returns an entry of `/v1/health/service` in Consul 1.7, for an instance with one HTTP check.
+fn consul_entry(number: u32) -> Value {
+    let ip = format!("10.0.{}.{}", number / 250, number % 250 + 1);
+    let machine = format!("ip-{}", ip.replace('.', "-"));
+    let check = |name: &str, output: &str| {
+        json!({
+            "Node": machine, "CheckID": name, "Name": name, "Status": "passing", "Notes": "", "Output": output,
+            "ServiceID": "shop", "ServiceName": "shop", "ServiceTags": ["v2", "prod"], "Type": "http",
+            "Definition": {}, "CreateIndex": number, "ModifyIndex": number,
+        })
+    };
+    let address = json!({ "Address": ip, "Port": 8080 });
+
+    json!({
+        "Node": {
+            "ID": format!("{number:036}"), "Node": machine, "Address": ip, "Datacenter": "dc1",
+            "TaggedAddresses": { "lan": ip, "lan_ipv4": ip, "wan": ip, "wan_ipv4": ip },
+            "Meta": { "consul-network-segment": "" }, "CreateIndex": number, "ModifyIndex": number,
+        },
+        "Service": {
+            "ID": "shop", "Service": "shop", "Tags": ["v2", "prod"], "Address": ip, "Port": 8080, "Meta": null,
+            "TaggedAddresses": { "lan_ipv4": address, "wan_ipv4": address }, "Connect": {},
+            "Weights": { "Passing": 1, "Warning": 1 }, "EnableTagOverride": false,
+            "Proxy": { "MeshGateway": {}, "Expose": {} }, "CreateIndex": number, "ModifyIndex": number,
+        },
+        "Checks": [check("serfHealth", "alive"), check("service:shop", &format!("GET http://{ip}:8080/health: 200 OK"))],
+    })
 }
 
 /// The list is shortened from `/v1/service` of Nomad 1.11.3, for three instances on one host.

@@ -37,7 +37,7 @@ pub struct HttpOptions {
     /// Retries after a connection error, a timeout, a temporary status such as 429 or 503, or a truncated response.
     /// Default: 2, at most 10.
     pub retries: u32,
-    /// Maximum response size in bytes. Default: 4 MiB.
+    /// Maximum response size in bytes. Default: 16 MiB.
     pub body_bytes_max: u64,
     /// Request headers. Each value is a string, `{ file = PATH }` or `{ env = NAME }`, and is never logged.
     /// Files are re-read for each request.
@@ -59,7 +59,7 @@ impl Default for HttpOptions {
         Self {
             timeout: ConfigDuration::from_secs(10),
             retries: 2,
-            body_bytes_max: 4 << 20,
+            body_bytes_max: 16 << 20,
             headers: BTreeMap::new(),
             bearer: None,
             ca_file: None,

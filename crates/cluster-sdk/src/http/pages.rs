@@ -1,8 +1,8 @@
 //! Paginated lists.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use serde_json::Value;
+use serde_json::{Value, value::RawValue};
 
 use super::{
     error::{Failure, HttpError, HttpErrorKind},
@@ -147,11 +147,53 @@ impl Pagination {
 }
 
 fn token(page: &Response, pointer: &str) -> Result<Option<String>, HttpError> {
-    let body: Value = page.json()?;
-    match body.pointer(pointer) {
+    let token = value_at(page.bytes(), pointer).map_err(|err| page.unexpected(err.to_string()))?;
+    match token {
         None | Some(Value::Null | Value::Bool(false)) => Ok(None),
-        Some(Value::String(text)) => Ok(Some(text.clone()).filter(|text| !text.is_empty())),
+        Some(Value::String(text)) => Ok(Some(text).filter(|text| !text.is_empty())),
         Some(Value::Number(number)) => Ok(Some(number.to_string())),
         Some(_) => Err(page.unexpected(format!("{pointer} is neither a string nor a number"))),
+    }
+}
+
+/// Returns the value at a JSON pointer ([RFC 6901](https://www.rfc-editor.org/rfc/rfc6901#section-4)). The rest of the page
+/// stays text, because a tree would take many times as much memory.
+fn value_at(json: &[u8], pointer: &str) -> serde_json::Result<Option<Value>> {
+    let mut value: &RawValue = serde_json::from_slice(json)?;
+    let mut steps = pointer.split('/');
+    if steps.next() != Some("") {
+        return Ok(None);
+    }
+
+    for step in steps {
+        let text = value.get();
+        let child = if text.starts_with('{') {
+            let mut entries: BTreeMap<String, &RawValue> = serde_json::from_str(text)?;
+            entries.remove(&step.replace("~1", "/").replace("~0", "~"))
+        } else if text.starts_with('[') {
+            let elements: Vec<&RawValue> = serde_json::from_str(text)?;
+            // An index has neither a sign nor leading zeros.
+            let index = step.parse::<usize>().ok().filter(|index| index.to_string() == step);
+            index.and_then(|index| elements.get(index)).copied()
+        } else {
+            None
+        };
+        let Some(child) = child else { return Ok(None) };
+        value = child;
+    }
+    serde_json::from_str(value.get()).map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pointer_finds_the_same_value_as_in_a_tree() {
+        let json = br#" { "a": [ 1, { "b": null } ], "c/d": "2", "~1": 3, "": 4 } "#;
+        let tree: Value = serde_json::from_slice(json).unwrap();
+        for pointer in ["", "/", "a", "/a/0", "/a/00", "/a/0/b", "/a/1/b", "/a/2", "/c~1d", "/~01", "/e"] {
+            assert_eq!(value_at(json, pointer).unwrap().as_ref(), tree.pointer(pointer), "{pointer}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Mutex, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use reqwest::{StatusCode, header, redirect};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -28,6 +28,12 @@ use crate::{
 const REDIRECTS_MAX: usize = 5;
 /// How many servers we remember a `Retry-After` for.
 const PAUSED_SERVERS_MAX: usize = 64;
+/// The size at which a body moves to a buffer of [`MAPPED_BUFFER_BYTES`].
+const LARGE_BODY_BYTES: usize = 2 << 20;
+/// glibc gives a buffer of this size its own mapping (`DEFAULT_MMAP_THRESHOLD_MAX` in mallopt(3)), which costs only the
+/// pages in use and goes back to the system afterwards. A buffer that grows step by step fragments the heap instead, so
+/// that polling retains up to three times the size of the body.
+const MAPPED_BUFFER_BYTES: usize = 32 << 20;
 
 /// Sends requests, and keeps track of open connections, cached responses and paused servers.
 pub(super) struct Transport {
@@ -249,12 +255,16 @@ async fn open(
 }
 
 async fn read_body(mut response: reqwest::Response, bytes_max: u64) -> Result<Bytes, Failure> {
-    let mut body = BytesMut::new();
+    let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(Failure::of_client)? {
         if body.len().saturating_add(chunk.len()) as u64 > bytes_max {
             let message = format!("the response has more than {bytes_max} bytes");
             let failure = Failure::new(HttpErrorKind::Response, message);
             return Err(failure.with_help("raise body_bytes_max, or request less"));
+        }
+        if body.len() >= LARGE_BODY_BYTES {
+            // If a memory limit doesn't allow this, the buffer just grows as usual.
+            body.try_reserve_exact(MAPPED_BUFFER_BYTES.saturating_sub(body.len())).ok();
         }
         body.extend_from_slice(&chunk);
     }
@@ -264,7 +274,10 @@ async fn read_body(mut response: reqwest::Response, bytes_max: u64) -> Result<By
         let message = format!("the response has the content encoding {encoding:?}, which was not requested");
         return Err(Failure::new(HttpErrorKind::Response, message));
     }
-    Ok(body.freeze())
+
+    // Unused capacity counts toward a plugin process's memory limit, and the body may stay in the cache.
+    body.shrink_to_fit();
+    Ok(body.into())
 }
 
 impl TransportState {

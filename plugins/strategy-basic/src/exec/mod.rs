@@ -63,7 +63,7 @@ fn default_timeout() -> ConfigDuration {
 }
 
 fn default_output_bytes_max() -> u64 {
-    4 << 20
+    16 << 20
 }
 
 impl Discover for Exec {

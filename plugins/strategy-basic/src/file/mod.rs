@@ -63,7 +63,7 @@ fn default_interval() -> ConfigDuration {
 }
 
 fn default_file_bytes_max() -> u64 {
-    4 << 20
+    16 << 20
 }
 
 impl Strategy for File {

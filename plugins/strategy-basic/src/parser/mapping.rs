@@ -3,10 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    field::Port,
-    path::{Field, Selection},
-    readiness::ReadyValues,
-    template::FieldTemplate,
+    field::Port, path::Field, readiness::ReadyValues, selection::Selection, template::FieldTemplate,
 };
 
 /// How an item's fields map to a node. An unset option has the default that the config documents.

@@ -12,30 +12,28 @@ mod host;
 mod item;
 mod lines;
 mod mapping;
+mod outline;
 mod path;
 mod readiness;
+mod selection;
 mod template;
 #[cfg(test)]
 mod tests;
+mod unparsed;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
     fmt::Display,
 };
 
-use cluster_sdk::{
-    Node, Reason, View,
-    serde_json::{self, Value},
-};
+use cluster_sdk::{Node, Reason, View};
+use serde_json::Value;
 
 pub(crate) use self::mapping::Mapping;
 pub use self::{
-    field::Port,
-    path::{Field, Selection},
-    readiness::ReadyValues,
-    template::FieldTemplate,
+    field::Port, path::Field, readiness::ReadyValues, selection::Selection, template::FieldTemplate,
 };
-use self::{field::type_name, item::ItemError};
+use self::{field::type_name, item::ItemError, unparsed::Unparsed};
 
 /// The maximum number of item errors to report in full.
 const ITEM_ERRORS_MAX: usize = 3;
@@ -188,6 +186,25 @@ impl ParsedNodes {
         }
     }
 
+    /// Adds the node or the error of a JSON item. Items are numbered from 1.
+    fn add_item(&mut self, number: usize, item: &Value, mapping: &Mapping) {
+        self.note_fields(item, mapping);
+        match item::parse(item, mapping) {
+            Ok(node) => self.nodes.push(node),
+            // A machine that is still starting is listed before it has an address.
+            Err((name, error)) if item::is_pending(item, &error, mapping) => {
+                self.nodes.extend(name.map(|name| Node::new(name).with_not_ready()));
+            }
+            Err((_, error)) if error.is_invalid_name() => {
+                self.skip(format_args!("item {number}"), &error);
+            }
+            Err((name, error)) => {
+                self.add_error(number, &error);
+                self.invalid.extend(name.map(|name| Node::new(name).with_not_ready()));
+            }
+        }
+    }
+
     /// Records which of the optional fields an item has.
     fn note_fields(&mut self, item: &Value, mapping: &Mapping) {
         let attributes = mapping.attributes.iter().flat_map(BTreeMap::values);
@@ -297,7 +314,7 @@ pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes,
     let found = if mapping.select.is_some()
         || (text.trim_start().starts_with(['[', '{']) && !starts_with_ipv6(text))
     {
-        parse_json(&serde_json::from_str(text)?, mapping)?
+        parse_json(text, mapping)?
     } else {
         lines::parse(text, mapping)?
     };
@@ -315,51 +332,61 @@ fn starts_with_ipv6(text: &str) -> bool {
     text.split_whitespace().next().and_then(host::split).is_some_and(|(host, _)| host.contains(':'))
 }
 
-fn parse_json(document: &Value, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
-    let list = items(document, mapping)?;
-    let is_partial = match document.get("partial") {
+/// Parses one item at a time, because a tree of the whole document would take far more memory than its nodes.
+fn parse_json(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
+    let outline = outline::parse(text, &outline_keys())?;
+    let document = Unparsed::new(text);
+    let list = find_list(document, mapping)?;
+
+    let is_partial = match outline.get("partial") {
         Some(Value::Bool(is_partial)) => *is_partial,
         None | Some(Value::Null) => false,
         // The key may mean something else in a third party's format.
         Some(_) if mapping.select.is_some() => false,
         other => return Err(ParseError::Partial(type_name(other))),
     };
-    let mut found = ParsedNodes { is_partial, next_page: next_page(document), ..ParsedNodes::default() };
-    if let Some(Selection(path)) = &mapping.select {
-        found.is_keyed = path.list(document).is_some_and(Value::is_object);
-    }
-    found.nodes.reserve(list.len());
-    for (number, item) in (1..).zip(list) {
-        found.note_fields(item, mapping);
-        match item::parse(item, mapping) {
-            Ok(node) => found.nodes.push(node),
-            // A machine that is still starting is listed before it has an address.
-            Err((name, error)) if item::is_pending(item, &error, mapping) => {
-                found.nodes.extend(name.map(|name| Node::new(name).with_not_ready()));
-            }
-            Err((_, error)) if error.is_invalid_name() => {
-                found.skip(format_args!("item {number}"), &error);
-            }
-            Err((name, error)) => {
-                found.add_error(number, &error);
-                found.invalid.extend(name.map(|name| Node::new(name).with_not_ready()));
-            }
+    let mut found = ParsedNodes {
+        is_partial,
+        is_keyed: list.is_object(),
+        next_page: next_page(&outline),
+        ..ParsedNodes::default()
+    };
+
+    if let Some(selection) = &mapping.select {
+        let mut number = 0;
+        selection.for_each(document, &mut |item| {
+            number += 1;
+            found.add_item(number, item, mapping);
+        })?;
+    } else {
+        for (number, item) in (1..).zip(list.children()?) {
+            found.add_item(number, &item.parse()?, mapping);
         }
     }
     Ok(found)
 }
 
-/// Returns a document's items. A missing list is an error, because treating it as empty would remove every node.
-fn items<'a>(document: &'a Value, mapping: &Mapping) -> Result<Vec<&'a Value>, ParseError> {
-    let Some(Selection(path)) = &mapping.select else {
-        return match if document.is_array() { Some(document) } else { document.get("nodes") } {
-            Some(Value::Array(list)) => Ok(list.iter().collect()),
-            other => Err(ParseError::NoList("$.nodes[*]".to_owned(), type_name(other))),
-        };
+/// Returns the keys that we need in order to tell whether a list is complete.
+fn outline_keys() -> Vec<&'static str> {
+    let pointers = ENVELOPES.into_iter().chain(NEXT_PAGE_KEYS);
+    pointers.flat_map(|pointer| pointer.split('/').skip(1)).chain(["partial"]).collect()
+}
+
+/// Returns a document's list. A missing list is an error, because treating it as empty would remove every node.
+fn find_list<'a>(document: Unparsed<'a>, mapping: &Mapping) -> Result<Unparsed<'a>, ParseError> {
+    let list = match &mapping.select {
+        Some(selection) => selection.list(document)?,
+        None if document.is_array() => Some(document),
+        None => document.get("nodes")?,
     };
-    match path.list(document) {
-        Some(Value::Array(_) | Value::Object(_)) => Ok(path.values(document)),
-        other => Err(ParseError::NoList(path.as_str().to_owned(), type_name(other))),
+
+    match list {
+        Some(list) if list.is_array() || (list.is_object() && mapping.select.is_some()) => Ok(list),
+        other => {
+            let path = mapping.select.as_ref().map_or("$.nodes[*]", Selection::as_str);
+            let found = other.map(Unparsed::outline).transpose()?;
+            Err(ParseError::NoList(path.to_owned(), type_name(found.as_ref())))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! JSONPath queries ([RFC 9535](https://www.rfc-editor.org/rfc/rfc9535)): fields, and the `select` option.
+//! JSONPath queries ([RFC 9535](https://www.rfc-editor.org/rfc/rfc9535)) on a parsed value.
 
 use std::{cmp::Ordering, str::FromStr};
 
@@ -16,10 +16,6 @@ const PATH_BYTES_MAX: usize = 4096;
 /// The field that stands for the whole item, if the item is a string or a line.
 const ITEM: &str = "value";
 
-/// JSONPath that selects the items of a document, such as `$.servers[*]`.
-#[derive(Debug, Clone)]
-pub struct Selection(pub(super) Field);
-
 /// JSONPath within an item, such as `Node.Address` or `$['private-ip']`. The leading `$.` is optional. Fields are
 /// compared by their text.
 ///
@@ -34,26 +30,13 @@ pub struct Field {
     items: JpQuery,
 }
 
-impl FromStr for Selection {
-    type Err = Reason;
-
-    fn from_str(text: &str) -> Result<Self, Reason> {
-        let path: Field = text.parse()?;
-        if path.is_singular() {
-            return Err(format!(
-                "{text:?} selects only one value; to select the items of a list, write \"{text}[*]\""
-            )
-            .into());
-        }
-        Ok(Self(path))
-    }
-}
-
-cluster_sdk::string_option!(Selection, "minLength": 1, "examples": ["$.nodes[*]"]);
-
 impl Field {
     pub(super) fn as_str(&self) -> &str {
         &self.text
+    }
+
+    pub(super) fn segments(&self) -> &[Segment] {
+        &self.query.segments
     }
 
     /// Returns the first value that is neither null nor an empty string.
@@ -80,12 +63,12 @@ impl Field {
     }
 
     /// Returns the value to which the first wildcard or filter applies.
-    pub(super) fn list<'a>(&self, root: &'a Value) -> Option<&'a Value> {
+    fn list<'a>(&self, root: &'a Value) -> Option<&'a Value> {
         evaluate(&self.list, root).pop()
     }
 
     /// Whether the path consists only of names and indexes, so that it matches at most one value.
-    fn is_singular(&self) -> bool {
+    pub(super) fn is_singular(&self) -> bool {
         self.items.segments.is_empty()
     }
 }
@@ -144,7 +127,7 @@ fn is_singular(segment: &Segment) -> bool {
     matches!(segment, Segment::Selector(Selector::Name(_) | Selector::Index(_)))
 }
 
-fn evaluate<'a>(query: &JpQuery, root: &'a Value) -> Vec<&'a Value> {
+pub(super) fn evaluate<'a>(query: &JpQuery, root: &'a Value) -> Vec<&'a Value> {
     // Evaluating a valid query can't fail (RFC 9535, section 2.1).
     js_path_process(query, root).unwrap_or_default().into_iter().map(|found| found.val).collect()
 }

@@ -229,6 +229,16 @@ fn a_filter_may_match_nothing_but_its_list_is_required() {
 }
 
 #[test]
+fn a_filter_can_compare_an_item_with_the_rest_of_the_document() {
+    let document = r#"{ "nodes": [{ "id": "a@h", "term": 1 }, { "id": "b@h", "term": 2 }], "term": 2 }"#;
+    for filter in
+        ["@.term == $.term", r#"@.id != '"' && @.term == $.term"#, r"@.id != '\'' && @.term == $.term"]
+    {
+        check(document, json!({ "select": format!("$.nodes[?{filter}].id") }), &["b@h"]);
+    }
+}
+
+#[test]
 fn rejects_an_invalid_jsonpath_in_each_option() {
     for (options, error) in [
         (json!({ "select": "$.a[?@.b = 1]" }), "select: \"$.a[?@.b = 1]\" is not a valid JSONPath"),
@@ -346,6 +356,7 @@ fn reports_where_json_is_invalid() {
     check_error("{}", json!({}), "expected a list for \"$.nodes[*]\", found nothing");
     check_error(r#"{ "nodes": {} }"#, json!({}), "expected a list for \"$.nodes[*]\", found an object");
     check_error("[]", json!({ "select": "$.a[*]" }), "expected a list for \"$.a[*]\", found nothing");
+    check_error("[\n\"a@h\",\n1e999]", json!({}), "invalid JSON: number out of range at line 3");
     check_error(&"[".repeat(100_000), json!({}), "invalid JSON: recursion limit exceeded");
 }
 
@@ -417,7 +428,40 @@ fn any_mapping() -> impl Strategy<Value = Mapping> {
     })
 }
 
+/// Generates a `select` from every kind of segment, with the keys of [`any_json`].
+fn any_select() -> impl Strategy<Value = String> {
+    const SINGULAR: &[&str] = &[".a", "['nodes']", r#"["\/"]"#, r"['\u0061']", "[0]", "[-1]"];
+    const PLURAL: &[&str] = &["[*]", ".*", "[?@.a]", "[?@ != '$']", "[?@ != $[0]]", "[1:]", "[0,'a']", "..a"];
+
+    let segments = || prop::collection::vec(prop::sample::select([SINGULAR, PLURAL].concat()), 0..2);
+    (segments(), prop::sample::select(PLURAL), segments())
+        .prop_map(|(before, plural, after)| format!("${}{plural}{}", before.concat(), after.concat()))
+}
+
 proptest! {
+    #[test]
+    fn selects_the_same_items_as_the_library_does_in_a_tree(
+        select in any_select(),
+        documents in prop::collection::vec(any_json(), 10),
+    ) {
+        let selection: Selection = select.parse().unwrap();
+        for document in documents {
+            let expected = jsonpath_rust::JsonPath::query(&document, &select).unwrap();
+            let mut expected: Vec<_> = expected.into_iter().map(Value::to_string).collect();
+
+            let text = format!(" {document:#}\n");
+            let mut items = Vec::new();
+            selection.for_each(Unparsed::new(&text), &mut |item| items.push(item.to_string())).unwrap();
+
+            // The library groups a union's results by selector, whereas we group them by item.
+            if select.contains(',') {
+                expected.sort();
+                items.sort();
+            }
+            prop_assert_eq!(items, expected);
+        }
+    }
+
     #[test]
     fn no_bytes_cause_a_panic(bytes: Vec<u8>, mapping in any_mapping()) {
         drop(parse(&bytes, &mapping));
