@@ -472,7 +472,7 @@ impl PluginRegistry {
             && reasons.is_empty()
             && recipe(name).is_none_or(|recipe| recipe == EC2_RECIPE)
         {
-            reasons.push(STATIC_PROGRAM.to_owned());
+            reasons.push(format!("{STATIC_PROGRAM}; to add a plugin, {STATIC_PROGRAM_HELP}"));
         }
 
         // One of the rejected files may be the plugin that the user is after.
