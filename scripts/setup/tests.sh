@@ -86,7 +86,7 @@ test)
     ;;
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
-    install_packages g++ chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
+    install_packages g++ git chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
         man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime
     ;;
 real)
