@@ -7,6 +7,7 @@ use cluster_sdk::{
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::json;
 
 use crate::isolation::Variables;
 
@@ -21,9 +22,10 @@ const LIST_BYTES_MAX: usize = 8 * 1024 * 1024;
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ExecConfig {
-    /// Command that connects a node.
+    /// Command that connects a node. Its standard input is one line of JSON, with the node's `name`, `addresses`,
+    /// `attributes` and `incarnation`.
     connect: Vec<String>,
-    /// Command that disconnects a node. Without it, connections stay open.
+    /// Command that disconnects a node, given only its name. Without it, connections stay open.
     disconnect: Option<Vec<String>>,
     /// Command that prints the connected nodes, one per line. Without it, lost connections go unnoticed.
     list: Option<Vec<String>>,
@@ -87,12 +89,20 @@ impl Connector for Exec {
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
-        self.run(&self.config.connect, node.name()).await
+        let description = json!({
+            "name": node.name().as_str(),
+            "addresses": Vec::from_iter(node.addresses()),
+            "attributes": node.attribute_map(),
+            "incarnation": node.incarnation(),
+        });
+
+        // A shell's `read` fails without the newline.
+        self.run(&self.config.connect, node.name(), &format!("{description}\n")).await
     }
 
     async fn disconnect(&self, node: &NodeName) -> Outcome {
         match &self.config.disconnect {
-            Some(command) => self.run(command, node).await,
+            Some(command) => self.run(command, node, "").await,
             None => Outcome::Done,
         }
     }
@@ -107,12 +117,14 @@ impl Connector for Exec {
 }
 
 impl Exec {
-    async fn run(&self, command: &[String], node: &NodeName) -> Outcome {
+    async fn run(&self, command: &[String], node: &NodeName, input: &str) -> Outcome {
         // Other nodes choose their own names, and the command could mistake this one for an option.
         if node.as_str().starts_with('-') {
             return Outcome::NotPartOfNetwork("the name of the node starts with '-'".into());
         }
-        match Command::new(command, self.config.environment()).arg(node.as_str()).run().await {
+
+        let command = Command::new(command, self.config.environment());
+        match command.arg(node.as_str()).input(input.as_bytes()).run().await {
             Ok(()) => Outcome::Done,
             Err(error) => Outcome::Unreachable(error.into()),
         }

@@ -41,6 +41,27 @@ fn commands_connect_disconnect_and_list() {
 }
 
 #[test]
+fn the_connect_command_reads_the_whole_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("node");
+    let command = format!("read -r node && printf %s \"$node\" > {}", file.display());
+    let host = host(json!({ "connect": script(&command) }));
+
+    let node = Node::try_new("app@one.test").unwrap();
+    let node = node.address("127.0.0.77:9000").attribute("key", "a \"quoted\" key").with_incarnation(7);
+    assert_eq!(host.perform(&Operation::Connect(node)).unwrap(), OperationOutcome::Done);
+
+    let received: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
+    let expected = json!({
+        "name": "app@one.test",
+        "addresses": ["127.0.0.77:9000"],
+        "attributes": { "key": "a \"quoted\" key" },
+        "incarnation": 7,
+    });
+    assert_eq!(received, expected);
+}
+
+#[test]
 fn commands_have_a_clean_environment() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("env");
