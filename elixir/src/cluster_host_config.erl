@@ -393,10 +393,12 @@ topology(#{name := Name, topology := #{config := Config} = Topology} = Translati
     HasSource = is_map_key(directory, Translation),
     Functions = functions_of(Topology),
     maps:foreach(fun(Key, Function) -> check_function([topologies, Name], Key, Function) end, Functions),
+    %% If the daemon closed the connections to unreachable machines, every short outage would become a netsplit.
+    Stdio = #{keep_unreachable => true},
     Connect =
         case Functions of
-            Usual when Usual =:= ?FUNCTIONS, not HasSource -> stdio;
-            #{connect := {_, _, _}} -> #{stdio => #{label => Name}};
+            Usual when Usual =:= ?FUNCTIONS, not HasSource -> #{stdio => Stdio};
+            #{connect := {_, _, _}} -> #{stdio => Stdio#{label => Name}};
             %% A connector of cluster-host.
             #{connect := Connector} -> Connector
         end,

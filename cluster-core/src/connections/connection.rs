@@ -10,7 +10,7 @@
 //! | `Connecting` | failure | `Down`, with backoff |
 //! | `Connecting` | the node recovers, moves or is removed, or the connector stops | `Down`, due immediately |
 //! | any but `Disconnecting` | the connector reports the connection | `Up` |
-//! | `Up` | no topology wants the connection, or the node moves or is replaced | `Disconnecting` |
+//! | `Up` | no topology wants the connection, or the node moves or becomes unreachable | `Disconnecting` |
 //! | `Disconnecting` | a topology wants the connection again, or the connector retains it | `Up` |
 //! | `Up`, `Disconnecting` | the connector stops, or begins a new generation | `Unknown` if its connections persist, otherwise `Down` |
 //! | `Up`, `Disconnecting`, `Unknown` | the connector reports the end | `Down` |
@@ -72,23 +72,27 @@ pub(crate) enum Sighting {
 
 /// Why an existing connection doesn't count: its machine was unreachable, and a dead machine closes no connection.
 ///
-/// The daemon that answers next may run on another machine, as in a replaced pod. So the doubt lasts until the same
-/// incarnation answers, the connection ends, or [`DOUBT_MAX`] has passed.
+/// We normally settle this by closing the connection. If the connector [keeps](ConnectorSpec::keeps_unreachable) it, the
+/// doubt lasts until the same incarnation answers, the connection ends, or [`DOUBT_MAX`] has passed. Just any answer
+/// isn't enough, because it may come from another machine, as in a replaced pod.
 #[derive(Debug)]
 struct Doubt {
-    /// The incarnation that had the connection. It is `None` once another one has answered, or the daemon has restarted.
+    /// The incarnation that had the connection. It is `None` if no answer can settle the doubt.
     incarnation: Option<u64>,
     until: Instant,
     reason: Reason,
+    /// Whether we close the connection, rather than wait for the doubt to end.
+    must_close: bool,
 }
 
 impl Doubt {
-    fn new(incarnation: Option<u64>, now: Now) -> Self {
+    fn new(incarnation: Option<u64>, context: &Context<'_>) -> Self {
         let reason = "its connection dates from before its machine was unreachable, and may be dead";
         Self {
             incarnation,
-            until: later(now.instant, DOUBT_MAX),
+            until: later(context.now.instant, DOUBT_MAX),
             reason: ReasonCode::ConnectionLost.because(reason),
+            must_close: !context.spec.keeps_unreachable,
         }
     }
 }
@@ -157,6 +161,8 @@ pub(super) struct Context<'a> {
 /// can't drift from it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct IndexKeys {
+    /// When the connection to an unreachable machine is due to close. That goes ahead of all other operations.
+    pub(super) urgent: Option<Instant>,
     /// When the first operation is due. First attempts have priority over retries.
     pub(super) first: Option<Instant>,
     pub(super) retry: Option<Instant>,
@@ -185,6 +191,8 @@ pub(crate) struct Connection {
     /// Whether the last connection flapped. See [`STABLE_AFTER`].
     is_damped: bool,
     doubt: Option<Doubt>,
+    /// The failure detector's last result, so that each outage closes the connection only once.
+    sighting: Option<Sighting>,
     /// When to check the node's machine next. It's `None` unless the node is [dropped](Demand::is_dropped).
     check_at: Option<Instant>,
     /// Failures and flaps since the last stable connection: the backoff's exponent.
@@ -247,6 +255,7 @@ impl Connection {
             in_flight: None,
             is_damped: false,
             doubt: None,
+            sighting: None,
             check_at: None,
             failures: 0,
             addresses: Arc::default(),
@@ -281,7 +290,7 @@ impl Connection {
 
             // Only a doubt gives a connection that is up this reason. Which incarnation had the connection isn't saved.
             if saved.reason.as_ref().and_then(Reason::code) == Some(ReasonCode::ConnectionLost) {
-                self.doubt = Some(Doubt::new(None, context.now));
+                self.doubt = Some(Doubt::new(None, context));
             }
         } else {
             self.reason =
@@ -289,7 +298,8 @@ impl Connection {
         }
     }
 
-    pub(super) fn handle_demand(&mut self, demand: Demand, now: Now) {
+    pub(super) fn handle_demand(&mut self, demand: Demand, context: &Context<'_>) {
+        let now = context.now;
         let Demand { wanted, is_dropped, addresses, lease, recovery, sighting } = demand;
         self.wanted = wanted;
         self.lease = lease.unwrap_or_default();
@@ -309,18 +319,12 @@ impl Connection {
             self.addresses = addresses;
         }
 
-        match sighting {
-            Some(Sighting::Unreachable(incarnation)) if self.is_up() => {
-                self.doubt = Some(Doubt::new(Some(incarnation), now));
-            }
-            Some(Sighting::Answers(incarnation)) => {
-                // The same incarnation settles the doubt. Once another one answers, only the connection itself can.
-                self.doubt.take_if(|doubt| doubt.incarnation == Some(incarnation));
-                if let Some(doubt) = &mut self.doubt {
-                    doubt.incarnation = None;
-                }
-            }
-            _ => {}
+        let was_unreachable = self.is_unreachable();
+        self.sighting = sighting;
+        if context.spec.keeps_unreachable {
+            self.update_doubt(context);
+        } else if self.is_unreachable() && !was_unreachable {
+            self.handle_outage(context);
         }
 
         // The demand may no longer require a heartbeat. `start` checks again when the attempt is due.
@@ -335,6 +339,10 @@ impl Connection {
             }
             // The attempt may be stuck on retransmitting a packet that was lost while the node was down.
             State::Connecting => self.abort(now),
+            // The old connection is all that stands in the way of a new one.
+            State::Disconnecting { .. } if self.is_presumed_dead() => {
+                self.state = State::Disconnecting { due: now.instant };
+            }
             _ => {}
         }
         if recovery != Recovery::None {
@@ -342,6 +350,40 @@ impl Connection {
         }
         if recovery >= Recovery::Ready {
             self.set_stable(now);
+        }
+    }
+
+    /// Tracks whether a connection that stays open during an outage can be trusted.
+    fn update_doubt(&mut self, context: &Context<'_>) {
+        match self.sighting {
+            Some(Sighting::Unreachable(incarnation)) if self.is_up() => {
+                self.doubt = Some(Doubt::new(Some(incarnation), context));
+            }
+            Some(Sighting::Answers(incarnation)) => {
+                // The same incarnation settles the doubt. Once another one answers, only the connection itself can.
+                self.doubt.take_if(|doubt| doubt.incarnation == Some(incarnation));
+                if let Some(doubt) = &mut self.doubt {
+                    doubt.incarnation = None;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Marks the connection for closing, because its machine has just become unreachable. A connection that is made
+    /// later stays, since it shows that the connector gets through where the failure detector doesn't.
+    fn handle_outage(&mut self, context: &Context<'_>) {
+        if self.ownership != Ownership::Managed {
+            return;
+        }
+
+        // An attempt in flight counts too: it may have reached the machine just before it died.
+        if self.is_up() || self.state == State::Connecting {
+            self.doubt = Some(Doubt::new(None, context));
+        }
+        if self.is_up() {
+            // Any other operation is probably stuck on the dead machine, and would hold up the disconnect.
+            self.in_flight.take_if(|(_, kind)| *kind != OperationKind::Disconnect);
         }
     }
 
@@ -405,7 +447,16 @@ impl Connection {
                     Some(ConnectionChange { reason: Some(reason), has_failed, has_handshake: false });
             }
             (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
+                Outcome::Done if self.is_presumed_dead() => {
+                    self.handle_down(&"it was disconnected because its machine was unreachable".into(), context);
+                }
                 Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
+                // The machine is back. A command that fails because there's nothing left to close must not keep it out.
+                Outcome::Failed(reason)
+                    if self.is_presumed_dead() && !self.is_unreachable() && self.is_dialled() =>
+                {
+                    self.handle_down(&reason, context);
+                }
                 Outcome::Failed(reason) => {
                     self.state = State::Disconnecting { due: self.fail(&reason, context) };
                 }
@@ -415,9 +466,10 @@ impl Connection {
                     self.dialled = None;
                     self.has_new_attributes = false;
                     self.failures = 0;
-                    if !context.spec.connections_persist {
+                    if self.is_presumed_dead() {
                         // Otherwise, `reconcile` would try to end the connection again and again.
                         self.doubt = None;
+                        context.change = Some(ConnectionChange::default());
                     }
                     if self.wanted == Wanted::No {
                         self.ownership = Ownership::Retained(reason);
@@ -506,12 +558,8 @@ impl Connection {
         let now = context.now;
         let has_moved = self.is_dialled()
             && (self.has_new_attributes || (context.spec.uses_addresses && self.has_moved()));
-        // If we can't tell whether a connection leads to the current incarnation, we replace it. One that persists is
-        // spared, because the application uses it and it may still work.
-        let is_outdated = !context.spec.connections_persist
-            && self.doubt.as_ref().is_some_and(|it| it.incarnation.is_none());
-        let must_end =
-            has_moved || is_outdated || (self.wanted == Wanted::No && self.ownership == Ownership::Managed);
+        let is_unwanted = self.wanted == Wanted::No && self.ownership == Ownership::Managed;
+        let must_end = has_moved || is_unwanted || self.is_presumed_dead();
         let is_ending = matches!(self.in_flight, Some((_, OperationKind::Disconnect)));
 
         match self.state {
@@ -553,9 +601,11 @@ impl Connection {
             _ => None,
         };
 
+        let is_urgent = self.is_presumed_dead();
         IndexKeys {
+            urgent: if self.failures == 0 && is_urgent { due } else { None },
             // First attempts and retries go in separate queues, so that dead nodes can't hold up new ones.
-            first: if self.failures == 0 { due } else { None },
+            first: if self.failures == 0 && !is_urgent { due } else { None },
             retry: if self.failures > 0 { due } else { None },
             timeout: self.timeout(),
             in_flight: self.in_flight.map(|(id, _)| id),
@@ -609,7 +659,10 @@ impl Connection {
 
     /// Returns why the connection doesn't count as up.
     pub(crate) fn reason(&self) -> Option<&Reason> {
-        self.reason.as_ref().or_else(|| self.doubt.as_ref().map(|doubt| &doubt.reason))
+        match (&self.reason, &self.doubt) {
+            (None, Some(doubt)) if self.is_up() => Some(&doubt.reason),
+            (reason, _) => reason.as_ref(),
+        }
     }
 
     /// Returns the connection as `explain` shows it. `is_silent` is whether the node's heartbeats have
@@ -648,6 +701,15 @@ impl Connection {
     /// Whether the connection exists, according to the last report of the connector.
     fn is_up(&self) -> bool {
         matches!(self.state, State::Up | State::Unknown { .. } | State::Disconnecting { .. })
+    }
+
+    fn is_unreachable(&self) -> bool {
+        matches!(self.sighting, Some(Sighting::Unreachable(_)))
+    }
+
+    /// Whether the connection has to close because it dates from before an outage.
+    fn is_presumed_dead(&self) -> bool {
+        self.is_up() && self.doubt.as_ref().is_some_and(|doubt| doubt.must_close)
     }
 
     fn is_dialled(&self) -> bool {
@@ -690,6 +752,7 @@ impl Connection {
         self.in_flight = None;
         if self.state == State::Connecting {
             self.state = State::Down { due: now.instant };
+            self.doubt = None;
         }
     }
 

@@ -63,6 +63,7 @@ pub(crate) struct Connector {
 /// Connections by their [`IndexKeys`], so that no input has to visit all connections.
 #[derive(Debug, Default)]
 struct Index {
+    urgent: Queue,
     first: Queue,
     retries: Queue,
     timeouts: Queue,
@@ -129,7 +130,7 @@ impl Connector {
         if demand.wanted != Wanted::No {
             self.connections.entry(node.clone()).or_insert_with(|| Connection::new(now));
         }
-        self.update(node, now, |connection, _| connection.handle_demand(demand, now));
+        self.update(node, now, |connection, context| connection.handle_demand(demand, context));
     }
 
     /// Reconnects a node, because an attribute that the connector [uses](ConnectorSpec::uses_attributes) has changed.
@@ -180,14 +181,8 @@ impl Connector {
     /// Starts the operations that are due, up to the limit. `has_heartbeat` tells whether a node has sent a heartbeat
     /// since a given time. An attempt that lacks one waits for [`Connector::resume`].
     pub(crate) fn start_due(&mut self, now: Now, has_heartbeat: impl Fn(&NodeName, Instant) -> bool) {
-        // The newest first attempt goes first, so that a new node doesn't wait behind a backlog of dead ones.
         while self.next_start().is_some_and(|due| due <= now.instant)
-            && let Some(node) = self
-                .index
-                .first
-                .newest(now.instant)
-                .or_else(|| self.index.retries.oldest(now.instant))
-                .cloned()
+            && let Some(node) = self.next_node(now.instant).cloned()
         {
             let connector = self.spec.id;
             let deadline = self.spec.deadline;
@@ -253,12 +248,27 @@ impl Connector {
         }
     }
 
+    /// Returns the node whose operation should start next.
+    fn next_node(&self, now: Instant) -> Option<&NodeName> {
+        let Index { urgent, first, retries, .. } = &self.index;
+
+        // Of the first attempts, the newest goes first, so that a new node doesn't wait behind a backlog of dead ones.
+        urgent.oldest(now).or_else(|| first.newest(now)).or_else(|| retries.oldest(now))
+    }
+
     /// Returns when the next operation can start.
     fn next_start(&self) -> Option<Instant> {
-        if !self.is_running || self.unavailable.is_some() || self.is_draining {
+        if !self.is_running || self.unavailable.is_some() {
             return None;
         }
-        let due = self.index.first.next_due().into_iter().chain(self.index.retries.next_due()).min()?;
+
+        let Index { urgent, first, retries, .. } = &self.index;
+        let due = if self.is_draining {
+            // A node that is handing over its work must not get stuck on a dead machine.
+            urgent.next_due()?
+        } else {
+            [urgent, first, retries].into_iter().filter_map(Queue::next_due).min()?
+        };
 
         // If all slots are taken, one frees up when the oldest of the last `dials_max` operations has aged enough.
         let last_slot = self.in_flight.values().rev().nth(self.spec.dials_max.saturating_sub(1));
@@ -436,6 +446,7 @@ impl Connector {
 
     /// Updates a connection's place in the index, and cancels any operation that it has abandoned.
     fn reindex(&mut self, node: &NodeName, old: IndexKeys, new: IndexKeys) {
+        self.index.urgent.reschedule(node, old.urgent, new.urgent);
         self.index.first.reschedule(node, old.first, new.first);
         self.index.retries.reschedule(node, old.retry, new.retry);
         self.index.timeouts.reschedule(node, old.timeout, new.timeout);

@@ -24,6 +24,7 @@ pub struct OperationId(pub u64);
 
 /// The connector settings that matter to the membership.
 #[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
 pub struct ConnectorSpec {
     /// Identity of the connector.
     pub id: ConnectorId,
@@ -39,6 +40,9 @@ pub struct ConnectorSpec {
     /// Whether it can find out that a node's machine is dead, and close the connection then. It's asked to do so for
     /// as long as a node that its sources have dropped stays connected.
     pub disconnects_dead_nodes: bool,
+    /// Whether a connection stays open when the failure detector can't reach its machine. Erlang needs this, because
+    /// `global` reacts to one closed connection by closing others.
+    pub keeps_unreachable: bool,
     /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
     /// cluster faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,

@@ -9,6 +9,7 @@ mod connections;
 mod keeping;
 mod learning;
 mod local;
+mod outages;
 mod random;
 mod reports;
 mod restarts;

@@ -10,7 +10,7 @@ use cluster_core::{
 use cluster_detector::DiscoveryOptions;
 use cluster_plugin::{
     CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry, Source,
-    open_plugin,
+    connectors, open_plugin,
 };
 use cluster_sdk::{ConfigError, LocalNode, host::PluginError};
 use serde_json::json;
@@ -324,6 +324,9 @@ impl DesiredConnector {
             uses_attributes: offer.map(|it| it.uses_attributes.clone()).unwrap_or_default(),
             connections_persist: offer.is_some_and(|it| it.connections_persist),
             disconnects_dead_nodes: offer.is_some_and(|it| it.disconnects_dead_nodes),
+            // A plugin that hasn't described itself may be one for which closing a connection does harm.
+            keeps_unreachable: offer.is_none_or(|it| it.keeps_unreachable)
+                || connectors::keeps_unreachable(&self.plugin.name, self.plugin.config.to_value()),
             dials_max: opts.dials_max.get(),
             deadline: opts.deadline.get(),
             retry: opts.retry.into(),

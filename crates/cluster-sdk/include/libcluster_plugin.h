@@ -162,6 +162,7 @@ typedef struct libcluster_table {
     /* Writes a JSON list of objects with kind ("strategy", "connector"), name, description and schema. Connectors also have
      * the booleans connections_persist, uses_addresses, tracks_local_node and disconnects_dead_nodes. Only with the last one
      * do they receive LIBCLUSTER_DISCONNECT_IF_DEAD. The list uses_attributes names the attributes that they connect by.
+     * Unless keeps_unreachable is true, they receive LIBCLUSTER_DISCONNECT when the failure detector loses a machine.
      * Strategies may have announces_local_node.
      *
      * If "diagnoses" is true, the instance may be started with the key diagnose in its context. It contains the node (name,

@@ -76,6 +76,11 @@ pub trait Connector: Sized + 'static {
     const TRACKS_LOCAL_NODE: bool = false;
     /// Whether the connector implements [`Connector::disconnect_if_dead`].
     const DISCONNECTS_DEAD_NODES: bool = false;
+    /// Whether a connection stays open when the failure detector can't reach its machine.
+    ///
+    /// By default, the daemon calls [`Connector::disconnect`] as soon as that happens, and reconnects the node later. Set
+    /// this if closing a connection costs more than waiting for it to time out, as between BEAM nodes.
+    const KEEPS_UNREACHABLE: bool = false;
 
     /// Checks the config for errors that its types can't rule out.
     #[must_use]
@@ -113,6 +118,8 @@ pub trait Connector: Sized + 'static {
     }
 
     /// Returns the names of all connected nodes, or `None` if the connector cannot list them.
+    ///
+    /// List only live connections, because the daemon takes each one as proof that its node is running.
     ///
     /// # Errors
     /// Return an error if you can't read the whole list. Don't return part of it, or the daemon will treat the missing

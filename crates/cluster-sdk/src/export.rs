@@ -149,6 +149,7 @@ impl ExportDef {
                     "uses_addresses": C::USES_ADDRESSES,
                     "tracks_local_node": C::TRACKS_LOCAL_NODE,
                     "disconnects_dead_nodes": C::DISCONNECTS_DEAD_NODES,
+                    "keeps_unreachable": C::KEEPS_UNREACHABLE,
                     "uses_attributes": C::USES_ATTRIBUTES,
                 });
                 describe::<C::Config>(ExportKind::Connector, C::NAME, capabilities)

@@ -84,6 +84,8 @@ impl Connector for Erlang {
     const CONNECTIONS_PERSIST: bool = true;
     const TRACKS_LOCAL_NODE: bool = true;
     const DISCONNECTS_DEAD_NODES: bool = true;
+    // Otherwise, every short outage would become a netsplit, and `global` would disconnect healthy nodes too.
+    const KEEPS_UNREACHABLE: bool = true;
 
     fn validate(config: &ErlangConfig, local: &LocalNode) -> Vec<ConfigError> {
         config.errors(local)

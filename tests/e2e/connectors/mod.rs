@@ -1,5 +1,6 @@
 //! Connectors, which connect the discovered nodes.
 
 mod erlang;
+mod outages;
 mod stdio;
 mod tcp_and_exec;

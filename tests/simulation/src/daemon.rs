@@ -111,6 +111,7 @@ impl Daemon {
                 name: "tcp".into(),
                 uses_addresses: true,
                 disconnects_dead_nodes: false,
+keeps_unreachable: false,
                 uses_attributes: Vec::new(),
                 connections_persist: false,
                 dials_max: 3,
@@ -342,7 +343,7 @@ impl Daemon {
                 Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
                 Output::Suspicion(..) | Output::Forget(_) => {}
                 Output::Observed(name, observation) => {
-                    self.rules.handle_observation(&name, &observation);
+                    self.rules.handle_observation(&name, &observation, now.instant);
                     let topologies =
                         self.discovery.handle_observation(detector, &name, &observation, now.instant);
                     self.membership.handle_candidate(&name, observation, &topologies, now);

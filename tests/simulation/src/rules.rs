@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{
-    Changes, ConnectionState, Event, EventKind, Member, Node, NodeList, NodeName, Observation, Readiness,
+    Changes, ConnectionState, Event, EventKind, Liveness, Member, Node, NodeList, NodeName, Observation, Readiness,
     Snapshot,
 };
 
@@ -27,6 +27,8 @@ pub(crate) struct Rules {
     missing: BTreeMap<NodeName, Missing>,
     /// Last answer of each member to the failure detector, and whether it still answers.
     answers: BTreeMap<NodeName, (Node, bool)>,
+    /// When each member became unreachable, until the connection that it had then is closed.
+    unreachable: BTreeMap<NodeName, Instant>,
     started_at: Instant,
     /// Time since which the daemon has not been frozen.
     resumed_at: Instant,
@@ -59,6 +61,7 @@ impl Rules {
             heartbeats: BTreeMap::new(),
             missing: BTreeMap::new(),
             answers: BTreeMap::new(),
+            unreachable: BTreeMap::new(),
             started_at: now,
             resumed_at: now,
             step: Step::default(),
@@ -89,7 +92,14 @@ impl Rules {
         self.step.reported.extend(listed.into_iter().map(|name| (LIST, name.clone())));
     }
 
-    pub(crate) fn handle_observation(&mut self, name: &NodeName, observation: &Observation) {
+    pub(crate) fn handle_observation(&mut self, name: &NodeName, observation: &Observation, now: Instant) {
+        if let Observation::Dead { liveness: Liveness::Unreachable, incarnation } = observation
+            && self.answers.get(name).is_some_and(|(_, answers)| *answers)
+            && self.member(name).is_some_and(|it| it.is_up() && is_connected_as(it, *incarnation))
+        {
+            self.unreachable.insert(name.clone(), now);
+        }
+
         if let Observation::Alive(node) = observation {
             self.answers.insert(name.clone(), (node.clone(), true));
             self.step.answered.push(name.clone());
@@ -117,6 +127,7 @@ impl Rules {
             changed.into_iter().filter_map(|name| self.snapshot.members.get(name).cloned()).collect();
         for event in events {
             self.check_event(event);
+            self.note_disconnect(event);
             self.snapshot.apply(event);
         }
         for member in &before {
@@ -147,6 +158,19 @@ impl Rules {
         for (name, missing) in &self.missing {
             let is_late = now > missing.removed_at(self.resumed_at) + Duration::from_millis(1);
             assert!(!is_late, "rule 2: {name} is missing, and was not removed in time");
+        }
+        for (name, since) in &self.unreachable {
+            let is_late = now > self.resumed_at.max(*since) + Duration::from_secs(1);
+            assert!(!is_late, "rule 9: {name} is unreachable, and was not disconnected in time");
+        }
+    }
+
+    /// Stops waiting for a disconnect once it has happened, or another incarnation has taken the member's place.
+    fn note_disconnect(&mut self, event: &Event) {
+        let Some(name) = &event.node else { return };
+        let incarnation = self.member(name).and_then(|member| member.incarnation);
+        if !event.member.as_deref().is_some_and(|member| is_connected_as(member, incarnation)) {
+            self.unreachable.remove(name);
         }
     }
 
@@ -226,6 +250,10 @@ fn nodes(nodes: &NodeList) -> impl Iterator<Item = Node> {
 
 fn is_in(topology: &str, member: Option<&Member>) -> bool {
     member.is_some_and(|member| member.topologies.iter().any(|report| report.name.as_str() == topology))
+}
+
+fn is_connected_as(member: &Member, incarnation: Option<u64>) -> bool {
+    member.incarnation == incarnation && connection(member) == ConnectionState::Up
 }
 
 /// Returns the state of a member's connection. All topologies use the same connector.

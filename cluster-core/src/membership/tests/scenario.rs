@@ -44,6 +44,8 @@ pub(super) enum Connect {
     Beam,
     /// The connector connects by the attribute `zone`.
     Keyed,
+    /// Commands make connections that outlive the daemon, and never time out.
+    Exec,
 }
 
 pub(super) struct Scenario {
@@ -58,6 +60,10 @@ pub(super) struct Scenario {
     pub(super) dialled: Vec<Node>,
     /// Nodes that the connector refuses to disconnect while they run.
     pub(super) kept: BTreeSet<String>,
+    /// The nodes that the connector was asked to disconnect.
+    pub(super) disconnected: Vec<String>,
+    /// The error with which each of these requests fails.
+    pub(super) disconnect_error: Option<&'static str>,
     inputs: BTreeMap<(Duration, usize), ConnectorInput>,
     connect: Connect,
     has_heartbeats: bool,
@@ -95,6 +101,8 @@ impl Scenario {
             dead: BTreeSet::new(),
             kept: BTreeSet::new(),
             dialled: Vec::new(),
+disconnected: Vec::new(),
+disconnect_error: None,
             inputs: BTreeMap::new(),
             connect,
             has_heartbeats: false,
@@ -117,7 +125,8 @@ impl Scenario {
                 id: CONNECTOR,
                 name: "connector".into(),
                 uses_addresses: self.connect == Connect::Tcp,
-                connections_persist: self.connect == Connect::Beam,
+                connections_persist: matches!(self.connect, Connect::Beam | Connect::Exec),
+keeps_unreachable: self.connect == Connect::Beam,
                 disconnects_dead_nodes: self.connect == Connect::Beam,
                 uses_attributes: Vec::from_iter((self.connect == Connect::Keyed).then(|| "zone".to_owned())),
                 dials_max: 16,
@@ -178,7 +187,11 @@ impl Scenario {
 
     /// Creates a scenario whose topology has seeds, and has learned nothing yet.
     pub(super) fn with_seeds(allow: Allow) -> Self {
-        let mut scenario = Self::new(Connect::None);
+        Self::with_seeds_and_connector(allow, Connect::None)
+    }
+
+    pub(super) fn with_seeds_and_connector(allow: Allow, connect: Connect) -> Self {
+        let mut scenario = Self::new(connect);
         (scenario.seeds, scenario.has_detector) = (Some(allow), true);
         scenario.run();
         scenario.listen();
@@ -326,6 +339,14 @@ impl Scenario {
             self.reachable.remove(text);
             self.report_connection(text, Err("the connection was closed".into()));
         }
+    }
+
+    /// These nodes' machines stop responding, which closes no connection. The failure detector reports them.
+    pub(super) fn cut_off(&mut self, nodes: &str) {
+        for node in nodes.split_whitespace().map(node) {
+            self.reachable.remove(short(node.name()));
+        }
+        self.declare(nodes, Liveness::Unreachable);
     }
 
     /// These nodes accept each connection and close it.
@@ -536,8 +557,12 @@ impl Scenario {
                     self.check_machine(operation, node);
                 }
                 Effect::Disconnect { operation, node, .. } => {
-                    let is_kept = self.kept.contains(short(&node));
-                    let outcome = if is_kept { Outcome::Retained("global".into()) } else { Outcome::Done };
+                    self.disconnected.push(short(&node).to_owned());
+                    let outcome = match self.disconnect_error {
+                        Some(error) => Outcome::Failed(error.into()),
+                        None if self.kept.contains(short(&node)) => Outcome::Retained("global".into()),
+                        None => Outcome::Done,
+                    };
                     self.schedule(1, ConnectorInput::Completed { operation, outcome });
                 }
                 Effect::Cancel { operation, .. } => {

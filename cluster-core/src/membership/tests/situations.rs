@@ -291,8 +291,9 @@ fn a_dead_machine_is_replaced_under_the_same_name() {
     let lose = |connect| {
         let mut cluster = Scenario::with_detector(connect, false, "a/1 b/1");
         cluster.list("a b");
-        cluster.declare("b/1", Unreachable);
+        cluster.cut_off("b/1");
         cluster.wait(20);
+        cluster.accept("b");
         cluster
     };
 
@@ -324,7 +325,7 @@ fn a_dead_machine_is_replaced_under_the_same_name() {
     cluster.wait(1);
     cluster.check("a b");
 
-    // The daemon replaces a connection of its own.
+    // Any other connector has closed the old connection.
     let mut cluster = lose(Tcp);
     let attempts = cluster.membership.dials();
     cluster.answer_probes("b/2");
@@ -1079,14 +1080,10 @@ fn each_row_of_the_table_has_a_test() {
 fn a_machine_loses_power() {
     for connect in [NONE, Tcp, Beam] {
         let mut cluster = Scenario::with_detector(connect, false, "a/1 b/1");
-        cluster.declare("a/1", Unreachable);
+        cluster.cut_off("a/1");
         cluster.wait(60);
         cluster.check("a:down b");
-        let connections = cluster.membership.snapshot().members["a@h"].topologies.clone();
-        assert!(
-            connections.iter().all(|it| matches!(it.connection.as_str(), "up" | "none")),
-            "nothing is closed"
-        );
+        assert_eq!(cluster.disconnected.len(), usize::from(connect == Tcp), "{connect:?}");
         cluster.restart();
         cluster.list("a b");
         cluster.declare("a", Unanswered);
@@ -1094,6 +1091,7 @@ fn a_machine_loses_power() {
         cluster.wait(1);
         cluster.check("a:down b");
         assert_eq!(cluster.code("a"), Some(ReasonCode::Unreachable));
+        cluster.accept("a");
         cluster.answer_probes("a/2");
         if connect == Beam {
             // The new Erlang node connects, which replaces the dead connection.

@@ -27,8 +27,12 @@ pub struct ExecConfig {
     connect: Vec<String>,
     /// Command that disconnects a node, given only its name. Without it, connections stay open.
     disconnect: Option<Vec<String>>,
-    /// Command that prints the connected nodes, one per line. Without it, lost connections go unnoticed.
+    /// Command that prints the nodes with a live connection, one per line. Without it, lost connections go unnoticed.
     list: Option<Vec<String>>,
+    /// Don't disconnect a member when the failure detector can't reach its machine. Set this if closing a connection
+    /// costs more than waiting for it to time out, as between Erlang nodes.
+    #[serde(default)]
+    pub(super) keep_unreachable: bool,
     /// Variables for the commands, which also inherit `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
     /// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     #[serde(default)]

@@ -53,6 +53,10 @@ struct RequestGuard(u64);
 pub struct StdioConfig {
     /// Text included in each request, so that the parent process can treat this topology differently.
     label: Option<String>,
+    /// Don't disconnect a member when the failure detector can't reach its machine. Set this if closing a connection
+    /// costs more than waiting for it to time out, as between Erlang nodes.
+    #[serde(default)]
+    pub(super) keep_unreachable: bool,
 }
 
 /// The `stdio` connector.

@@ -91,6 +91,9 @@ pub struct Export {
     /// Whether a connector can close the connections to dead machines.
     #[serde(default)]
     pub disconnects_dead_nodes: bool,
+    /// Whether a connector's connections stay open when the failure detector can't reach their machines.
+    #[serde(default)]
+    pub keeps_unreachable: bool,
     /// The attributes that a connector connects by. A node is reconnected when one of them changes.
     #[serde(default)]
     pub uses_attributes: Vec<String>,
