@@ -3,7 +3,8 @@
 use cluster_core::Reason;
 use cluster_plugin::{
     CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, Source,
-    connectors::stdio, open_plugin,
+    connectors::{self, stdio},
+    open_plugin,
 };
 use cluster_sdk::{ConfigError, ExportKind, Secret, host::PluginError};
 
@@ -128,6 +129,19 @@ fn check_detector(config: &Config, errors: &mut Problems) {
             "closes only connections of the package for Elixir and Erlang, but the failure detector watches none",
             "remove this option, or add a topology of the package without `failure_detector = false`",
         );
+    }
+
+    for (name, topology) in &config.topologies {
+        if let Some(connector) = topology.connect.connector()
+            && connector.name == "stdio"
+            && !connectors::keeps_unreachable(&connector.name, connector.config.to_value())
+        {
+            errors.add_with_help(
+                path,
+                format!("topology {name} would disconnect an unreachable node without waiting for it"),
+                "set `connect.stdio.keep_unreachable = true` in that topology",
+            );
+        }
     }
 }
 
