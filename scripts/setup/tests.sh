@@ -87,7 +87,7 @@ test)
 # rustc-web is a second compiler, for one test. It does not replace the compiler on the PATH.
 all)
     install_packages g++ git chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
-        man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime
+        man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime wireguard-go wireguard-tools
     ;;
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3

@@ -4,3 +4,4 @@ mod erlang;
 mod outages;
 mod stdio;
 mod tcp_and_exec;
+mod wireguard;

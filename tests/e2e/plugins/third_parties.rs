@@ -3,6 +3,7 @@
 use std::{
     fs,
     io::{Read as _, Write as _},
+    net::TcpListener,
     os::unix::net::UnixListener,
     path::Path,
     thread,
@@ -15,7 +16,7 @@ use strategy_gossip::{AuthenticatedGossip, Gossip};
 use strategy_k8s::Kubernetes;
 use test_support::write_file;
 
-use crate::harness::host::{BASIC, Host, Launch, Plugins, copy, private_directory};
+use crate::harness::host::{BASIC, Host, Launch, Plugins, TCP_CONNECTOR, private_directory};
 
 /// Defines a strategy that is one of ours in everything but its name.
 macro_rules! renamed {
@@ -116,39 +117,31 @@ fn our_strategies_have_the_same_defaults_and_warnings_under_other_names() {
 }
 
 #[test]
-fn the_example_connector_receives_attributes_and_follows_their_changes() {
-    const FILE: &str = "libconnector_wireguard.so";
-    let plugins = Plugins::with(&[BASIC]);
-    let examples = Path::new(env!("CARGO_BIN_EXE_cluster-host")).with_file_name("examples");
-    copy(&examples.join(FILE), &plugins.path().join(FILE));
-
-    let [lists, peers] = [private_directory(), private_directory()];
-    let list = lists.path().join("nodes.json");
-    let announce = |key: &str| {
-        let node =
-            serde_json::json!({ "name": "b@10.0.0.2", "attributes": { "wg_key": key, "wg_ip": "10.8.0.2" } });
-        write_file(&list, &format!("[{node}]"));
-    };
-    announce("too short");
-
-    let directory = peers.path();
+fn a_connector_receives_attributes_and_follows_their_changes() {
+    let plugins = Plugins::with(&[BASIC, TCP_CONNECTOR]);
+    let directory = private_directory();
+    let list = directory.path().join("nodes.json");
+    write_file(&list, "[]");
     let config = format!(
-        "[topologies.t]\nstrategy = 'file'\nconfig.path = {list:?}\n\
-         connect.wireguard = {{ directory = {directory:?}, port = 51820, isolation.process.write = [{directory:?}] }}"
+        "[topologies.t]\nstrategy = 'file'\nconfig.path = {list:?}\nconnect.tcp-from-file = {{ port = 1, hold = true }}"
     );
     let host = Host::start(Launch { config, plugins: plugins.path().to_owned(), ..Launch::default() });
-    host.wait_for("the refusal", || host.members().to_string().contains("not a public key").then_some(()));
 
-    for letter in ["A", "B"] {
-        let key = format!("{}=", letter.repeat(43));
-        announce(&key);
-        let expected =
-            format!("[Peer]\nPublicKey = {key}\nAllowedIPs = 10.8.0.2\nEndpoint = 10.0.0.2:51820\n");
-        host.wait_for("the peer's section", || {
-            (fs::read_to_string(directory.join("b@10.0.0.2.conf")).ok()? == expected).then_some(())
-        });
-        host.wait_up(&["b@10.0.0.2"]);
-    }
+    let announce_new_endpoint = || {
+        let service = TcpListener::bind("127.0.0.1:0").unwrap();
+        service.set_nonblocking(true).unwrap();
+        let endpoint = service.local_addr().unwrap();
+        let nodes = serde_json::json!([{ "name": "b@127.0.0.1", "attributes": { "endpoint": endpoint } }]);
+        write_file(&list, &nodes.to_string());
+
+        let connection = host.wait_for("a connection", || service.accept().ok());
+        host.wait_up(&["b@127.0.0.1"]);
+        (service, connection)
+    };
+
+    // The first connection stays open on this side, so only the new attribute can cause the second.
+    let _first = announce_new_endpoint();
+    let _second = announce_new_endpoint();
 }
 
 /// Answers HTTP requests on a Unix socket with one node.

@@ -4,7 +4,7 @@
 use cluster_plugin::connectors::{Tcp, TcpConfig};
 use cluster_sdk::{ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Result};
 
-/// The connector `tcp` with another name.
+/// The connector `tcp` with another name. It prefers the address in the attribute `endpoint`.
 #[derive(Debug)]
 pub struct TcpFromFile(Tcp);
 
@@ -12,6 +12,7 @@ impl Connector for TcpFromFile {
     const NAME: &'static str = "tcp-from-file";
     type Config = TcpConfig;
     const USES_ADDRESSES: bool = Tcp::USES_ADDRESSES;
+    const USES_ATTRIBUTES: &'static [&'static str] = &["endpoint"];
 
     fn validate(config: &TcpConfig, local: &LocalNode) -> Vec<ConfigError> {
         Tcp::validate(config, local)
@@ -22,7 +23,10 @@ impl Connector for TcpFromFile {
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
-        self.0.connect(node).await
+        match node.attribute_map().get("endpoint") {
+            Some(endpoint) => self.0.connect(&Node::new(node.name().clone()).address(endpoint)).await,
+            None => self.0.connect(node).await,
+        }
     }
 
     async fn disconnect(&self, node: &NodeName) -> Outcome {
