@@ -44,7 +44,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         name: "tcp".into(),
         uses_addresses: true,
         disconnects_dead_nodes: false,
-keeps_unreachable: false,
+        keeps_unreachable: false,
         uses_attributes: Vec::new(),
         connections_persist: false,
         dials_max: 16,

@@ -448,7 +448,10 @@ impl Connection {
             }
             (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
                 Outcome::Done if self.is_presumed_dead() => {
-                    self.handle_down(&"it was disconnected because its machine was unreachable".into(), context);
+                    self.handle_down(
+                        &"it was disconnected because its machine was unreachable".into(),
+                        context,
+                    );
                 }
                 Outcome::Done => self.handle_down(&"it was disconnected".into(), context),
                 // The machine is back. A command that fails because there's nothing left to close must not keep it out.

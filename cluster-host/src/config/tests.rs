@@ -198,6 +198,18 @@ fn a_node_connects_with_erlang_by_default() {
 }
 
 #[test]
+fn disconnect_after_needs_stdio_to_keep_unreachable_nodes() {
+    for keeps in [false, true] {
+        let text = format!(
+            "[failure_detector]\nsecret = 's'\ndisconnect_after = '3s'\n\
+             [topologies.a]\nstrategy = 'epmd'\nconnect.stdio.keep_unreachable = {keeps}\n"
+        );
+        let errors = lines(&validate(&parse(&text).unwrap(), &PluginRegistry::new()));
+        assert_eq!(errors.contains("set `connect.stdio.keep_unreachable = true`"), !keeps, "{errors}");
+    }
+}
+
+#[test]
 fn the_sidecar_refuses_disconnect_after() {
     let text = "[failure_detector]\nsecret = 's'\ndisconnect_after = '3s'\n[topologies.a]\nstrategy = 'epmd'\n[node]\nname = 'a@h'";
     let errors = lines(&validate(&parse(text).unwrap(), &PluginRegistry::new()));

@@ -359,3 +359,26 @@ impl DesiredConnector {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_connectors_that_opt_out_keep_unreachable_members_connected() {
+        for (connect, expected) in [
+            (json!("erlang"), true),
+            (json!({ "tcp": { "port": 9000 } }), false),
+            (json!({ "exec": { "connect": ["true"] } }), false),
+            (json!({ "exec": { "connect": ["true"], "keep_unreachable": true } }), true),
+        ] {
+            let topology = json!({ "strategy": "local_epmd", "connect": connect });
+            let config = json!({ "node": { "name": "a@127.0.0.1" }, "topologies": { "t": topology } });
+            let registry = PluginRegistry::new().with_builtin(connectors::plugin()).unwrap();
+            let mut registry = registry.with_builtin(strategy_epmd::plugin()).unwrap();
+
+            let desired = DesiredState::new(Config::from_json(config).unwrap(), &mut registry).unwrap();
+            assert_eq!(desired.connectors[0].spec(ConnectorId(1)).keeps_unreachable, expected, "{connect}");
+        }
+    }
+}

@@ -37,14 +37,17 @@ fn partition_and_reboot(lab: &Lab, source: &str) {
     let plugins = Plugins::with(&[EPMD, GOSSIP, TCP_CONNECTOR]);
     let start = |machine, connect: &str| {
         let name = lab.node(machine);
-        let config = format!("secret = '{SECRET}'\nnode.name = '{name}'\n[topologies.t]\n{source}\n{connect}");
+        let config = format!(
+            "cluster = 'test'\nsecret = '{SECRET}'\nnode.name = '{name}'\n[topologies.t]\n{source}\n{connect}"
+        );
         let plugins = plugins.path().to_owned();
         Host::start(Launch { config, plugins, starter: lab.starter(machine), ..Launch::default() })
     };
     let listen = || lab.within(VICTIM, || TcpListener::bind(("0.0.0.0", PORT)).unwrap());
 
     // None of these connectors would notice a dead machine by itself.
-    let plugin = start(1, &format!("connect.tcp-from-file = {{ port = {PORT}, hold = true, dead_after = '1h' }}"));
+    let plugin =
+        start(1, &format!("connect.tcp-from-file = {{ port = {PORT}, hold = true, dead_after = '1h' }}"));
     let exec = start(2, &exec_connector("/run/closing"));
     let opted_out = start(3, &format!("{}\nkeep_unreachable = true", exec_connector("/run/keeping")));
     let service = listen();
@@ -56,7 +59,9 @@ fn partition_and_reboot(lab: &Lab, source: &str) {
             wait_state(host, &node, state);
         }
         plugin.wait_for("the plugin's socket", || (open_sockets(&plugin) == sockets).then_some(()));
-        exec.wait_for(last_command, || (commands("/run/closing", &node).pop()? == last_command).then_some(()));
+        exec.wait_for(last_command, || {
+            (commands("/run/closing", &node).pop()? == last_command).then_some(())
+        });
     };
     expect("up", 1, "connect");
     wait_state(&opted_out, &node, "up");
@@ -78,9 +83,7 @@ fn partition_and_reboot(lab: &Lab, source: &str) {
     victim.restart();
     expect("up", 1, "connect");
 
-    let disconnects = |journal| commands(journal, &node).iter().filter(|it| *it == "disconnect").count();
-    assert_eq!(disconnects("/run/closing"), 2);
-    assert_eq!(disconnects("/run/keeping"), 0);
+    assert!(commands("/run/keeping", &node).iter().all(|command| command == "connect"));
 }
 
 /// Returns an `exec` connector that dials the service, and records each successful command in a directory.

@@ -71,9 +71,11 @@ impl<'a> Machine<'a> {
         let processes = start_interface(lab, number, tunnel_address);
 
         let config = recipe("toml", number, tunnel_address).remove(0);
-        let config = config.replace("10.0.0.2", &lab.address(1).to_string()).replace("PUBLIC_KEY", &public_key);
+        let config =
+            config.replace("10.0.0.2", &lab.address(1).to_string()).replace("PUBLIC_KEY", &public_key);
         let plugins = lab.plugins().to_owned();
-        let daemon = Host::start(Launch { config, plugins, starter: lab.starter(number), ..Launch::default() });
+        let daemon =
+            Host::start(Launch { config, plugins, starter: lab.starter(number), ..Launch::default() });
         Self { lab, number, tunnel_address, public_key, daemon, processes }
     }
 
@@ -137,17 +139,20 @@ impl<'a> Machine<'a> {
 /// Returns the recipe's blocks for one machine. The machines share a file system, so each has its own interface name.
 fn recipe(language: &str, number: usize, tunnel_address: &str) -> Vec<String> {
     let blocks = blocks("../guides/wireguard.md", language);
-    blocks.iter().map(|it| it.replace("wg0", &format!("wg{number}")).replace("10.8.0.1", tunnel_address)).collect()
+    blocks
+        .iter()
+        .map(|it| it.replace("wg0", &format!("wg{number}")).replace("10.8.0.1", tunnel_address))
+        .collect()
 }
 
 /// Does what the two systemd units do, but in the foreground, so that the processes end with the test.
 fn start_interface(lab: &Lab, number: usize, tunnel_address: &str) -> Vec<Process> {
     let name = format!("wg{number}");
     let starter = lab.starter(number);
-    let start = |script: &str| Process::start(tied(&starter[0]).args(&starter[1..]).args(["sh", "-c", script]));
+    let start =
+        |script: &str| Process::start(tied(&starter[0]).args(&starter[1..]).args(["sh", "-c", script]));
 
-    // Debian 12 calls the program `wireguard`.
-    let wireguard = start(&format!("exec $(command -v wireguard-go || echo wireguard) --foreground {name}"));
+    let wireguard = start(&format!("exec wireguard-go --foreground {name}"));
     wireguard.wait_for("its socket", || Path::new(&control_socket(number)).exists().then_some(()));
     let configure = format!(
         "wg setconf {name} <(wg-quick strip {name})

@@ -111,7 +111,7 @@ impl Daemon {
                 name: "tcp".into(),
                 uses_addresses: true,
                 disconnects_dead_nodes: false,
-keeps_unreachable: false,
+                keeps_unreachable: false,
                 uses_attributes: Vec::new(),
                 connections_persist: false,
                 dials_max: 3,

@@ -7,8 +7,8 @@ use std::{
 };
 
 use cluster_core::{
-    Changes, ConnectionState, Event, EventKind, Liveness, Member, Node, NodeList, NodeName, Observation, Readiness,
-    Snapshot,
+    Changes, ConnectionState, Event, EventKind, Liveness, Member, Node, NodeList, NodeName, Observation,
+    Readiness, Snapshot,
 };
 
 /// Name of the topology that uses gossip.

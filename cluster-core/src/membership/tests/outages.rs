@@ -175,7 +175,7 @@ fn a_restart_of_the_daemon_does_not_lose_the_disconnect() {
 
 #[test]
 fn attempts_to_reach_dead_machines_do_not_hold_up_the_other_disconnects() {
-    let nodes = Vec::from_iter((0..200).map(|index| format!("n{index}/1"))).join(" ");
+    let nodes = Vec::from_iter((0..200).map(|index| format!("n{index:03}/1"))).join(" ");
     let mut cluster = Scenario::with_detector(Exec, false, &nodes);
     cluster.cut_off(&nodes);
     cluster.wait(1);

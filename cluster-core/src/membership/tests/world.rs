@@ -104,7 +104,7 @@ impl World {
                 uses_addresses: id == TCP,
                 connections_persist: id == ERL,
                 disconnects_dead_nodes: false,
-keeps_unreachable: id == ERL,
+                keeps_unreachable: id == ERL,
                 uses_attributes: Vec::new(),
                 dials_max: DIALS_MAX,
                 deadline: Duration::from_secs(5),

@@ -133,7 +133,7 @@ fn a_description_keeps_its_keys() {
         uses_addresses: kind == ExportKind::Connector,
         tracks_local_node: kind == ExportKind::Connector,
         disconnects_dead_nodes: false,
-keeps_unreachable: false,
+        keeps_unreachable: false,
         uses_attributes: Vec::new(),
     };
     check("description", &[export(ExportKind::Strategy), export(ExportKind::Connector)]);
