@@ -401,7 +401,7 @@ start(#state{members = Members} = State) ->
         Port = open_port({spawn_executable, Program}, Settings),
         send_to(Port, Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}),
         cluster_host_keep_alive:start(Port),
-        cluster_host_connector:prevents_partitions() andalso cluster_host_outage:start(Port),
+        watch_for_outages(Port, Options),
         send_visible_nodes(nodes(), Started#state{port = Port}),
         Started#state{port = Port}
     catch
@@ -409,6 +409,13 @@ start(#state{members = Members} = State) ->
             restart("cannot start ~ts: ~ts", [Program, file:format_error(Reason)], Started);
         error:Reason ->
             restart("cannot start cluster-host: ~tp", [Reason], Started)
+    end.
+
+%% Where nothing closes connections, a node finds them intact after an outage, and closing one could split Mnesia.
+watch_for_outages(Port, Options) ->
+    case cluster_host_connector:prevents_partitions() andalso cluster_host_config:closes_connections(Options) of
+        true -> cluster_host_outage:start(Port);
+        false -> ok
     end.
 
 rename(#state{members = Members} = State) ->
