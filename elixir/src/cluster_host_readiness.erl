@@ -20,8 +20,9 @@
 -define(POLL_MS, 5).
 
 -record(state, {
-    %% Connected nodes whose last answer was that they are ready.
-    ready = #{} :: #{node() => true},
+    %% Connected nodes whose last answer was that they are ready, or that they have booted without the option.
+    ready = #{} :: #{node() => true | booted},
+    members = #{} :: #{node() => true},
     %% The process that is asking each node. Only the latest question counts.
     asking = #{} :: #{node() => pid()},
     %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
@@ -81,9 +82,10 @@ handle_call({follow, Server}, _From, State) ->
     ok = gen_server:call(Server, subscribe, infinity),
     Members = gen_server:call(Server, members, infinity),
     Unfit = maps:from_keys([Node || #{name := Node} = Member <- Members, is_unfit(Member)], true),
+    Names = maps:from_keys([Node || #{name := Node} <- Members], true),
     %% The server may already have subscribers, which have missed any change since its start.
     notify(Server, ready_nodes()),
-    {reply, ok, publish(set_unfit(Unfit, State#state{server = Server}))};
+    {reply, ok, publish(set_unfit(Unfit, State#state{server = Server, members = Names}))};
 handle_call(is_asking, _From, #state{asking = Asking} = State) ->
     {reply, map_size(Asking) > 0, State};
 handle_call(child_changed, _From, State) ->
@@ -93,7 +95,8 @@ handle_cast(_, State) ->
     {noreply, State}.
 
 handle_info({cluster_host, #{node := Node, member := Member}}, #state{unfit = Unfit} = State) ->
-    {noreply, publish(set_unfit(set(Node, is_unfit(Member), Unfit), State))};
+    Members = set(Node, Member =/= nil, State#state.members),
+    {noreply, publish(set_unfit(set(Node, is_unfit(Member), Unfit), State#state{members = Members}))};
 %% These two also arrive for this node, when it gets or loses its name.
 handle_info({nodeup, Node}, State) ->
     {noreply, publish(ask(Node, State))};
@@ -104,7 +107,7 @@ handle_info({ask, Node}, State) ->
     {noreply, ask(Node, State)};
 handle_info({answer, Node, Pid, Answer}, #state{asking = Asking, ready = Ready} = State) when map_get(Node, Asking) =:= Pid ->
     Answer =:= booting andalso erlang:send_after(?BOOTING_MS, self(), {ask, Node}),
-    {noreply, publish(State#state{asking = maps:remove(Node, Asking), ready = set(Node, Answer =:= true, Ready)})};
+    {noreply, publish(State#state{asking = maps:remove(Node, Asking), ready = set_answer(Node, Answer, Ready)})};
 handle_info({'DOWN', Monitor, _, _, _}, #state{child = Monitor} = State) ->
     {noreply, publish(watch_child(State))};
 handle_info(_, State) ->
@@ -149,7 +152,7 @@ stop_asking(Node, #state{asking = Asking} = State) ->
     [exit(Pid, kill) || #{Node := Pid} <- [Asking]],
     State#state{asking = maps:remove(Node, Asking)}.
 
-%% A node without an answer of its own is ready once it has booted. Before that, it may just not have started
+%% A member without an answer of its own is ready once it has booted. Before that, it may just not have started
 %% `ClusterHost` yet. The boot is checked first, because the term can appear between the two calls.
 answer(Node) ->
     case rpc:call(Node, init, get_status, []) of
@@ -165,11 +168,14 @@ answer(Node) ->
 
 answer_without_option({stopping, _}) -> false;
 answer_without_option({starting, Progress}) when Progress =/= started -> booting;
-answer_without_option(_) -> true.
+answer_without_option(_) -> booted.
+
+set_answer(Node, Answer, Ready) when Answer =:= true; Answer =:= booted -> Ready#{Node => Answer};
+set_answer(Node, _, Ready) -> maps:remove(Node, Ready).
 
 publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
     IsReady = Child =/= undefined andalso not is_map_key(node(), Unfit),
-    Others = [Node || Node <- maps:keys(Ready), not is_map_key(Node, Unfit)],
+    Others = [Node || Node <- maps:keys(Ready), runs_application(Node, State), not is_map_key(Node, Unfit)],
     Nodes = lists:sort([node() || IsReady] ++ Others),
     case ready_nodes() of
         Nodes ->
@@ -180,6 +186,10 @@ publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
     end,
     announce(IsReady),
     State.
+
+%% A shell or Livebook has booted too, so a node that can't speak for itself needs a source to vouch for it.
+runs_application(Node, #state{ready = Ready, members = Members}) ->
+    map_get(Node, Ready) =:= true orelse is_map_key(Node, Members).
 
 notify(undefined, _) -> ok;
 notify(Server, Nodes) -> gen_server:cast(Server, {ready_changed, Nodes}).

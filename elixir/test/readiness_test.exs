@@ -142,19 +142,33 @@ defmodule ReadinessTest do
     wait_for_ready([a], nodes)
   end
 
-  test "a node without the option or the package is ready, and a hidden one is not" do
-    [a] = start_ready(~w(a))
-    old = start_clustered("old", Keyword.delete(options([a]), :readiness))
-    [plain, shell] = [start("plain", paths: []), start("shell", arguments: ["-hidden"])]
-    for node <- [plain, shell], do: assert(call(node, :net_kernel, :connect_node, [a.name]))
-    wait_for_ready([a], [a, old, plain])
+  @tag :tmp_dir
+  test "a node without the option or the package is ready only while it's a member", %{tmp_dir: directory} do
+    [a, old] = Enum.map(~w(a old), &start/1)
+    [plain, shell] = Enum.map(~w(plain shell), &start(&1, paths: []))
+    hidden = start("hidden", arguments: ["-hidden"])
+    source = Path.join(directory, "nodes.json")
+    list_in(source, [a, old, hidden])
+    topologies = [shop: [strategy: "file", config: [path: source, interval: "100ms"], prune: [after: 0]]]
+    start_tree(a, [{ClusterHost, readiness: true, topologies: topologies}, @child])
+    start_tree(old, [{ClusterHost, topologies: topologies}])
+
+    for node <- [plain, shell, hidden], do: assert(call(a, :net_kernel, :connect_node, [node.name]))
+    wait_until(fn -> old.name in ready(a) end)
+    :ok = call(a, :cluster_host_readiness, :await_answers, [])
+    assert ready(a) == [a.name, old.name]
+
+    list_in(source, [a, plain])
+    wait_for_ready([a], [a, plain])
+    assert old.name in call(a, :erlang, :nodes, [])
   end
 
   # Other nodes can connect to a release long before its application has started `ClusterHost`.
   @tag :tmp_dir
   test "a node is not ready while it boots", %{tmp_dir: directory} do
-    [a] = start_ready(~w(a))
     name = :"booting#{System.unique_integer([:positive])}@127.0.0.1"
+    a = start("a")
+    start_tree(a, [{ClusterHost, options([a, %{name: name}])}, @child])
 
     # This boot script stops before its last step, until the boot process receives a message.
     {:script, id, steps} = :erlang.binary_to_term(File.read!("#{:code.root_dir()}/bin/start_clean.boot"))
@@ -171,6 +185,7 @@ defmodule ReadinessTest do
 
     wait_until(fn -> call(a, :net_kernel, :connect_node, [name]) end)
     wait_until(fn -> is_pid(call(a, :rpc, :call, [name, :erlang, :whereis, [:boot]])) end)
+    wait_until(fn -> match?(%{state: :up}, member(a, %{name: name})) end)
     :ok = call(a, :cluster_host_readiness, :await_answers, [])
     assert ready(a) == [a.name]
     call(a, :erlang, :send, [{:boot, name}, :continue])

@@ -25,6 +25,7 @@ defmodule ReadyListTest do
 
     # Each answer involves `init`, which this agent suspends and resumes.
     {:ok, switch} = call(peer, Agent, :start, [:erlang, :whereis, [:init]])
+    call(peer, :persistent_term, :put, [:cluster_host_is_ready, true])
     assert call(a, :net_kernel, :connect_node, [peer.name])
 
     world = %{a: a, peer: peer, server: server, switch: switch}

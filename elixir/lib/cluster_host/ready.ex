@@ -19,7 +19,8 @@ defmodule ClusterHost.Ready do
   ## Which nodes are ready
 
     * A node with `readiness: true` is ready while this child runs. Leave the child out on a node that only sends requests.
-    * Any other visible node is ready once it has booted, so a rolling deploy can introduce the option.
+    * Any other node is ready once it has booted, if it's a member. So a rolling deploy can introduce the option, and a
+      remote shell gets no requests.
     * A node that drains is not ready, and neither is a member that is `:down` or fails its check. To get back on the list,
       it has to answer again, so a dead node doesn't return when its source drops it.
 
