@@ -618,7 +618,7 @@ continued(#state{ticked = Ticked, continued = Continued}) ->
         _ -> Continued
     end.
 
-reason(killed, #state{guard = Guard}) when Guard =/= off -> <<"closed by disconnect_after">>;
+reason(killed, #state{guard = Guard}) when Guard =/= off -> <<"closed because the node was unreachable">>;
 reason(Reason, _) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
 
 %% Names stay text, because a line can be about any name that a stranger has sent, and atoms are never freed. A line

@@ -1,7 +1,7 @@
 %% The part of `disconnect_after` that runs in the node: it tests and closes connections. cluster-host decides
 %% when. Only functions of OTP are called on other nodes, because they may run without this package.
 -module(cluster_host_guard).
--export([enable/0, test/1, close/1, complete_mesh/1]).
+-export([enable/0, test/1, close/1, complete_mesh/1, sockets/1]).
 
 %% Time between the end of reading and the closing. A busy node may receive the order this much later than others.
 %% It is also the time limit of each other step. With a shorter limit, a busy node would skip steps, and keep reading.
@@ -59,7 +59,8 @@ kill(It) ->
     exit(It, kill),
     {It, Monitor}.
 
-%% With TLS, a process controls the connection, and another child of its supervisor owns the socket.
+%% Returns a connection's sockets. With TLS, its controller is a process, and another child of its supervisor owns them.
+-spec sockets(port() | pid()) -> [port()].
 sockets(Controller) when is_port(Controller) ->
     [Controller];
 sockets(Controller) ->

@@ -2,21 +2,35 @@
 %%
 %% The others may have closed their connections to it in the meantime. It would find that out one connection at a
 %% time, and report each loss over those that it has already made anew. `global` then disconnects the nodes in these
-%% reports from everyone. So a node that nobody answers closes all of its connections as soon as it loses the first.
-%% If it loses none, nothing happens.
+%% reports from everyone.
+%%
+%% So connections that went dead together close together. When this node loses one to a machine that the probe has found
+%% dead, it closes those to the other such machines, and never one to a node that has answered since.
 -module(cluster_host_outage).
 -export([start/1, close/1]).
--export([watch/1]).
+-export([watch/2]).
 
-%% Together, these are shorter than the time for which the others check a machine before they close its connection.
+-include_lib("kernel/include/logger.hrl").
+
+%% Two of these and the probe's 1.5 s are how long it takes to find all machines of an outage dead.
 -define(INTERVAL_MS, 500).
--define(ONE_NODE_MS, 250).
--define(ALL_NODES_MS, 500).
+%% Wait between two probes of a node that is paused or busy. Each costs its machine a few TCP handshakes.
+-define(PROBE_AGAIN_MS, 1000).
+
+%% A check lasts until its node answers, or its connection is lost.
+-record(check, {
+    node :: node(),
+    %% This identifies the connection, so that a new one to the same node is never closed in its place.
+    controller :: port() | pid(),
+    machine = unknown :: unknown | {dead, ControllerMonitor :: reference(), Sockets :: [port()]}
+}).
 
 %% Starts a process that ends after the port is closed. It has to be quicker than a handshake.
 -spec start(port()) -> pid().
 start(Port) ->
-    spawn_opt(?MODULE, watch, [Port], [{priority, high}]).
+    Watcher = spawn_opt(?MODULE, watch, [Port, #{}], [{priority, high}]),
+    Watcher ! due,
+    Watcher.
 
 %% Closes connections at once. `erlang:disconnect_node/1` can block `net_kernel` (OTP 29.0.1).
 -spec close([node()]) -> ok.
@@ -25,34 +39,62 @@ close(Nodes) ->
     ok.
 
 %% A process that hibernates refers to no code. So an upgrade neither waits for it, nor kills it.
-watch(Port) ->
-    receive _ -> ok after 0 -> ok end,
+-spec watch(port(), #{pid() => #check{}}) -> ok.
+watch(Port, Checks) ->
+    Next = receive Message -> handle(Message, Checks) end,
     case erlang:port_info(Port, id) of
-        undefined ->
-            ok;
-        _ ->
-            check(nodes()),
-            erlang:send_after(?INTERVAL_MS, self(), due),
-            erlang:hibernate(?MODULE, watch, [Port])
+        undefined -> kill(maps:keys(Next));
+        _ -> erlang:hibernate(?MODULE, watch, [Port, Next])
     end.
 
-%% Normally, a single ping is enough to show that this node isn't cut off.
-check([_, _ | _] = Nodes) ->
+handle(due, Checks) ->
+    erlang:send_after(?INTERVAL_MS, self(), due),
+    maps:merge(Checks, new_checks(nodes(), Checks));
+%% The controller's exit is the earliest sign that a connection is lost.
+handle({dead, Pid, Sockets}, Checks) when is_map_key(Pid, Checks) ->
+    #{Pid := #check{controller = Controller} = Check} = Checks,
+    Type = if is_port(Controller) -> port; true -> process end,
+    Monitor = monitor(Type, Controller, [{tag, {lost, Pid}}]),
+    Checks#{Pid := Check#check{machine = {dead, Monitor, Sockets}}};
+handle({{lost, Pid}, _, _, _, _}, Checks) ->
+    finish(Pid, lost, Checks);
+handle({'DOWN', _, process, Pid, Result}, Checks) ->
+    finish(Pid, Result, Checks);
+handle(_, Checks) ->
+    Checks.
+
+%% With a single connection, there is no other one to close.
+new_checks(Nodes, _) when length(Nodes) < 2 ->
+    #{};
+%% While all is well, a node sends one ping per interval, however large the cluster is.
+new_checks(Nodes, Checks) when map_size(Checks) =:= 0 ->
     Sample = lists:nth(rand:uniform(length(Nodes)), Nodes),
-    with_pings([Sample], fun() -> first_result(?ONE_NODE_MS) =:= silent end) andalso
-        with_pings(Nodes, fun() ->
-            first_result(?ALL_NODES_MS) =:= silent andalso first_result(infinity) =:= lost andalso close(Nodes)
-        end);
-check(_) ->
-    false.
+    start_checks([Sample], ?INTERVAL_MS);
+%% A node has been silent for a whole interval, so others may be too.
+new_checks(Nodes, Checks) ->
+    Checked = [Node || #check{node = Node} <- maps:values(Checks)],
+    start_checks(Nodes -- Checked, 0).
 
-with_pings(Nodes, Function) ->
-    Pings = [spawn_opt(fun() -> exit(ping(Node)) end, [monitor, {priority, high}]) || Node <- Nodes],
-    Result = Function(),
-    [demonitor(Monitor, [flush]) andalso exit(Pid, kill) || {Pid, Monitor} <- Pings],
-    Result.
+start_checks(Nodes, ProbeAfterMs) ->
+    Watcher = self(),
+    Start = fun(Node, Controller, Started) ->
+        Check = #check{node = Node, controller = Controller},
+        {Pid, _} = spawn_opt(fun() -> check(Watcher, Check, ProbeAfterMs) end, [monitor, {priority, high}]),
+        Started#{Pid => Check}
+    end,
+    Controllers = maps:with(Nodes, maps:from_list(erlang:system_info(dist_ctrl))),
+    maps:fold(Start, #{}, Controllers).
 
-%% The other node's runtime answers this by itself, however busy its processes are.
+%% The ping ends this process with its result, whether the probe is still running or not. Only the ping can clear a
+%% dead machine, because one that accepts new connections again may well have closed the old one.
+check(Watcher, #check{node = Node, controller = Controller}, ProbeAfterMs) ->
+    Check = self(),
+    spawn_opt(fun() -> exit(Check, ping(Node)) end, [link, {priority, high}]),
+    timer:sleep(ProbeAfterMs),
+    await_death(Node),
+    Watcher ! {dead, Check, sockets(Controller)},
+    timer:sleep(infinity).
+
 ping(Node) ->
     Monitor = monitor(process, {cluster_host_no_such_process, Node}),
     receive
@@ -60,8 +102,57 @@ ping(Node) ->
         {'DOWN', Monitor, _, _, _} -> answered
     end.
 
-first_result(Ms) ->
-    receive
-        {'DOWN', _, _, _, Result} -> Result
-    after Ms -> silent
+%% Silence alone proves nothing. With TLS, a busy node takes seconds to answer.
+await_death(Node) ->
+    case cluster_host_probe:is_machine_dead(Node) of
+        true ->
+            ok;
+        false ->
+            timer:sleep(?PROBE_AGAIN_MS),
+            await_death(Node)
     end.
+
+%% If a TLS connection's socket can't be found, killing its controller still closes it.
+sockets(Controller) ->
+    try
+        cluster_host_guard:sockets(Controller)
+    catch
+        _:_ -> []
+    end.
+
+finish(Pid, Result, Checks) ->
+    case maps:take(Pid, Checks) of
+        {#check{machine = {dead, _, _}, node = Node}, Others} when Result =:= lost ->
+            close_dead(Node, Others);
+        {#check{machine = {dead, Monitor, _}}, Others} ->
+            demonitor(Monitor, [flush]),
+            Others;
+        {#check{machine = unknown}, Others} ->
+            Others;
+        error ->
+            Checks
+    end.
+
+close_dead(Lost, Checks) ->
+    Open = erlang:system_info(dist_ctrl),
+    IsDead = fun(_, #check{node = Node, controller = Controller, machine = Machine}) ->
+        Machine =/= unknown andalso lists:member({Node, Controller}, Open)
+    end,
+    Dead = maps:filter(IsDead, Checks),
+    lists:foreach(fun reset/1, maps:values(Dead)),
+    lists:foreach(fun(#check{node = Node}) -> log(Node, Lost) end, maps:values(Dead)),
+    maps:without(maps:keys(Dead), Checks).
+
+%% With lingering, the kernel would still deliver `global`'s report of the first loss.
+reset(#check{controller = Controller, machine = {dead, _, Sockets}}) ->
+    lists:foreach(fun(Socket) -> inet:setopts(Socket, [{linger, {true, 0}}]) end, Sockets),
+    kill([Controller | Sockets]).
+
+kill(ProcessesAndPorts) ->
+    lists:foreach(fun(It) -> exit(It, kill) end, ProcessesAndPorts).
+
+log(Node, Lost) ->
+    Format =
+        "cluster-host: connection closed node=~ts lost=~ts "
+        "reason=\"it went dead together with a connection that is now lost\"",
+    ?LOG_WARNING(Format, [Node, Lost], #{node => atom_to_binary(Node, utf8)}).

@@ -163,10 +163,12 @@ is_silent_for(Ms, Tag) ->
     after Ms -> true
     end.
 
-%% Runs a function in a process of its own, and tells the caller if it finds a sign of life, or fails.
+%% Runs a function in a process of its own, and tells the caller if it finds a sign of life, or fails. At normal
+%% priority, a busy node could use up the time limit in its own run queue, and take a live machine for dead.
 listen(Tag, Function) ->
     Caller = self(),
-    spawn_link(fun() -> (try Function() catch _:_ -> true end) andalso (Caller ! {Tag, answered}) end).
+    Listen = fun() -> (try Function() catch _:_ -> true end) andalso (Caller ! {Tag, answered}) end,
+    spawn_opt(Listen, [link, {priority, high}]).
 
 answers_at_own_port(Node, Ip) ->
     [Name, Host] = string:split(atom_to_list(Node), "@"),

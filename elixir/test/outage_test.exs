@@ -39,6 +39,83 @@ defmodule OutageTest do
     end
   end
 
+  test "connections to dead machines close together, although another node still answers" do
+    {a, [b, c, d]} = start_cluster()
+    cut_off(a, [b, c])
+    assert peers(a) == [b.name, c.name, d.name]
+
+    lose(a, b)
+    wait_until(fn -> peers(a) == [d.name] end)
+    wait_for_log(a, ~s(connection closed node=#{c.name} lost=#{b.name} reason="it went dead together))
+  end
+
+  test "a node that has answered again stays connected" do
+    {a, [b, c, d]} = start_cluster()
+    cut_off(a, [b, c, d])
+    route("del", d)
+    wait_until(fn -> not found_dead?(a, d) end)
+
+    lose(a, b)
+    wait_for_log(a, "connection closed node=#{c.name}")
+    assert peers(a) == [d.name]
+  end
+
+  # A paused node is the extreme of a busy one: it's silent, but its machine answers.
+  test "a silent node's exit closes nothing, and a silent node isn't closed along with a dead one" do
+    {a, [b, c, d]} = start_cluster()
+    System.cmd("kill", ["-STOP", "#{b.pid}", "#{c.pid}"])
+    cut_off(a, [d])
+
+    kill([b.pid])
+    wait_for_probes(a)
+    assert peers(a) == [c.name, d.name]
+
+    lose(a, d)
+    wait_for_probes(a)
+    assert peers(a) == [c.name]
+  end
+
+  # Each peer has its own address, so that a route can cut it off. The peers don't connect to each other, and the tick
+  # is longer than the test, so only the rule can close a connection.
+  defp start_cluster do
+    tick = ~w(-kernel net_ticktime 600)
+    a = start_clustered("a", [topologies: [shop: @dns], start_timeout: 0], arguments: tick)
+
+    peers =
+      for name <- ~w(b c d) do
+        host = "127.2.0.#{rem(System.unique_integer([:positive, :monotonic]), 250) + 1}"
+        peer = start("#{name}@#{host}", arguments: tick ++ ~w(-connect_all false))
+        true = call(a, :net_kernel, :connect_node, [peer.name])
+        Map.put(peer, :host, host)
+      end
+
+    {a, peers}
+  end
+
+  defp cut_off(node, peers) do
+    for peer <- peers, do: route("add", peer)
+    for peer <- peers, do: wait_until(fn -> found_dead?(node, peer) end)
+  end
+
+  defp route(action, peer) do
+    ip = System.find_executable("ip") || "/sbin/ip"
+    {_, 0} = System.cmd(ip, ~w(route #{action} unreachable #{peer.host} table local))
+  end
+
+  # The rule monitors a connection for as long as its machine counts as dead.
+  defp found_dead?(node, peer),
+    do: call(node, :erlang, :port_info, [controller(node, peer), :monitored_by]) != {:monitored_by, []}
+
+  defp lose(node, peer), do: call(node, :erlang, :exit, [controller(node, peer), :kill])
+  defp controller(node, peer), do: call(node, :erlang, :system_info, [:dist_ctrl])[peer.name]
+  defp peers(node), do: Enum.sort(call(node, :erlang, :nodes, []))
+
+  defp wait_for_probes(node) do
+    probe = count_calls(node, {:cluster_host_probe, :is_machine_dead, 1})
+    before = calls(node, probe)
+    wait_until(fn -> calls(node, probe) >= before + 2 end)
+  end
+
   defp count_calls(node, {module, _, _} = function) do
     {:module, _} = call(node, :code, :ensure_loaded, [module])
     1 = call(node, :erlang, :trace_pattern, [function, true, [:call_count]])
