@@ -3,6 +3,8 @@
 The control has libcluster's rule, and disconnects a node as soon as its source drops it. We close the connection only
 if the machine is dead too. That must take little longer, and must never hit a node whose machine answers. Each node
 sends to each other node all the time. The variants run at the same time, with the Erlang and the CoreDNS on the PATH.
+
+Where nothing may close at all, the control has dns_cluster's rule, and only ever connects nodes.
 """
 
 import argparse
@@ -31,6 +33,9 @@ from tests.lab.processes import become_root, end_with_parent, spawn
 # How much later than the control's our `nodedown` may come, with and without the failure detector.
 DELAY_SECONDS_MAX = {True: 2, False: 6}
 COMPARED_RUNS_MIN = 10
+# Share of the runs in which a returning pair may disconnect the healthy nodes. The goal is 0.6 of the harm that a pair
+# does if it loses its connections one by one, which was 32 of 41 runs.
+PAIR_HARM_MAX = 0.6 * 32 / 41
 # A member is removed 10 s after the drop, and its connection has to survive that too.
 REMOVAL_SECONDS = 13
 # More connections than fit into a node's backlog.
@@ -42,29 +47,48 @@ TLS_FILES = dict(certfile="node.pem", keyfile="node.key", cacertfile="ca.pem")
 class Setup(Variant):
     size: int = 4
     has_dns: bool = True
+    # Some races between a handshake and the closing only show with several schedulers.
+    schedulers: int = 4
     # `dns`, `heartbeats`, or dns_cluster's `query`.
     source: str = "dns"
-    # `package`, `sidecar`, or `libcluster` for the control.
+    # `package`, `sidecar`, or for a control, `libcluster` or `dns_cluster`.
     runner: str = "package"
     has_detector: bool = False
-    # Whether the user has turned the closing off, with `prune: false` or `disconnect_live = "never"`.
+    # Whether `disconnect_after` is set.
+    has_vote: bool = False
+    # Whether the user has turned the closing off, with `prune` or `disconnect_live = "never"`.
     never_closes: bool = False
+    # Whether that is the topology's `prune: "never"`, instead of the strategy's `prune: false`.
+    never_prunes: bool = False
+
+    @property
+    def is_control(self):
+        return self.runner in ("libcluster", "dns_cluster")
 
 
 SETUPS = {
     "dns-control": Setup("DNS, libcluster's rule", runner="libcluster"),
     "dns": Setup("DNS"),
     "dns-detector": Setup("DNS, failure detector", has_detector=True),
+    "dns-vote": Setup("DNS, `disconnect_after: 3_000`", has_vote=True, disconnect_after=3000),
     "heartbeats-control": Setup("Heartbeats, libcluster's rule", source="heartbeats", runner="libcluster"),
     "heartbeats": Setup("Heartbeats", source="heartbeats"),
     "heartbeats-detector": Setup("Heartbeats, failure detector", source="heartbeats", has_detector=True),
     "tls": Setup("DNS, TLS, no epmd, full connections", has_tls=True, has_fixed_port=True, message_bytes=50_000),
     "sidecar": Setup("DNS, sidecar", runner="sidecar"),
     "sidecar-tls": Setup("DNS, sidecar, TLS, full connections", runner="sidecar", has_tls=True, message_bytes=50_000),
+    "query-control": Setup("dns_cluster's rule", source="query", runner="dns_cluster", never_closes=True),
     "query": Setup("dns_cluster's `query`", source="query", never_closes=True),
     "no-pruning": Setup("DNS, `prune: false`", never_closes=True),
+    "never": Setup('DNS, `prune: "never"`', never_closes=True, never_prunes=True),
     "sidecar-never": Setup('DNS, sidecar, `disconnect_live = "never"`', runner="sidecar", never_closes=True),
 }
+# These take every core, so they run after the others. With one scheduler, all processes wait in the same queue.
+BUSY_SETUPS = {
+    "busy-control": Setup("TLS, dns_cluster's rule", has_tls=True, schedulers=1, runner="dns_cluster", never_closes=True),
+    "busy": Setup("DNS, TLS", has_tls=True, schedulers=1),
+}
+SETUPS |= BUSY_SETUPS
 FAULTS = {}
 
 
@@ -78,6 +102,8 @@ class FailoverMesh(Mesh):
         if setup.runner == "sidecar":
             self.start_sidecar(node)
             return "true"
+        if setup.runner == "dns_cluster":
+            return super().join_expression(node, "plain")
 
         hosts = ", ".join(f'"{address(other)}"' for other in self.nodes)
         strategy, config = "'Elixir.Netsplit.Strategy'", f'[{{query, "{QUERY}"}}]'
@@ -88,12 +114,16 @@ class FailoverMesh(Mesh):
 
         if setup.source == "dns":
             strategy = "'Elixir.Cluster.Strategy.DNSPoll'"
-            prune = str(not setup.never_closes).lower()
+            prune = str(setup.never_prunes or not setup.never_closes).lower()
             config = f'[{{query, <<"{QUERY}">>}}, {{node_basename, <<"shop">>}}, {{polling_interval, 1000}}, {{prune, {prune}}}]'
-        source = f"[{{topologies, [{{lab, [{{strategy, {strategy}}}, {{config, {config}}}]}}]}}]"
+        topology = f"{{strategy, {strategy}}}, {{config, {config}}}"
+        if setup.never_prunes:
+            topology += ", {prune, never}"
+        source = f"[{{topologies, [{{lab, [{topology}]}}]}}]"
         if setup.source == "query":
             source = f'[{{query, <<"{QUERY}">>}}, {{interval, 1000}}]'
-        return f"netsplit_node:join({str(setup.has_detector).lower()}, {source})"
+        detector = f"[{{disconnect_after, {setup.disconnect_after}}}]" if setup.has_vote else str(setup.has_detector).lower()
+        return f"netsplit_node:join({detector}, {source})"
 
     def start_sidecar(self, node):
         config = self.dns.directory / f"{node}.toml"
@@ -146,7 +176,20 @@ def fault(label, applies):
 
 
 def closes(setup):
-    return not setup.never_closes
+    """Whether the source decides when a connection closes. The netsplits suite covers the vote."""
+    return not (setup.never_closes or setup.has_vote or is_busy(setup))
+
+
+def keeps(setup):
+    return setup.never_closes and not is_busy(setup)
+
+
+def is_busy(setup):
+    return setup in BUSY_SETUPS.values()
+
+
+def one_of(*names):
+    return lambda setup: any(setup == SETUPS[name] for name in names)
 
 
 def is_ours_with_dns(setup):
@@ -257,6 +300,16 @@ def close_call(run):
     sleep(1, 2)
 
 
+@fault("Two nodes return together from an outage of 6 to 16 s", one_of("dns-control", "dns", "dns-vote"))
+def pair_outage(run):
+    """The two still reach each other, so neither is ever cut off from everyone."""
+    victims = run.take(2)
+    others = [node for node in run.mesh.network.nodes if node not in victims]
+    with run.mesh.network.partitioned(victims, others):
+        run.mesh.dns.omit(*victims)
+        sleep(6, 16)
+
+
 @fault("Outage of 5 s while DNS is empty or fails", is_ours_with_dns)
 def broken_source(run):
     if random.random() < 0.5:
@@ -269,7 +322,7 @@ def broken_source(run):
     run.require_kept()
 
 
-@fault("Outage of 13 s with the closing turned off", lambda it: it.never_closes)
+@fault("Outage of 13 s with the closing turned off", keeps)
 def turned_off(run):
     run.mesh.isolate(victims := run.take())
     run.mesh.drop(*victims)
@@ -277,15 +330,38 @@ def turned_off(run):
     run.require_kept()
 
 
+@fault("Outage of 3 to 5 s while another node exits", one_of("query-control", "query", "no-pruning", "never"))
+def exit_in_outage(run):
+    """The node that is cut off counts as healthy, because it has to keep its other connections."""
+    [exiting] = run.take()
+    with run.mesh.network.isolated(random.choice(run.healthy)):
+        time.sleep(1.5)
+        run.mesh.kill(exiting)
+        sleep(1.5, 3.5)
+    run.await_closing()
+    run.start_machine(exiting)
+
+
+@fault("Nodes are busy for 4 s while another node exits", is_busy)
+def exit_while_busy(run):
+    """With TLS, ordinary processes carry the connection, so a busy node is as silent as a dead one."""
+    [exiting] = run.take()
+    run.mesh.call_all(run.healthy, "netsplit_node:keep_busy(3000, 4000)", seconds=0)
+    time.sleep(2)
+    run.mesh.kill(exiting)
+    time.sleep(2)
+    run.await_closing()
+    run.start_machine(exiting)
+
+
 def main():
     options = parse_arguments()
     become_root()
     options.logs.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory() as directory:
-        build(Path(directory), options.program)
-        jobs = [(options, name, index, Path(directory)) for index, name in enumerate(options.setups)]
-        with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
-            records = sum(pool.starmap(run_series, jobs, chunksize=1), [])
+        build(Path(directory), options.program, options.package)
+        records = run_together(options, [name for name in options.setups if name not in BUSY_SETUPS], Path(directory))
+        records += run_together(options, [name for name in options.setups if name in BUSY_SETUPS], Path(directory))
 
     groups = defaultdict(list)
     for record in records:
@@ -305,8 +381,17 @@ def parse_arguments():
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS), help="default: all")
     parser.add_argument("--runs", type=int, default=1, help="runs of each fault in each setup (default: 1)")
     parser.add_argument("--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package")
+    parser.add_argument("--package", type=Path, default=ROOT / "elixir", help="the package's source, to measure another version")
     parser.add_argument("--logs", type=Path, default=target / "bench/failover", help="directory of the logs")
     return parser.parse_args()
+
+
+def run_together(options, names, directory):
+    if not names:
+        return []
+    jobs = [(options, name, index, directory) for index, name in enumerate(names)]
+    with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
+        return sum(pool.starmap(run_series, jobs, chunksize=1), [])
 
 
 def run_series(options, name, index, directory):
@@ -338,14 +423,15 @@ def run_fault(mesh, name):
     lost = {frozenset([loss.observer, loss.subject]) for loss in mesh.losses}
     hurt = sum(pair <= {*run.healthy} for pair in lost)
     # After a netsplit, `global` can hang or hurt the healthy nodes under any rule, so there the control sets the limit.
-    is_netsplit = name in ("outage", "close_call")
-    if not has_healed and mesh.variant.runner != "libcluster" and not (is_netsplit and is_connected(mesh)):
+    is_netsplit = name in ("outage", "close_call", "pair_outage") and not mesh.variant.has_vote
+    if not has_healed and not mesh.variant.is_control and not (is_netsplit and is_connected(mesh)):
         run.problems.append("the cluster does not heal")
-    if hurt and not is_netsplit and mesh.variant.runner != "libcluster":
+    if hurt and not is_netsplit and not mesh.variant.is_control:
         run.problems.append("healthy nodes lost a connection")
     mesh.note(f"victims {run.victims}, problems {run.problems}, hurt {hurt}")
     has_closed = mesh.has_lost(run.healthy, run.victims)
-    return dict(fault=name, problems=run.problems, hurt=hurt, has_closed=has_closed, has_hung=not has_healed, closing=run.closing_seconds)
+    harm = dict(hurt=hurt, is_hurt=hurt > 0, has_hung=not has_healed)
+    return dict(fault=name, problems=run.problems, has_closed=has_closed, closing=run.closing_seconds, **harm)
 
 
 def is_connected(mesh):
@@ -356,6 +442,9 @@ def compare_with_control(groups):
     """Returns a line for each setup that is slower than its goal, or costs healthy nodes more connections than its control."""
     problems = []
     for (name, setup), records in groups.items():
+        if (name, setup) == ("pair_outage", "dns"):
+            problems += check_pair_harm(records)
+            continue
         control = groups.get((name, f"{SETUPS[setup].source}-control"))
         if not control or records is control:
             continue
@@ -372,11 +461,21 @@ def compare_with_control(groups):
     return problems
 
 
+def check_pair_harm(records):
+    """Only the vote makes a returning pair harmless, so without it the goal is a fixed share, plus two standard errors."""
+    runs = len(records)
+    runs_max = runs * PAIR_HARM_MAX + 2 * sqrt(runs * PAIR_HARM_MAX * (1 - PAIR_HARM_MAX))
+    harmful_runs = sum(it["is_hurt"] for it in records)
+    if runs >= COMPARED_RUNS_MIN and harmful_runs > runs_max:
+        return [f"pair_outage (dns): healthy nodes lose each other in {harmful_runs} of {runs} runs"]
+    return []
+
+
 def print_table(groups):
-    print("\n| Fault | Setup | Runs | Runs that closed | Connections lost between healthy nodes | Runs after which `global` hung | Until `nodedown`: median, worst |")
-    print("|---|---|---|---|---|---|---|")
+    print("\n| Fault | Setup | Runs | Runs that closed | Runs that hurt healthy nodes | Connections that those lost | Runs after which `global` hung | Until `nodedown`: median, worst |")
+    print("|---|---|---|---|---|---|---|---|")
     for (name, setup), records in sorted(groups.items(), key=lambda item: list(FAULTS).index(item[0][0])):
-        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "hurt", "has_hung"))
+        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "is_hurt", "hurt", "has_hung"))
         times = [it["closing"] for it in records if it["closing"] is not None]
         closing = f"{median(times):.2f} s, {max(times):.2f} s" if times else "–"
         print(f"| {FAULTS[name].label} | {SETUPS[setup].label} | {len(records)} | {counts} | {closing} |")

@@ -46,16 +46,17 @@ class Variant:
     has_custom_strategy: bool = False
     # Whether all nodes listen on one port, without epmd.
     has_fixed_port: bool = False
+    schedulers: int = 1
 
 
-def build(directory, program):
+def build(directory, program, package=ROOT / "elixir"):
     """Compiles the package and the node with the Erlang on the PATH, and creates certificates."""
     modules, private = directory / "cluster_host/ebin", directory / "cluster_host/priv"
     modules.mkdir(parents=True)
     (private / "plugins").mkdir(parents=True)
     shutil.copy(program, private / "cluster-host")
-    shutil.copy(ROOT / "elixir/src/cluster_host.app.src", modules / "cluster_host.app")
-    subprocess.run(["erlc", "-o", modules, *HERE.glob("*.erl"), *(ROOT / "elixir/src").glob("*.erl")], check=True)
+    shutil.copy(package / "src/cluster_host.app.src", modules / "cluster_host.app")
+    subprocess.run(["erlc", "-o", modules, *HERE.glob("*.erl"), *package.glob("src/*.erl")], check=True)
     names = ",".join(f"{kind}:{address(node)}" for node in range(20) for kind in ("IP", "DNS"))
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2".split()
     extensions = ["-addext", "basicConstraints=CA:FALSE", "-addext", f"subjectAltName={names}"]
@@ -90,7 +91,8 @@ class Mesh:
     def start(self, node, kind="guarded"):
         """Starts a node that is `guarded`, `unguarded` (without the option), or `plain` (without the package)."""
         self.kill(node)
-        flags = "-noshell -start_epmd false +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none -pa cluster_host/ebin"
+        flags = "-noshell -start_epmd false +sbwt none +sbwtdcpu none +sbwtdio none -pa cluster_host/ebin"
+        flags += f" +S {self.variant.schedulers}:{self.variant.schedulers}"
         flags += " -proto_dist inet_tls -ssl_dist_optfile tls.conf" * self.variant.has_tls
         flags += f" -erl_epmd_port {FIXED_PORT}" * self.variant.has_fixed_port
         command = ["erl", *flags.split(), "-name", self.names[node], "-setcookie", "netsplits", "-s", "netsplit_node", "main"]

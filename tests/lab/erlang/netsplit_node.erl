@@ -3,6 +3,7 @@
 %% means that the source no longer lists a node.
 -module(netsplit_node).
 -export([main/0, join/2, is_member/1, join_without_package/1, join_with_libcluster/2, send/2, is_complete/1, uses_global/0, daemon/0]).
+-export([keep_busy/2]).
 
 main() ->
     register(sink, spawn(fun Drain() -> receive _ -> Drain() end end)),
@@ -69,6 +70,14 @@ send(Nodes, Bytes) ->
     end,
     [spawn(fun() -> Send(Node, Pace()) end) || Node <- Nodes -- [node()]],
     true.
+
+%% Fills the run queue with processes that compute for this long.
+keep_busy(Processes, Ms) ->
+    %% Otherwise, the first workers would hold up the start of the others.
+    process_flag(priority, high),
+    Until = os:system_time(millisecond) + Ms,
+    Work = fun Work() -> os:system_time(millisecond) < Until andalso Work() end,
+    lists:foreach(fun(_) -> spawn(Work) end, lists:seq(1, Processes)).
 
 %% Returns whether all other nodes are connected, and answer.
 is_complete(Count) ->
