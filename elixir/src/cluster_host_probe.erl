@@ -21,8 +21,9 @@
 -define(MACHINE_MS_MAX, 1250).
 %% A check that takes this long proves nothing, because this node was paused.
 -define(CHECK_MS_MAX, 2000).
-%% A harmless request. epmd logs an error for a connection that sends none.
--define(EPMD_NAMES, 110).
+%% A harmless request for a node's port. epmd logs an error if a connection sends none, or if it closes during an answer
+%% that takes several writes, as the list of names does.
+-define(EPMD_REQUEST, <<122, "cluster_host_probe">>).
 %% From Linux's headers.
 -define(IPPROTO_TCP, 6).
 -define(TCP_QUICKACK, 12).
@@ -144,7 +145,7 @@ is_silent(Node, Ip, PeerPort) ->
     Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
     Attempts = [
         fun() -> answers({Ip, PeerPort}) end,
-        fun() -> is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, <<?EPMD_NAMES>>) end)) end,
+        fun() -> is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, ?EPMD_REQUEST) end)) end,
         fun() -> answers_at_own_port(Node, Ip) end
     ],
     IsSilent = is_silent_for(?PROMPT_MS_MAX, Tag) andalso
