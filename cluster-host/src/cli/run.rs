@@ -378,6 +378,13 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
             Some(()) = &mut moved => break ("another address", true, Exit::Negative),
             // After a success, systemd doesn't start the daemon again.
             Some(()) = &mut removed => break ("its table was removed", true, Exit::Success),
+            part = host.wait_failed() => {
+                let help = "start the daemon again, as its systemd unit does, and report this as a bug";
+                tracing::error!(part, help, "part of the daemon has died; exiting");
+                // Nothing is wrong with the node, so it doesn't leave.
+                host.stop_for_restart().await;
+                return Ok(Exit::Negative);
+            }
             _ = hangup.recv() => {
                 let handle = host.handle().clone();
                 let notifier = Arc::clone(&notifier);

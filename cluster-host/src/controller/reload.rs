@@ -18,7 +18,7 @@ use cluster_core::{EventLog, NodeName, TopologyName};
 use cluster_plugin::{PluginFile, PluginRegistry, Source};
 use cluster_sdk::watch::FileWatcher;
 use tokio::{
-    sync::{Mutex, mpsc, oneshot, watch},
+    sync::{Mutex, Semaphore, mpsc, oneshot, watch},
     task::spawn_blocking,
     time::timeout,
 };
@@ -45,6 +45,9 @@ const FILES_MAX: usize = 4_096;
 const QUIET: Duration = Duration::from_millis(500);
 /// The longest delay while the files keep changing.
 const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How many reloads can outlive their callers: one that runs, and one that waits. The second has yet to read the files,
+/// so it also does the job of any further caller that gives up.
+const DETACHED_RELOADS_MAX: usize = 2;
 
 /// Reloads the config file and the plugins. Concurrent reloads take turns.
 #[derive(Debug)]
@@ -56,6 +59,7 @@ pub(crate) struct ConfigReloader {
     service: Option<String>,
     meters: Arc<Counters>,
     seen: Mutex<LastSeen>,
+    detached: Arc<Semaphore>,
     /// Whether the last reload was refused.
     refused: watch::Sender<bool>,
 }
@@ -142,7 +146,15 @@ impl ConfigReloader {
         let seen = Mutex::new(LastSeen { registry, config: active.clone(), read });
         let node = active.node.as_ref().map(|node| node.name.clone());
         let service = active.service.clone();
-        Self { config: config.to_owned(), node, service, meters, seen, refused: watch::Sender::new(false) }
+        Self {
+            config: config.to_owned(),
+            node,
+            service,
+            meters,
+            seen,
+            detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
+            refused: watch::Sender::new(false),
+        }
     }
 
     /// Returns the active configuration's plugins.
@@ -174,8 +186,21 @@ impl ConfigReloader {
         }
     }
 
+    /// Reloads on a task of its own, which finishes even if the caller doesn't wait for it.
+    pub(crate) async fn reload_detached(
+        self: Arc<Self>,
+        commands: mpsc::Sender<Command>,
+    ) -> Result<Reloaded, ReloadError> {
+        let permit = Arc::clone(&self.detached).acquire_owned().await;
+        let task = tokio::spawn(async move {
+            let _held_until_the_end = permit;
+            self.reload(&commands).await
+        });
+        task.await.map_err(|error| ReloadError::Check(error.to_string()))?
+    }
+
     /// Reads the configuration and the plugins again, and applies them.
-    pub(crate) async fn reload(&self, commands: &mpsc::Sender<Command>) -> Result<Reloaded, ReloadError> {
+    async fn reload(&self, commands: &mpsc::Sender<Command>) -> Result<Reloaded, ReloadError> {
         let mut seen = self.seen.lock().await;
         seen.read = Fingerprint::new(&self.config, &seen.registry);
 

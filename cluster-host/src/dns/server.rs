@@ -78,6 +78,7 @@ impl DnsServer {
         tasks.spawn(serve_tcp(TcpListener::from_std(tcp)?, Arc::clone(&shared)));
         tokio::select! {
             () = stopped => {}
+            Some(Err(panic)) = tasks.join_next() => return Err(panic.into()),
             () = shared.hosts.follow(&shared.log, &shared.counters) => {}
         }
         tasks.shutdown().await;

@@ -18,7 +18,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use super::{Host, HostHandle, RETENTION_EVENTS_MAX};
+use super::{Host, HostHandle, RETENTION_EVENTS_MAX, parts::Parts};
 use crate::{
     api::{self, Limits},
     clock,
@@ -218,9 +218,11 @@ impl HostBuilder {
         drop(on_thread);
 
         let (stop, stopping) = watch::channel(None);
-        let controller = thread.run(controller.run(requests, stop_reason(stopping.clone())));
-        let servers = servers.start(&handle, &stopping).map_err(StartError::Thread)?;
-        Ok(Host { handle, stop, controller, servers })
+        let parts = Parts::default();
+        let controller =
+            parts.run("controller", thread, controller.run(requests, stop_reason(stopping.clone())));
+        let servers = servers.start(&parts, &handle, &stopping).map_err(StartError::Thread)?;
+        Ok(Host { handle, stop, controller, servers, parts })
     }
 }
 
@@ -253,20 +255,26 @@ impl Servers {
     /// Starts a thread for each socket, so that a flood on one can't starve the clients of another.
     fn start(
         self,
+        parts: &Parts,
         handle: &HostHandle,
         stopping: &watch::Receiver<Option<Stop>>,
     ) -> io::Result<Vec<JoinHandle<()>>> {
         let (backend, stopped) = (|| Arc::new(handle.clone()), || stopped(stopping.clone()));
         let mut servers = Vec::new();
         for listener in self.api {
-            servers.push(start_server("api", api::serve(listener, backend(), Limits::default(), stopped()))?);
+            servers.push(start_server(
+                parts,
+                "api",
+                api::serve(listener, backend(), Limits::default(), stopped()),
+            )?);
         }
         if let Some(listener) = self.probes {
-            servers.push(start_server("probes", api::serve_probes(listener, backend(), stopped()))?);
+            servers.push(start_server(parts, "probes", api::serve_probes(listener, backend(), stopped()))?);
         }
         #[cfg(feature = "dns")]
         if let Some(dns) = self.dns {
             servers.push(start_server(
+                parts,
                 "dns",
                 dns.serve(handle.log.clone(), Arc::clone(&handle.counters), stopped()),
             )?);
@@ -276,12 +284,13 @@ impl Servers {
 }
 
 fn start_server(
+    parts: &Parts,
     name: &'static str,
     server: impl Future<Output = io::Result<()>> + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
-    Ok(RuntimeThread::start(name)?.run(async move {
+    Ok(parts.run(name, RuntimeThread::start(name)?, async move {
         if let Err(error) = server.await {
-            error!(server = name, err = %error, help = "restart the daemon", "server failed");
+            error!(server = name, err = %error, "server failed");
         }
     }))
 }

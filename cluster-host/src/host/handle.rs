@@ -343,12 +343,13 @@ impl HostHandle {
         Ok(changes)
     }
 
-    /// Rereads the config file and the plugins, and applies them.
+    /// Rereads the config file and the plugins, and applies them. The reload finishes even if you drop the future.
     ///
     /// # Errors
     /// Returns a [`ReloadError`], in which case nothing has changed.
     pub async fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let reloaded = self.reloader.as_ref().ok_or(ReloadError::NoFile)?.reload(&self.commands).await?;
+        let reloader = self.reloader.clone().ok_or(ReloadError::NoFile)?;
+        let reloaded = reloader.reload_detached(self.commands.clone()).await?;
         self.wait_published().await;
         Ok(reloaded)
     }

@@ -3,6 +3,7 @@
 mod api_backend;
 mod builder;
 mod handle;
+mod parts;
 mod restart_risks;
 pub(crate) mod systemd;
 
@@ -10,6 +11,7 @@ use cluster_core::{Event, Snapshot, Subscription};
 use cluster_plugin::PluginRegistry;
 use tokio::{sync::watch, task::JoinHandle};
 
+use self::parts::Parts;
 pub use self::{builder::HostBuilder, handle::HostHandle};
 use crate::{config::Config, controller::Stop};
 
@@ -39,6 +41,7 @@ pub struct Host {
     stop: watch::Sender<Option<Stop>>,
     controller: JoinHandle<()>,
     servers: Vec<JoinHandle<()>>,
+    parts: Parts,
 }
 
 impl Host {
@@ -71,6 +74,13 @@ impl Host {
         self.handle.wait_up(members).await
     }
 
+    /// Waits until the controller or a server has died, and returns its name. In a healthy host, that never happens.
+    ///
+    /// The remaining parts would keep serving members that no longer change, so stop the host and start a new one.
+    pub async fn wait_failed(&self) -> &'static str {
+        self.parts.wait_ended().await
+    }
+
     /// Stops the API, then the strategies, connectors and hooks. Each part gets two seconds to finish.
     ///
     /// The strategies announce that the node is leaving, unless it is a separate process that keeps running: one that
@@ -90,11 +100,54 @@ impl Host {
     }
 
     async fn stop_for(self, reason: Stop) {
-        let Self { stop, controller, servers, handle: _ } = self;
+        let Self { stop, controller, servers, .. } = self;
         let _stopped_already = stop.send(Some(reason));
         for server in servers {
             let _result = server.await;
         }
         let _result = controller.await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use futures_util::FutureExt as _;
+    use test_support::DEADLINE;
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::net::Listener;
+
+    #[tokio::test]
+    async fn the_death_of_the_controller_or_a_server_is_reported() {
+        for part in ["controller", "api"] {
+            let listener = Listener::bind(&"127.0.0.1:0".parse().unwrap()).unwrap();
+            let host =
+                Host::builder(Config::default(), PluginRegistry::new()).listen(listener).start().unwrap();
+            assert_eq!(host.wait_failed().now_or_never(), None);
+
+            let task = if part == "api" { &host.servers[0] } else { &host.controller };
+            task.abort();
+
+            assert_eq!(timeout(DEADLINE, host.wait_failed()).await, Ok(part));
+            timeout(DEADLINE, host.stop_for_restart()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reload_finishes_after_its_caller_has_gone() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("cluster.toml");
+        fs::write(&file, "node.name = 'app@127.0.0.1'").unwrap();
+        let config = Config::load(&file, &|_| None).unwrap().config;
+        let host = Host::builder(config, PluginRegistry::new()).reload_from(&file).start().unwrap();
+
+        fs::write(&file, "node = { name = 'app@127.0.0.1', attributes.zone = 'eu' }").unwrap();
+        assert!(host.handle().reload().now_or_never().is_none());
+
+        let has_zone = |snapshot: &Snapshot| snapshot.up().any(|it| it.attributes.get("zone").is_some());
+        timeout(DEADLINE, host.handle().wait_until(has_zone)).await.unwrap().unwrap();
     }
 }
