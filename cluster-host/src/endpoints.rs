@@ -1,7 +1,12 @@
 //! A running daemon's endpoints, as the API presents them.
 
-use std::{collections::BTreeMap, sync::Arc, time::Instant};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock, Weak},
+    time::Instant,
+};
 
+use axum::body::Bytes;
 use cluster_client::{Endpoint, Endpoints, ServiceQuery};
 use cluster_core::{EventLog, Instances, Selected, Snapshot, Unknown};
 use futures_util::{Stream, stream};
@@ -9,6 +14,15 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::clock;
+
+/// One version of a service's endpoints, which all streams with the same query share.
+#[derive(Debug)]
+pub struct EndpointUpdate {
+    /// The endpoints, or why they are unknown.
+    pub result: Result<Endpoints, Unknown>,
+    /// The server-sent event, once a stream has needed it.
+    pub(crate) encoded: OnceLock<Bytes>,
+}
 
 /// Wakes the streams of endpoints, each only when its own list may have changed.
 #[derive(Debug)]
@@ -22,8 +36,37 @@ pub(crate) struct Followers {
 struct Waiting {
     /// The snapshot that the streams were last told about.
     snapshot: Snapshot,
-    /// One channel for each service that has streams, by its name in lower case.
-    by_service: BTreeMap<String, watch::Sender<()>>,
+    /// The services that have streams, by their names in lower case.
+    by_service: BTreeMap<String, FollowedService>,
+}
+
+#[derive(Debug, Default)]
+struct FollowedService {
+    changes: watch::Sender<()>,
+    /// One for each distinct query.
+    lists: Vec<Weak<SharedList>>,
+}
+
+/// The answer to a query. After a change, the first stream to wake up computes it for all of them.
+#[derive(Debug)]
+struct SharedList {
+    log: EventLog,
+    query: ServiceQuery,
+    cache: Mutex<ListCache>,
+}
+
+#[derive(Debug)]
+struct ListCache {
+    changes: watch::Receiver<()>,
+    update: Option<Arc<EndpointUpdate>>,
+    /// When the answer changes even though the members don't.
+    expiry: Option<Instant>,
+}
+
+impl From<Result<Endpoints, Unknown>> for EndpointUpdate {
+    fn from(result: Result<Endpoints, Unknown>) -> Self {
+        Self { result, encoded: OnceLock::new() }
+    }
 }
 
 impl Followers {
@@ -41,7 +84,7 @@ impl Followers {
             return;
         }
 
-        let wake = |streams: &watch::Sender<()>| streams.send_replace(());
+        let wake = |service: &FollowedService| service.changes.send_replace(());
         match Selected::changed_services(&old, snapshot) {
             Some(services) => services.iter().filter_map(|name| by_service.get(name)).for_each(wake),
             None => by_service.values().for_each(wake),
@@ -54,39 +97,71 @@ impl Followers {
     }
 
     /// Yields the current result and then every change, until the host stops. A slow reader skips results.
-    pub(crate) fn follow(
-        &self,
-        query: ServiceQuery,
-    ) -> impl Stream<Item = Result<Endpoints, Unknown>> + use<> {
-        let changes = self.subscribe(&query.service);
-        stream::unfold(
-            (self.log.clone(), query, changes, None),
-            |(log, query, mut changes, last)| async move {
-                loop {
-                    let (_, snapshot) = log.snapshot();
-                    let now = clock::now().instant;
-                    let result = select(&snapshot, &query, now);
-                    if last.as_ref() != Some(&result) {
-                        return Some((result.clone(), (log, query, changes, Some(result))));
-                    }
-
-                    let expiry = Selected::expiry(&snapshot, instances(&query), now);
-                    // Otherwise, each idle stream would keep an old version of the members in memory.
-                    drop((snapshot, result));
-                    tokio::select! {
-                        changed = changes.as_mut()?.changed() => changed.ok()?,
-                        () = clock::sleep_until(expiry) => {}
-                    }
+    pub(crate) fn follow(&self, query: ServiceQuery) -> impl Stream<Item = Arc<EndpointUpdate>> + use<> {
+        let (list, changes) = self.subscribe(query);
+        stream::unfold((list, changes, Weak::new()), |(list, mut changes, last)| async move {
+            loop {
+                let (update, expiry) = list.latest();
+                let version = Arc::downgrade(&update);
+                if !version.ptr_eq(&last) {
+                    return Some((update, (list, changes, version)));
                 }
-            },
-        )
+
+                tokio::select! {
+                    changed = changes.changed() => changed.ok()?,
+                    () = clock::sleep_until(expiry) => {}
+                }
+            }
+        })
     }
 
-    fn subscribe(&self, service: &str) -> Option<watch::Receiver<()>> {
+    fn subscribe(&self, query: ServiceQuery) -> (Arc<SharedList>, watch::Receiver<()>) {
         let mut waiting = self.waiting.lock();
-        let by_service = &mut waiting.as_mut()?.by_service;
-        by_service.retain(|_, streams| !streams.is_closed());
-        Some(by_service.entry(service.to_ascii_lowercase()).or_default().subscribe())
+        let Some(Waiting { by_service, .. }) = &mut *waiting else {
+            // The channel closes right away, so the stream ends after its first result.
+            return FollowedService::default().subscribe(query, &self.log);
+        };
+
+        by_service.retain(|_, service| !service.changes.is_closed());
+        by_service.entry(query.service.to_ascii_lowercase()).or_default().subscribe(query, &self.log)
+    }
+}
+
+impl FollowedService {
+    fn subscribe(&mut self, query: ServiceQuery, log: &EventLog) -> (Arc<SharedList>, watch::Receiver<()>) {
+        let changes = self.changes.subscribe();
+        self.lists.retain(|list| list.strong_count() > 0);
+        if let Some(list) = self.lists.iter().filter_map(Weak::upgrade).find(|list| list.query == query) {
+            return (list, changes);
+        }
+
+        let cache = Mutex::new(ListCache { changes: changes.clone(), update: None, expiry: None });
+        let list = Arc::new(SharedList { log: log.clone(), query, cache });
+        self.lists.push(Arc::downgrade(&list));
+        (list, changes)
+    }
+}
+
+impl SharedList {
+    /// Returns the current answer and its expiry. An answer that hasn't changed is the same allocation as before.
+    fn latest(&self) -> (Arc<EndpointUpdate>, Option<Instant>) {
+        let mut cache = self.cache.lock();
+        let now = clock::now().instant;
+        let has_changed = cache.changes.borrow_and_update().has_changed();
+        let is_valid = !has_changed && cache.expiry.is_none_or(|expiry| now < expiry);
+        if is_valid && let Some(update) = &cache.update {
+            return (Arc::clone(update), cache.expiry);
+        }
+
+        let (_, snapshot) = self.log.snapshot();
+        let result = select(&snapshot, &self.query, now);
+        let update = match cache.update.take() {
+            Some(update) if update.result == result => update,
+            _ => Arc::new(result.into()),
+        };
+        cache.update = Some(Arc::clone(&update));
+        cache.expiry = Selected::expiry(&snapshot, instances(&self.query), now);
+        (update, cache.expiry)
     }
 }
 
@@ -219,13 +294,30 @@ mod tests {
         assert!(other_woken.0.load(Relaxed));
     }
 
+    #[tokio::test]
+    async fn streams_with_the_same_query_share_each_version_of_the_list() {
+        let mut daemon = Daemon::start();
+        let queries = ["db".into(), "db".into(), ServiceQuery::from("db").with_tag("primary")];
+        let [mut first, mut second, mut tagged] =
+            queries.map(|query| Box::pin(daemon.followers.follow(query)));
+
+        let before = first.next().await.unwrap();
+        assert!(Arc::ptr_eq(&before, &second.next().await.unwrap()));
+        assert_ne!(before.result, tagged.next().await.unwrap().result);
+
+        daemon.lose("db", clock::now());
+        let after = second.next().await.unwrap();
+        assert_ne!(before.result, after.result);
+        assert!(Arc::ptr_eq(&after, &first.next().await.unwrap()));
+    }
+
     /// The last lost instances stay for 30 s.
     #[tokio::test]
     async fn a_stream_wakes_up_when_its_stale_answer_expires() {
         let mut daemon = Daemon::start();
         daemon.lose("db", seconds_ago(28));
 
-        let lists = daemon.followers.follow("db".into()).map(|list| list.unwrap().endpoints);
+        let lists = daemon.followers.follow("db".into()).map(|list| list.result.clone().unwrap().endpoints);
         let is_emptied = lists.any(async |endpoints| endpoints.is_empty());
         assert!(tokio::time::timeout(DEADLINE, is_emptied).await.unwrap());
     }

@@ -3,9 +3,9 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use cluster_client::{
-    Daemon, Endpoints, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
+    Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
-use cluster_core::{EventLog, Explanation, NodeName, Unknown};
+use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
@@ -13,6 +13,7 @@ use futures_util::stream::{self, BoxStream};
 use super::counters::ApiCounters;
 use crate::{
     controller::{ReloadError, Reloaded, UpdateError},
+    endpoints::EndpointUpdate,
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
@@ -61,7 +62,7 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Yields a service's endpoints now and after each change.
-    fn follow(&self, _query: ServiceQuery) -> BoxStream<'static, Result<Endpoints, Unknown>> {
+    fn follow(&self, _query: ServiceQuery) -> BoxStream<'static, Arc<EndpointUpdate>> {
         Box::pin(stream::pending())
     }
 

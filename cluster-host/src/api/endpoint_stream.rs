@@ -1,8 +1,8 @@
 //! A service's endpoints, as server-sent events.
 
-use std::{convert::Infallible, task::Poll, time::Duration};
+use std::{convert::Infallible, sync::Arc, task::Poll, time::Duration};
 
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use cluster_client::Endpoints;
 use cluster_core::Unknown;
 use futures_util::{Stream, StreamExt as _, stream};
@@ -12,15 +12,18 @@ use tokio::{
 };
 
 use super::{connections::Shutdown, problem::Problem};
+use crate::endpoints::EndpointUpdate;
 
-/// Sends each result as an `endpoints` or `unknown` event, with keep-alives in between, until the server stops.
+/// Sends each update as an `endpoints` or `unknown` event, with keep-alives in between, until the server stops.
 pub(super) fn body(
-    results: impl Stream<Item = Result<Endpoints, Unknown>> + Send + 'static,
+    updates: impl Stream<Item = Arc<EndpointUpdate>> + Send + 'static,
     shutdown: Shutdown,
     keep_alive: Duration,
     permit: OwnedSemaphorePermit,
 ) -> Body {
-    let (mut events, mut keep_alive) = (results.map(event).boxed(), interval(keep_alive));
+    let mut events =
+        updates.map(|update| update.encoded.get_or_init(|| event(&update.result)).clone()).boxed();
+    let mut keep_alive = interval(keep_alive);
     keep_alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let chunks = stream::poll_fn(move |cx| {
         let _held_until_the_end = &permit;
@@ -29,17 +32,17 @@ pub(super) fn body(
             return Poll::Ready(None);
         }
         match events.poll_next_unpin(cx) {
-            Poll::Pending => keep_alive.poll_tick(cx).map(|_| Some(":\n\n".to_owned())),
+            Poll::Pending => keep_alive.poll_tick(cx).map(|_| Some(Bytes::from_static(b":\n\n"))),
             event @ Poll::Ready(_) => event,
         }
     });
     Body::from_stream(chunks.map(Ok::<_, Infallible>))
 }
 
-fn event(result: Result<Endpoints, Unknown>) -> String {
+fn event(result: &Result<Endpoints, Unknown>) -> Bytes {
     let (kind, data) = match result {
-        Ok(endpoints) => ("endpoints", serde_json::to_string(&endpoints)),
-        Err(unknown) => ("unknown", serde_json::to_string(&Problem::from(unknown).json(None))),
+        Ok(endpoints) => ("endpoints", serde_json::to_string(endpoints)),
+        Err(unknown) => ("unknown", serde_json::to_string(&Problem::from(unknown.clone()).json(None))),
     };
-    format!("event: {kind}\ndata: {}\n\n", data.unwrap_or_default())
+    format!("event: {kind}\ndata: {}\n\n", data.unwrap_or_default()).into()
 }

@@ -40,3 +40,4 @@ pub use self::{
     probes::serve_probes,
     server::serve,
 };
+pub use crate::endpoints::EndpointUpdate;

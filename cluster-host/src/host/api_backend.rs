@@ -3,9 +3,9 @@
 use std::{path::Path, sync::Arc};
 
 use cluster_client::{
-    Daemon, Endpoints, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
+    Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
-use cluster_core::{EventLog, Explanation, NodeName, Unknown};
+use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
@@ -15,6 +15,7 @@ use crate::{
     api::{ApiCounters, Backend, BoxFuture},
     clock,
     controller::{Command, ReloadError, Reloaded, UpdateError},
+    endpoints::EndpointUpdate,
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
@@ -28,8 +29,8 @@ impl Backend for HostHandle {
         Box::pin(self.wait_complete())
     }
 
-    fn follow(&self, query: ServiceQuery) -> BoxStream<'static, Result<Endpoints, Unknown>> {
-        self.follow(query)
+    fn follow(&self, query: ServiceQuery) -> BoxStream<'static, Arc<EndpointUpdate>> {
+        Box::pin(self.followers.follow(query))
     }
 
     fn api_counters(&self) -> &Arc<ApiCounters> {

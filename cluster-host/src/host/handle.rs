@@ -124,7 +124,7 @@ impl HostHandle {
     #[must_use]
     pub fn follow(&self, service: impl Into<ServiceQuery>) -> BoxStream<'static, Result<Endpoints, Unknown>> {
         self.counters.serves_endpoints.store(true, Relaxed);
-        self.followers.follow(service.into()).fuse().boxed()
+        self.followers.follow(service.into()).map(|update| update.result.clone()).fuse().boxed()
     }
 
     /// Subscribes to events. The first delivery contains all members.
