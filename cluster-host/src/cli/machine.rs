@@ -219,8 +219,16 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Option<Instance> {
     if Instance::all().contains(&Some(name.clone())) {
         return Some(name);
     }
-    let unnamed = LocalDaemon::at_default_socket(None).await;
-    (unnamed.selector() != Some(name.to_string())).then_some(name)
+
+    // `form` asks every second, so leave out the rest of a large cluster.
+    let service = name.to_string();
+    let mut filter = cluster_client::MemberFilter::default();
+    filter.attributes.push((SERVICE_ATTRIBUTE.to_owned(), service.clone()));
+    let instances = Client::local(None).members_matching(&filter).await;
+
+    let is_own = |it: &Arc<Member>| it.is_self && it.attributes.get(SERVICE_ATTRIBUTE) == Some(&service);
+    let is_unnamed = instances.is_ok_and(|list| list.members.iter().any(is_own));
+    (!is_unnamed).then_some(name)
 }
 
 /// Names the daemons that answer, for an error about one that doesn't, or that has no node.

@@ -1,9 +1,9 @@
 //! `cluster-host wait`
 
-use std::{io::Write, time::Duration};
+use std::{collections::BTreeSet, io::Write, time::Duration};
 
 use clap::Args;
-use cluster_client::{Client, Error as ClientError, MemberFilter, Members};
+use cluster_client::{Client, Error as ClientError, MemberFilter, Members, Update};
 use cluster_core::{Health, Member, MemberState, MemberTopology, NodeName, Reason, TopologyName};
 use cluster_sdk::ConfigDuration;
 use serde::Serialize;
@@ -18,8 +18,8 @@ use crate::text::{joined, prefixed};
 
 /// The shortest time between two requests for the member list.
 const TRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long to wait for the topologies' health after the command has timed out.
-const HEALTH_REQUEST_MAX: Duration = Duration::from_secs(2);
+/// How long to wait for the members, and for the topologies' health, after the command has timed out.
+const LAST_REQUEST_MAX: Duration = Duration::from_secs(2);
 /// The maximum number of missing members to name.
 const NAMED_MAX: usize = 10;
 
@@ -108,9 +108,15 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
     }
 
     let mut outcome = latest?;
+    // The events since the last list were only counted, so ask who is missing now.
+    if !outcome.reached
+        && let Ok(Ok(list)) = timeout(LAST_REQUEST_MAX, client.members()).await
+    {
+        outcome = WaitResult::of(&list, &args, &filter);
+    }
     if !outcome.reached
         && let Ok(Ok(topologies)) =
-            timeout(HEALTH_REQUEST_MAX, unhealthy(&client, filter.topologies.first())).await
+            timeout(LAST_REQUEST_MAX, unhealthy(&client, filter.topologies.first())).await
     {
         outcome.topologies = topologies;
     }
@@ -129,8 +135,7 @@ pub(super) async fn run(args: WaitArgs, out: &mut dyn Write) -> Result<Exit, Com
     Ok(Exit::success_if(outcome.reached))
 }
 
-/// Counts the members into `latest`, and returns whether there are enough. If not, it first waits until that may have
-/// changed.
+/// Counts the members into `latest`, and returns whether there are enough. If not, it first waits until there may be.
 async fn check(
     client: &Client,
     args: &WaitArgs,
@@ -144,13 +149,45 @@ async fn check(
     }
 
     let pause = sleep(TRY_INTERVAL);
-    // No event says that a saved member has been confirmed.
-    if list.unconfirmed.is_empty() {
-        let mut events = client.events(Some(list.cursor()));
-        events.next().await?;
+    let counted = list.members.iter().filter(|member| counts(member, args, filter));
+    let mut counted = BTreeSet::from_iter(counted.map(|member| member.name.clone()));
+    if counted.len() >= args.members {
+        wait_for_confirmation(client, &list).await?;
     }
+
+    let mut events = client.events(Some(list.cursor()));
+    while counted.len() < args.members {
+        let Update::Event(event) = events.next().await? else { break };
+        let Some(node) = event.node else { continue };
+        if event.member.is_some_and(|member| counts(&member, args, filter)) {
+            counted.insert(node);
+        } else {
+            counted.remove(&node);
+        }
+    }
+
     pause.await;
     Ok(false)
+}
+
+/// Polls until the list is out of date, because no event says that a saved member has been confirmed.
+async fn wait_for_confirmation(client: &Client, list: &Members) -> Result<(), ClientError> {
+    // A filter doesn't apply to `unconfirmed`, and this one leaves out nearly all members.
+    let mut few = MemberFilter::default();
+    few.states.push(MemberState::Leaving);
+    loop {
+        sleep(TRY_INTERVAL).await;
+        let latest = client.members_matching(&few).await?;
+        if latest.cursor() != list.cursor() || latest.unconfirmed != list.unconfirmed {
+            return Ok(());
+        }
+    }
+}
+
+/// Whether a member counts, provided that it's confirmed.
+fn counts(member: &Member, args: &WaitArgs, filter: &MemberFilter) -> bool {
+    let is_peer = args.peers && member.answers() && filter.matches(member);
+    is_peer || check_member(member, filter).is_ok()
 }
 
 async fn unhealthy(
@@ -205,9 +242,8 @@ impl WaitResult {
     fn of(list: &Members, args: &WaitArgs, filter: &MemberFilter) -> Self {
         let mut missing = Vec::new();
         for member in &list.members {
-            let is_peer = args.peers && member.answers() && filter.matches(member);
             let (state, reason) = match check_member(member, filter) {
-                Err(obstacle) if !is_peer => obstacle,
+                Err(obstacle) if !counts(member, args, filter) => obstacle,
                 _ if list.unconfirmed.contains(&member.name) => {
                     ("saved".to_owned(), Some("it has not answered since the daemon restarted".to_owned()))
                 }

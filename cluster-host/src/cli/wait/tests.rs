@@ -81,6 +81,28 @@ async fn ends_when_enough_members_are_up() {
 }
 
 #[tokio::test]
+async fn downloads_the_members_only_at_the_start_and_at_the_end() {
+    let server = Server::start(FakeHost::new(7, [up("a@h")]), Limits::default());
+    let changes = async {
+        let mut members = vec![up("a@h")];
+        for revision in 8..12 {
+            while server.log.subscribers() == 0 {
+                tokio::task::yield_now().await;
+            }
+            members.push(up(&format!("n{revision}@h")));
+            server.publish([event(revision, EventKind::NodeUp, members.last().cloned())], members.clone());
+            // The command would now be free to ask again.
+            sleep(TRY_INTERVAL).await;
+        }
+    };
+
+    let ((exit, _), ()) = tokio::join!(waited(args(&server, 5, DEADLINE)), changes);
+    assert_eq!(exit, Exit::Success);
+    let requests: u64 = server.api_counters.requests().iter().map(|(_, count)| count).sum();
+    assert_eq!(requests, 3, "two lists and one stream");
+}
+
+#[tokio::test]
 async fn prints_the_missing_members_after_the_timeout() {
     let server = Server::start(FakeHost::new(7, [up("a@h"), member("n1@10.0.0.7")]), Limits::default());
     let (exit, line) = after_timeout(&server, |args| args).await;
