@@ -58,7 +58,7 @@ impl Controller {
             self.remove_topology(name, diff.added.clone(), now);
         }
 
-        self.hooks.apply(&desired.config, self.events.log(), &self.ctx.status);
+        self.apply_hooks(desired);
         self.active.set(desired);
         self.ctx.readiness.configure(&desired.config, self.ctx.local_node.is_expected());
 

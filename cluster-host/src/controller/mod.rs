@@ -74,6 +74,7 @@ use crate::{
     config::CheckConfig,
     hooks::Hooks,
     net::local_hosts,
+    runtime_thread::RuntimeThread,
     state::{EventWriter, Sources},
 };
 
@@ -107,6 +108,8 @@ pub(crate) struct Controller {
     random: fastrand::Rng,
     active: ActiveState,
     hooks: Hooks,
+    /// Encoding all members for a hook would delay the failure detector. The first hook starts this thread.
+    hooks_thread: Option<RuntimeThread>,
     detector: Option<FailureDetector>,
     checker: Option<Checker>,
     role_checker: Option<RoleChecker>,
@@ -144,6 +147,7 @@ impl Controller {
             random,
             active: ActiveState::default(),
             hooks,
+            hooks_thread: None,
             detector,
             checker: None,
             role_checker: None,
@@ -272,6 +276,19 @@ impl Controller {
 
         self.events.set_sources(sources);
         self.events.publish_restored(self.membership.snapshot());
+    }
+
+    /// Starts, updates and removes hooks, which run on their own thread.
+    fn apply_hooks(&mut self, desired: &DesiredState) {
+        if self.hooks_thread.is_none() && !desired.config.on_event.is_empty() {
+            match RuntimeThread::start("hooks") {
+                Ok(thread) => self.hooks_thread = Some(thread),
+                Err(error) => warn!(err = %error, "cannot start a thread; hooks share the controller's"),
+            }
+        }
+
+        let _on_thread = self.hooks_thread.as_ref().map(RuntimeThread::enter);
+        self.hooks.apply(&desired.config, self.events.log(), &self.ctx.status);
     }
 
     fn update_local_hosts(&mut self, now: Now) {

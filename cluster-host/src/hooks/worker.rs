@@ -331,7 +331,10 @@ impl Worker {
     fn reload(&mut self) {
         let spec = Arc::clone(&self.control.borrow().spec);
         if !Arc::ptr_eq(&spec, &self.spec) {
-            self.ctx.status.hooks.add(&self.name, spec.action.to_string(), self.position);
+            self.update_info(|info| {
+                info.action = spec.action.to_string();
+                info.next_attempt = None;
+            });
             (self.spec, self.started) = (spec, Some(clock::now().instant));
         }
         self.subscription = self.ctx.log.subscribe(Start::After(self.position));

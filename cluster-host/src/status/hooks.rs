@@ -25,14 +25,8 @@ impl HookStatuses {
         hooks
     }
 
-    /// Adds a hook, or changes its action.
+    /// Adds a hook.
     pub(crate) fn add(&self, name: &str, action: String, cursor: Cursor) {
-        let mut hooks = self.0.lock();
-        if let Some(known) = hooks.get_mut(name) {
-            known.action = action;
-            known.next_attempt = None;
-            return;
-        }
         let hook = Hook::builder()
             .name(name.to_owned())
             .action(action)
@@ -47,7 +41,7 @@ impl HookStatuses {
             .last_failure(None)
             .next_attempt(None)
             .build();
-        hooks.insert(name.to_owned(), hook);
+        self.0.lock().insert(name.to_owned(), hook);
     }
 
     /// Removes a hook.

@@ -304,6 +304,25 @@ fn check_reports_errors_in_hooks() {
 }
 
 #[test]
+fn the_nginx_recipe_runs_only_for_its_own_service_and_not_on_the_controllers_thread() {
+    let page = include_str!("../../../docs/guides/nginx.md");
+    let options = page.split_once("```toml\n").unwrap().1.split_once("command = ").unwrap().0;
+    let fixture = Fixture::new();
+    fixture.set_nodes(&["web@a"]);
+    // This finds the thread whose child the shell is.
+    let script = "cat $(dirname $(grep -lw $$ /proc/$PPID/task/*/children))/comm >> DIR/runs";
+    let host = fixture.start(&format!("{options}command = ['sh', '-c', {script:?}]"));
+
+    for (nodes, runs) in [(["web@a"].as_slice(), 1), (&["web@a", "jobs@a"], 1), (&["web@a", "web@b"], 2)] {
+        fixture.set_nodes(nodes);
+        host.wait_up(nodes);
+        wait_done(&host, "nginx");
+        let threads = fs::read_to_string(fixture.directory.path().join("runs")).unwrap();
+        assert_eq!(threads, "hooks\n".repeat(runs));
+    }
+}
+
+#[test]
 fn a_hook_with_debounce_runs_at_the_start_and_once_for_a_burst_and_reaches_the_api() {
     let fixture = Fixture::new();
     let (list, runs) = (fixture.directory.path().join("nodes"), fixture.directory.path().join("runs"));
