@@ -32,6 +32,8 @@ pub(crate) struct Peer {
     pub(crate) declared_at: Instant,
     /// When we last pinged the peer outside a probe.
     pub(crate) pinged_at: Instant,
+    /// Until when a dead peer is spared our probes, because its late acks show that it's working through a backlog.
+    pub(crate) backlog_until: Option<Instant>,
     /// A generous estimate of how long its acks take.
     pub(crate) round_trip: Duration,
     /// If set, the membership wants an ack to a ping sent after this time, even if the description is unchanged.
@@ -105,6 +107,7 @@ impl Peer {
             answered_at: None,
             declared_at: now,
             pinged_at: now,
+            backlog_until: None,
             round_trip: Duration::ZERO,
             confirm_from: None,
             daemon_state: None,
@@ -171,6 +174,10 @@ impl Peer {
             self.answered_at.max(self.confirm_from) <= Some(sent_at)
                 && now <= sent_at + timeout + GRACE_PERIOD
         }
+    }
+
+    pub(crate) fn has_backlog(&self, now: Instant) -> bool {
+        self.backlog_until > Some(now)
     }
 
     /// Whether we take in a description that arrives without an ack. Only an ack can show that another incarnation is
@@ -281,6 +288,7 @@ impl Peer {
         self.liveness = Some(liveness);
         self.version = version;
         self.is_restored = false;
+        self.backlog_until = None;
         // The same connection may have a different age now.
         self.set_connected(self.connection != ConnectionAge::None);
     }

@@ -61,6 +61,25 @@ fn sim_a_slow_daemon_is_not_reported_after_a_partition() {
 }
 
 #[test]
+fn a_dead_daemon_returns_with_one_percent_of_a_core() {
+    for seed in 0..3 {
+        let mut cluster = Detectors::new(seed, 50);
+        cluster.set(SLOW, Machine::Killed);
+        cluster.run_until(Duration::from_secs(10), Detectors::agrees);
+
+        // A real daemon starts with a backlog too, because of its handshakes.
+        cluster.throttle(SLOW, 5 * DATAGRAM_TIME);
+        cluster.restore(SLOW);
+        cluster.start_as(SLOW, 2);
+        cluster.set(SLOW, Machine::Frozen);
+        cluster.run_for(Duration::from_secs(2));
+        cluster.set(SLOW, Machine::Running);
+
+        cluster.run_until(Duration::from_secs(20), Detectors::agrees);
+    }
+}
+
+#[test]
 fn late_answers_of_a_daemon_that_no_longer_receives_do_not_revive_it() {
     for seed in 0..5 {
         let mut cluster = Detectors::new(seed, 10);

@@ -33,6 +33,7 @@ impl Detector {
         match self.peers.get(id) {
             _ if self.probes.contains_key(&id) => {}
             Some(peer) if peer.is_alive() => self.start_probe(id, Probe::new(Purpose::Check, now), now),
+            Some(peer) if peer.has_backlog(now) => {}
             Some(_) => {
                 self.budget.enqueue(id);
                 self.budget.expect(id);

@@ -196,6 +196,9 @@ impl Detector {
         let timeout = self.round_time() * ROUNDS;
         let Some(sent_at) = self.clock.sent_at(ack.ping.number, now) else { return };
         let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.is_fresh(sent_at, timeout, now)) else {
+            if witness.is_none() && now > sent_at + timeout {
+                self.handle_late_ack(id, from, sent_at, now);
+            }
             return;
         };
         let node = &ack.description.node;
@@ -256,6 +259,24 @@ impl Detector {
         self.compare_digest(id, ack.digest, now);
         if was_unreachable {
             self.handle_return(now);
+        }
+    }
+
+    /// Handles an ack that is too late to revive a dead peer. The peer is running but behind, and a probe from every
+    /// member would keep it there. So it gets one ping at a time, until it answers promptly or falls silent.
+    fn handle_late_ack(&mut self, id: NodeId, from: Endpoint, sent_at: Instant, now: Instant) {
+        let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.is_dead()) else { return };
+        let has_ping_in_flight = peer.has_backlog(now) && sent_at < peer.pinged_at;
+        peer.backlog_until = Some(now + 2 * self.options.timeout);
+        if !has_ping_in_flight {
+            peer.pinged_at = now;
+            self.ping(id, vec![from], now);
+        }
+
+        self.budget.remove(id);
+        // The guard may be waiting for the result of an urgent probe.
+        if self.probes.get(&id).is_some_and(|probe| probe.priority() != Priority::Urgent) {
+            self.probes.remove(&id);
         }
     }
 

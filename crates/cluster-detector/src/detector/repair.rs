@@ -125,7 +125,7 @@ impl Detector {
         let is_chosen = self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
         for id in ids {
             let shares_machine = self.peers.shares_machine(*id, self.name());
-            let Some(peer) = self.peers.get_mut(*id) else { continue };
+            let Some(peer) = self.peers.get_mut(*id).filter(|peer| !peer.has_backlog(now)) else { continue };
             peer.pinged_at = now;
             // Every connection stays in a frozen daemon's listen queue. Once that is full, its machine looks dead.
             let uses_tcp = if peer.liveness() == Some(Liveness::Frozen) {
