@@ -203,6 +203,13 @@ impl<E, S> Log<E, S> {
         drop((expired, previous));
     }
 
+    /// Changes [`LogOptions::retention_events_max`]. A lower limit takes effect with the next event.
+    pub fn set_retention(&self, events_max: usize) {
+        let mut state = self.shared().lock();
+        state.retention_events_max = events_max;
+        state.segments.set_events_max(events_max);
+    }
+
     /// Returns the current epoch.
     #[must_use]
     pub fn epoch(&self) -> Epoch {

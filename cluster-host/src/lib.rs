@@ -89,7 +89,7 @@ pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError}
 #[cfg(all(fuzzing, feature = "dns"))]
 pub use dns::fuzz::query as fuzz_dns_query;
 pub use hooks::HookChanges;
-pub use host::{Host, HostBuilder, HostHandle, RETENTION_EVENTS_MAX};
+pub use host::{Host, HostBuilder, HostHandle};
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
 pub use status::{Counters, NotReady, PluginUse, Ready};
 

@@ -208,7 +208,7 @@ groups:
         annotations:
           summary: "A subscriber of {{ $labels.instance }} is {{ $value }} events behind"
           description: >-
-            A client subscribed to the events and does not read them. After 16,384 events it receives the complete member
+            A client subscribed to the events and does not read them. Once they have expired, it receives the complete member
             list instead. Other clients are not affected.
 
       - alert: ClusterHookGaveUp

@@ -18,7 +18,6 @@ pub(super) struct Segments<E> {
     segments: VecDeque<Arc<Segment<E>>>,
     /// Revision of the last event.
     revision: u64,
-    segment_events_max: usize,
     events_max: usize,
 }
 
@@ -57,8 +56,11 @@ fn distance(from: u64, to: u64) -> usize {
 
 impl<E> Segments<E> {
     pub(super) fn new(revision: u64, events_max: usize) -> Self {
-        let segment_events_max = (events_max / SEGMENTS_MIN).clamp(1, SEGMENT_EVENTS_MAX);
-        Self { segments: VecDeque::new(), revision, segment_events_max, events_max }
+        Self { segments: VecDeque::new(), revision, events_max }
+    }
+
+    pub(super) fn set_events_max(&mut self, events_max: usize) {
+        self.events_max = events_max;
     }
 
     /// Returns the revision of the last event.
@@ -73,10 +75,11 @@ impl<E> Segments<E> {
 
     /// Appends events. Returns the segments that have expired, for the caller to drop once it has released the lock.
     pub(super) fn append(&mut self, events: Vec<E>) -> Vec<Arc<Segment<E>>> {
+        let segment_events_max = (self.events_max / SEGMENTS_MIN).clamp(1, SEGMENT_EVENTS_MAX);
         for event in events {
             // `get_mut` fails while a reader holds the segment. Starting a new one saves us from waiting for it.
             match self.segments.back_mut().and_then(Arc::get_mut) {
-                Some(last) if last.events.len() < self.segment_events_max => last.events.push(event),
+                Some(last) if last.events.len() < segment_events_max => last.events.push(event),
                 _ => self.segments.push_back(Arc::new(Segment { after: self.revision, events: vec![event] })),
             }
             self.revision = self.revision.saturating_add(1);

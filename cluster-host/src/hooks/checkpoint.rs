@@ -18,8 +18,8 @@ const DIRECTORY: &str = "hooks";
 pub(super) const SAVE_INTERVAL: Duration = Duration::from_millis(200);
 /// How long to wait before retrying a failed write.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-/// How many events the filter may skip before the position is saved.
-const SKIPPED_MAX: u64 = 1_024;
+/// How many events the filter may skip before the position is saved. The log must retain more than that.
+const SKIPPED_MAX: u64 = 256;
 const FILE_BYTES_MAX: u64 = 64;
 
 /// Saves a hook's position, and reads it back after a restart.

@@ -18,7 +18,7 @@ use tokio::{
 };
 use tracing::{error, warn};
 
-use super::{Host, HostHandle, RETENTION_EVENTS_MAX, parts::Parts};
+use super::{Host, HostHandle, parts::Parts};
 use crate::{
     api::{self, Limits},
     clock,
@@ -31,7 +31,7 @@ use crate::{
     platform,
     runtime_thread::RuntimeThread,
     shared_call::SharedCall,
-    state::{EventWriter, RestoredState, StateLimits, StoreKey},
+    state::{EventWriter, RETENTION_EVENTS_MIN, RestoredState, StateLimits, StoreKey},
     status::{Counters, HostStatus, ReadinessCheck},
 };
 
@@ -320,7 +320,7 @@ fn open_state(
         });
 
         let key = StoreKey { cluster: config.cluster.clone(), node, boot_id: boot_id.ok() };
-        RestoredState::open(directory, key, StateLimits::new(RETENTION_EVENTS_MAX, STOP_MAX), new_epoch)
+        RestoredState::open(directory, key, StateLimits::new(RETENTION_EVENTS_MIN, STOP_MAX), new_epoch)
     };
     match (&config.state.directory, default) {
         _ if !config.state.enabled => Ok(None),
@@ -405,7 +405,7 @@ impl SavedState {
             return Ok(EventWriter::with_disk(state, random)?);
         }
         let options =
-            LogOptions { epoch: self.new_epoch, revision: 0, retention_events_max: RETENTION_EVENTS_MAX };
+            LogOptions { epoch: self.new_epoch, revision: 0, retention_events_max: RETENTION_EVENTS_MIN };
         Ok(EventWriter::without_disk(EventLog::new(options, self.snapshot)))
     }
 }

@@ -15,9 +15,6 @@ use self::parts::Parts;
 pub use self::{builder::HostBuilder, handle::HostHandle};
 use crate::{config::Config, controller::Stop};
 
-/// How many events the log retains for subscribers to catch up on.
-pub const RETENTION_EVENTS_MAX: usize = 16_384;
-
 /// A running host. To stop it, call [`Host::stop`] or drop it.
 ///
 /// ```

@@ -31,6 +31,7 @@ mod peers;
 mod queue;
 mod record;
 mod restore;
+mod retention;
 mod store;
 mod writer;
 
@@ -41,7 +42,7 @@ use std::collections::BTreeMap;
 
 use cluster_core::TopologyName;
 
-pub use self::{error::StateError, health::StateHealth};
+pub use self::{error::StateError, health::StateHealth, retention::RETENTION_EVENTS_MIN};
 pub(crate) use self::{
     limits::StateLimits,
     peers::PeersFile,

@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use super::{
     Sources, StateError, StateHealth, StateLimits,
     queue::{Job, JobResult, LogUpdate, Next, Start, WriteQueue},
+    retention::Retention,
     store::{RestoredState, Store},
 };
 use crate::{clock, endpoints::Followers};
@@ -27,6 +28,7 @@ pub(crate) struct EventWriter {
     pub(crate) followers: Arc<Followers>,
     /// The last snapshot that was published or queued.
     latest: Snapshot,
+    retention: Retention,
     disk: Option<Disk>,
 }
 
@@ -56,7 +58,13 @@ impl EventWriter {
     /// Creates a writer that publishes immediately.
     pub(crate) fn without_disk(log: EventLog) -> Self {
         let (_, latest) = log.snapshot();
-        Self { followers: Followers::new(log.clone()), log, latest, disk: None }
+        Self {
+            followers: Followers::new(log.clone()),
+            log,
+            latest,
+            retention: Retention::default(),
+            disk: None,
+        }
     }
 
     /// Creates a writer that writes to disk first. Its log starts with the restored events.
@@ -93,6 +101,7 @@ impl EventWriter {
             log,
             followers,
             latest: snapshot,
+            retention: Retention::default(),
             disk: Some(Disk { directory, shared, close_max, ended }),
         })
     }
@@ -121,6 +130,8 @@ impl EventWriter {
             return;
         }
         self.latest = snapshot.clone();
+        self.retention.record(&events, &snapshot);
+        self.log.set_retention(self.retention.events_max());
         match &self.disk {
             None => {
                 self.log.publish(events, snapshot);

@@ -235,8 +235,7 @@ fn a_broken_hook_delays_no_other_hook() {
     run_with_broken_hooks(3);
 }
 
-/// Events that a broken hook has not received use no additional memory: the event log keeps only the last
-/// 16,384.
+/// Events that a broken hook has not received use no additional memory: the event log keeps only the latest.
 #[test]
 #[ignore = "make soak"]
 fn soak_broken_hooks_cost_no_memory() {

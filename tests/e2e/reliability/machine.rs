@@ -25,7 +25,7 @@ const FAILING: &str = "cluster_state_health{health=\"failing\"}";
 const SAVED: &str = "cluster_state_health{health=\"saved\"}";
 /// Time between two attempts to write to a failing disk.
 const DISK_RETRY_S: u64 = 5;
-const RETAINED_EVENTS_MAX: u64 = 16_384;
+const RETAINED_EVENTS_MAX: u64 = 1_024;
 
 /// A daemon with its state on its own disk.
 struct Machine {

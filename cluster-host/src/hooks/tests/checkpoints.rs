@@ -127,8 +127,8 @@ fn saves_soon_after_a_delivery() {
     checkpoint.create(cursor(0)).unwrap();
     let beginning = crate::clock::now().instant;
     assert_eq!(checkpoint.save_due(cursor(0)), None);
-    assert_eq!(checkpoint.save_due(cursor(1_023)), None);
-    assert!(checkpoint.save_due(cursor(1_024)).is_some());
+    assert_eq!(checkpoint.save_due(cursor(255)), None);
+    assert!(checkpoint.save_due(cursor(256)).is_some());
     assert!(checkpoint.save_due(Cursor { epoch: Epoch(8), revision: 1 }).is_some());
     checkpoint.note_delivery();
     assert!(checkpoint.save_due(cursor(1)).is_some_and(|due| due <= beginning + SAVE_INTERVAL));
