@@ -31,6 +31,7 @@ BENCHMARKS = {
     **{name: [[TARGET / "release" / name]] for name in "plugin_process footprint sse scale kubernetes erlang".split()},
     "proxies": [[*PYTHON, "tests.lab.proxies", *PROGRAM]],
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
+    "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *os.environ.get("STATE_OPTIONS", "").split()]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "detector": [[*PYTHON, "tests.lab.detector", *options.split()] for options in DETECTOR_RUNS],
 }

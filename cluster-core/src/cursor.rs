@@ -4,7 +4,7 @@ use std::{fmt, str::FromStr};
 
 /// Identifies one lifetime of an event log. It is written as 16 hexadecimal digits.
 ///
-/// A daemon that has lost its state starts a new epoch, so that an old cursor causes a resync instead of
+/// A daemon that has crashed or lost its state starts a new epoch, so that an old cursor causes a resync instead of
 /// wrong events. Revisions of different epochs cannot be compared.
 ///
 /// # Examples

@@ -17,8 +17,7 @@
 //! **Consistency:** a subscriber that starts from a snapshot and applies every later event ends up with the current
 //! snapshot. Snapshots are stored atomically with the events that lead to them, so no retained event is lost, repeated
 //! or reordered. If the next event isn't available, the subscriber gets one [`Delivery::Resync`] with the current
-//! snapshot instead. That happens when the event has expired, when the log doesn't know the cursor, and after
-//! [`Log::begin_epoch`].
+//! snapshot instead. That happens when the event has expired, or when the log doesn't know the cursor.
 //!
 //! **Memory:** the log has at most [`LogOptions::retention_events_max`] events, in segments. A [`Batch`]
 //! keeps its segment in memory until it is dropped. A [`Subscription`] keeps no events.
@@ -104,8 +103,7 @@ struct Owner<E, S>(Arc<Shared<E, S>>);
 
 /// State of a log, shared by its clones and its subscriptions.
 struct Shared<E, S> {
-    /// Copies of the latest epoch and revision, which let a subscriber check for new events without the lock.
-    epoch: AtomicU64,
+    /// A copy of the latest revision, which lets a subscriber check for new events without the lock.
     revision: AtomicU64,
     state: Mutex<LogState<E, S>>,
 }
@@ -113,7 +111,6 @@ struct Shared<E, S> {
 struct LogState<E, S> {
     epoch: Epoch,
     segments: Segments<E>,
-    retention_events_max: usize,
     snapshot: S,
     /// Wakers of the subscriptions that are waiting, by subscription id.
     wakers: BTreeMap<u64, Waker>,
@@ -131,18 +128,13 @@ impl<E, S> Log<E, S> {
         let state = LogState {
             epoch,
             segments,
-            retention_events_max,
             snapshot,
             wakers: BTreeMap::new(),
             last_id: 0,
             subscribers: 0,
             closed: false,
         };
-        let shared = Shared {
-            epoch: AtomicU64::new(epoch.0),
-            revision: AtomicU64::new(revision),
-            state: Mutex::new(state),
-        };
+        let shared = Shared { revision: AtomicU64::new(revision), state: Mutex::new(state) };
         Self { owner: Arc::new(Owner(Arc::new(shared))) }
     }
 
@@ -172,48 +164,15 @@ impl<E, S> Log<E, S> {
         drop((expired, previous));
     }
 
-    /// Starts a new epoch from a snapshot at `revision`, for when no events lead there from the previous state.
-    ///
-    /// Every subscriber receives one resync instead of the events that it has not read, and cursors of
-    /// earlier epochs are no longer valid. If the log is closed, this does nothing.
-    ///
-    /// ```
-    /// use cluster_core::{Cursor, Delivery, Epoch, Log, LogOptions, Start};
-    ///
-    /// let log = Log::new(LogOptions { epoch: Epoch(7), revision: 0, retention_events_max: 1_000 }, 0);
-    /// let mut subscription = log.subscribe(Start::Now);
-    /// log.publish([1, 2], 3);
-    /// log.begin_epoch(Epoch(8), 5, 40);
-    /// let next = subscription.try_next();
-    /// assert!(matches!(next, Some(Delivery::Resync { revision: 5, snapshot: 40, .. })));
-    /// assert_eq!(subscription.cursor(), Cursor { epoch: Epoch(8), revision: 5 });
-    /// assert!(subscription.try_next().is_none());
-    /// ```
-    pub fn begin_epoch(&self, epoch: Epoch, revision: u64, snapshot: S) {
-        let mut state = self.shared().lock();
-        if state.closed {
-            return;
-        }
-
-        let segments = Segments::new(revision, state.retention_events_max);
-        let expired = mem::replace(&mut state.segments, segments);
-        let previous = mem::replace(&mut state.snapshot, snapshot);
-        state.epoch = epoch;
-        self.shared().notify(state);
-        drop((expired, previous));
-    }
-
     /// Changes [`LogOptions::retention_events_max`]. A lower limit takes effect with the next event.
     pub fn set_retention(&self, events_max: usize) {
-        let mut state = self.shared().lock();
-        state.retention_events_max = events_max;
-        state.segments.set_events_max(events_max);
+        self.shared().lock().segments.set_events_max(events_max);
     }
 
-    /// Returns the current epoch.
+    /// Returns the log's epoch.
     #[must_use]
     pub fn epoch(&self) -> Epoch {
-        self.shared().epoch()
+        self.cursor().epoch
     }
 
     /// Returns the cursor after the last event.
@@ -267,6 +226,13 @@ impl<E, S: Clone> Log<E, S> {
         let state = self.shared().lock();
         (state.cursor(), state.snapshot.clone())
     }
+
+    /// Like [`Log::latest`], but also returns all retained events, which end at the cursor.
+    #[must_use]
+    pub fn retained(&self) -> (Cursor, S, Vec<Batch<E>>) {
+        let state = self.shared().lock();
+        (state.cursor(), state.snapshot.clone(), state.segments.all())
+    }
 }
 
 impl<E, S> Clone for Log<E, S> {
@@ -297,10 +263,6 @@ impl<E, S> LogState<E, S> {
 }
 
 impl<E, S> Shared<E, S> {
-    fn epoch(&self) -> Epoch {
-        Epoch(self.epoch.load(Ordering::Acquire))
-    }
-
     /// Ignores poisoning. The only foreign code that runs under this lock is `S::clone`, which can't leave the state
     /// inconsistent.
     fn lock(&self) -> MutexGuard<'_, LogState<E, S>> {
@@ -315,7 +277,6 @@ impl<E, S> Shared<E, S> {
 
     /// Makes a change visible to the lock-free readers, releases the lock, and then wakes the subscribers.
     fn notify(&self, mut state: MutexGuard<'_, LogState<E, S>>) {
-        self.epoch.store(state.epoch.0, Ordering::Release);
         self.revision.store(state.segments.revision(), Ordering::Release);
 
         let wakers = mem::take(&mut state.wakers);

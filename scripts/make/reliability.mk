@@ -59,6 +59,8 @@ busy-faults:
 	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(BUSY_FAULTS)
 	$(WITH) namespaces ip python3 -- $(LAB).load --test \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+	$(WITH) namespaces ip python3 -- $(LAB).state --test \
+	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: reliability
 reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reference/reliability.md

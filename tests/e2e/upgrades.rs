@@ -73,10 +73,10 @@ impl Restarted {
     }
 }
 
-/// Returns the first line of a recorded file. All of them have the same epoch and boot ID.
+/// Returns the first line of the recorded journal.
 fn recorded_header() -> Value {
-    let snapshot = read_released("state/0000000001.snapshot");
-    let (_checksum, header) = snapshot.lines().next().unwrap().split_once(' ').unwrap();
+    let journal = read_released("state/journal");
+    let (_checksum, header) = journal.lines().next().unwrap().split_once(' ').unwrap();
 
     serde_json::from_str(header).unwrap()
 }
@@ -85,10 +85,9 @@ fn recorded_header() -> Value {
 fn the_configuration_and_the_state_of_the_last_release_are_read() {
     let restarted = Restarted::with(&[]);
     restarted.check_restored();
-    // The source has another path than in the recording, so the daemon begins a generation.
-    let written = restarted
-        .host
-        .wait_for("a snapshot", || fs::read_to_string(restarted.directory.join("0000000003.snapshot")).ok());
+    // The source has another path than in the recording, so the daemon replaces the file.
+    restarted.host.wait_saved();
+    let written = fs::read_to_string(restarted.directory.join("journal")).unwrap();
     assert!(written.contains(r#"{"format":1,"#), "the last release cannot read {written}");
 }
 
@@ -121,10 +120,10 @@ fn a_state_in_a_newer_format_is_set_aside_and_the_daemon_saves_again() {
     host.wait_up(&[SELF]);
     host.wait_line("saved state has a newer format");
     assert!(!host.log().contains("damaged"));
-    assert!(directory.join("0000000001.journal.newer").exists());
+    assert!(directory.join("journal.newer").exists());
     let new_epoch = host.members()["epoch"].take();
     assert_ne!(new_epoch, epoch);
-    host.kill();
+    host.terminate();
     host.restart_with_state();
     assert_eq!(host.members()["epoch"], new_epoch);
 }

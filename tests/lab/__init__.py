@@ -13,6 +13,7 @@ machines       test-machines                         the guides, on three machin
 netsplits      test-netsplits                        `disconnect_after` with real Erlang nodes
 pods           test-pods                             deploy/kubernetes on a real control plane
 proxies        bench                                 how soon DNS and HAProxy follow a failure, next to Consul
+state          faults, bench                         slow disks, crashes, and what an old daemon costs
 upgrade        test-upgrade                          rolling upgrades and rollbacks
 
 The other modules are the building blocks that the suites share.

@@ -10,7 +10,7 @@ awk -F ' [|] ' '/^## Top-level options/ { on = 1 } on && /^#/ { print } on && /^
     ../../docs/reference/configuration.md >options.txt
 
 work=$(mktemp -d)
-trap 'kill -9 $!; rm -r "$work"' EXIT
+trap 'kill -9 $! 2>/dev/null || true; rm -r "$work"' EXIT
 install -m 644 cluster.toml "$build/deps/libstrategy_basic.so" "$work/"
 echo '[{"name": "a@10.0.0.1", "addresses": ["10.0.0.1:80"], "attributes": {"zone": "us"}}, "b@10.0.0.2"]' >"$work/nodes.json"
 export NODES=$work/nodes.json STATE_DIRECTORY=$work CLUSTER_HOST_API=unix:$work/api.sock PATH=$build:$PATH
@@ -18,6 +18,8 @@ env --chdir "$work" cluster-host run --config cluster.toml --plugins . --listen 
 cluster-host wait --members 3
 cluster-host attributes version=7
 cluster-host drain
+kill $!
+wait $!
 rm -rf state
 mkdir state
-cp "$work"/shop-*/*.{snapshot,journal} state/
+cp "$work"/shop-*/journal state/

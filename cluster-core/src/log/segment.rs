@@ -92,6 +92,10 @@ impl<E> Segments<E> {
         expired
     }
 
+    pub(super) fn all(&self) -> Vec<Batch<E>> {
+        self.segments.iter().map(|segment| Batch { segment: Arc::clone(segment), skipped: 0 }).collect()
+    }
+
     /// Returns the events after `revision` that are in the same segment. Returns `None` if there are no
     /// events, or if they are no longer retained.
     pub(super) fn after(&self, revision: u64) -> Option<Batch<E>> {

@@ -117,9 +117,7 @@ impl<E, S> Subscription<E, S> {
     /// time.
     fn is_current(&self) -> bool {
         let Position { cursor, next } = self.position;
-        next == Next::Events
-            && cursor.epoch == self.shared.epoch()
-            && cursor.revision == self.shared.revision.load(Ordering::Acquire)
+        next == Next::Events && cursor.revision == self.shared.revision.load(Ordering::Acquire)
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::Write;
 use clap::Args;
 use cluster_client::{Client, NodeUpdate, UpdatedNode};
 use cluster_core::{MAINTENANCE_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+use futures_util::future::join_all;
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -65,8 +66,9 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     let reason = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or("no reason given");
     let change = if args.hold { NodeUpdate::hold(reason) } else { NodeUpdate::draining(!args.cancel) };
     if args.api.selects_one() || !(args.hold || args.cancel) {
-        drain_one(&args, &args.api.client().await?, &change, out).await?;
-        return Ok(Exit::Success);
+        let client = args.api.client().await?;
+        let updated = update(&args.api, &client, &change).await?;
+        return report_drain(&args, &client, updated, out).await;
     }
 
     let daemons = args.api.daemons().await?;
@@ -92,10 +94,20 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     if targets.is_empty() && daemons.iter().all(|it| it.node.is_ok()) {
         targets.extend(daemons.iter().find(|it| it.instance.is_none() && it.member().is_some()));
     }
-    for daemon in &targets {
-        if let Err(error) = drain_one(&args, &daemon.client, &change, out).await {
-            fail(daemon, &error);
+
+    // Each daemon may wait for the disk before it answers, which must not delay the others' drains.
+    let results = join_all(targets.iter().map(|daemon| update(&args.api, &daemon.client, &change))).await;
+    let mut has_unsaved_hold = false;
+    for (daemon, result) in targets.iter().zip(results) {
+        match result {
+            Ok(updated) => {
+                has_unsaved_hold |= report_drain(&args, &daemon.client, updated, out).await? != Exit::Success;
+            }
+            Err(error) => fail(daemon, &error),
         }
+    }
+    if has_unsaved_hold && exit == Exit::Success {
+        exit = Exit::Negative;
     }
 
     if targets.is_empty() && exit == Exit::Success {
@@ -105,13 +117,14 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
     Ok(exit)
 }
 
-async fn drain_one(
+/// Prints the result of a drain. A hold fails unless it's saved, because the operator is about to reboot.
+async fn report_drain(
     args: &DrainArgs,
     client: &Client,
-    change: &NodeUpdate,
+    updated: UpdatedNode,
     out: &mut dyn Write,
-) -> Result<(), CommandError> {
-    let member = update(&args.api, client, change).await?.member;
+) -> Result<Exit, CommandError> {
+    let member = updated.member;
 
     // The drain has succeeded, so a stop hook must not fail because of the requests that follow.
     if args.hold {
@@ -128,7 +141,15 @@ async fn drain_one(
 
     let reason = prefixed(": ", member.reason.as_ref());
     writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))?;
-    Ok(())
+
+    if args.hold && updated.save_error.is_some() {
+        print_error(&format_args!(
+            "the hold of {} may not survive a reboot; fix the disk, and run this command again",
+            member.name
+        ));
+        return Ok(Exit::Negative);
+    }
+    Ok(Exit::Success)
 }
 
 /// A hold is meant to outlast restarts, so the operator has to hear of anything that would go wrong in one.
@@ -176,6 +197,9 @@ async fn update(api: &ApiArgs, client: &Client, update: &NodeUpdate) -> Result<U
         print_error(
             &"warning: no strategy sends the change to the other nodes now; add [failure_detector] to the configuration",
         );
+    }
+    if let Some(reason) = &updated.save_error {
+        print_error(&format_args!("warning: the change has taken effect, but isn't saved yet: {reason}"));
     }
     Ok(updated)
 }

@@ -141,7 +141,12 @@ impl DerivedAddress {
         match &self.file {
             Some(file) if !self.is_fallback => {
                 let InterfaceAddress { interface, address } = &self.address;
-                atomic_write(format!("{address} {interface}\n").as_bytes(), file, 0o644)
+                let line = format!("{address} {interface}\n");
+                // An ordinary restart shouldn't wait for the disk.
+                if fs::read_to_string(file).is_ok_and(|saved| saved == line) {
+                    return Ok(());
+                }
+                atomic_write(line.as_bytes(), file, 0o644)
             }
             _ => Ok(()),
         }

@@ -22,9 +22,8 @@ use crate::clock;
 /// A request to the controller. Those that need an answer carry a channel for it.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// Checks that the controller is responsive. Returns the latest event's revision, which may not be on
-    /// disk yet.
-    Ping(oneshot::Sender<u64>),
+    /// Checks that the controller is responsive.
+    Ping(oneshot::Sender<()>),
     Explain(NodeName, oneshot::Sender<Option<Explanation>>),
     /// Returns the versions of the daemons that the failure detector reaches.
     Versions(oneshot::Sender<BTreeMap<NodeName, String>>),
@@ -55,7 +54,7 @@ impl Controller {
     pub(super) fn on_command(&mut self, command: Command) {
         match command {
             Command::Ping(answer) => {
-                let _gone = answer.send(self.membership.snapshot().revision);
+                let _gone = answer.send(());
             }
             Command::Explain(name, answer) => {
                 let mut explanation = self.membership.explain(&name, clock::now());

@@ -137,7 +137,7 @@ impl Controller {
         random: fastrand::Rng,
     ) -> Self {
         ctx.local_node.local.detector_port = detector.as_ref().map(|detector| detector.public_port);
-        let hooks = Hooks::new(events.directory(), ctx.api.clone());
+        let hooks = Hooks::new(events.directory(), events.crashes.clone(), ctx.api.clone());
         Self {
             membership,
             events,
@@ -175,9 +175,7 @@ impl Controller {
 
         // The detector doesn't run from here on. Close its port, so that we don't look frozen to the others.
         let mut detector = self.detector.take();
-        if let Some(detector) = &mut detector {
-            detector.save_peers().await;
-        }
+        let saving_peers = detector.as_mut().and_then(FailureDetector::save_peers);
 
         if reason == StopReason::Leave {
             // Strategies that only list nodes have no leave message, so the detector sends one.
@@ -197,8 +195,11 @@ impl Controller {
         self.stop_instances(ExportKind::Strategy, reason).await;
         // Connectors are always told `Leave`, because `Restart` would promise them a successor in this daemon.
         self.stop_instances(ExportKind::Connector, StopReason::Leave).await;
-        self.events.close().await;
+        self.events.close(STOP_MAX).await;
         self.hooks.stop().await;
+        if let Some(saving) = saving_peers {
+            let _ended = saving.await;
+        }
     }
 
     /// Handles all inputs until `end` is ready.
@@ -301,14 +302,13 @@ impl Controller {
     fn next_due(&self) -> Option<Instant> {
         let starts = self.instances.values().filter_map(SupervisedInstance::due);
         let stopping = self.stopping.iter().map(|(_, until)| *until);
-        let own = starts.chain(stopping).chain(self.active.next_due()).chain(self.events.poll_timeout());
+        let own = starts.chain(stopping).chain(self.active.next_due());
         own.chain(self.membership.poll_timeout()).min()
     }
 
     fn on_timeout(&mut self) {
         let now = clock::now();
         self.membership.handle_timeout(now);
-        self.events.handle_timeout(now.instant);
         self.remove_due();
 
         let late = self.stopping.extract_if(.., |(_, until)| *until <= now.instant);

@@ -9,6 +9,7 @@ use std::{
 };
 
 use cluster_core::{Cursor, Epoch};
+use tokio::sync::watch;
 
 use crate::{clock, io::atomic_file::atomic_write};
 
@@ -32,6 +33,14 @@ pub(super) struct Checkpoint {
     next_save: Option<Instant>,
     /// Whether an event was delivered since the last write.
     has_delivered: bool,
+}
+
+/// How far a hook has got.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Progress {
+    /// The position after the last event that was delivered, skipped or given up on.
+    pub(super) position: Cursor,
+    pub(super) deliveries: u64,
 }
 
 /// Where a hook resumes.
@@ -70,6 +79,37 @@ impl Checkpoint {
         let created = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         let written = created.map_err(|error| cannot_write(file, &error)).and_then(|()| write(file, cursor));
         self.note_write(cursor, written)
+    }
+
+    /// Saves a hook's position as it advances, and once more when the hook has ended. Calls `report` after each attempt.
+    pub(super) async fn follow(
+        mut self,
+        mut progress: watch::Receiver<Progress>,
+        report: impl Fn(&Self, Result<(), String>),
+    ) {
+        let mut deliveries = 0;
+        let mut has_ended = false;
+        loop {
+            let latest = *progress.borrow_and_update();
+            if latest.deliveries != deliveries {
+                deliveries = latest.deliveries;
+                self.note_delivery();
+            }
+
+            let due = self.save_due(latest.position);
+            if has_ended || due.is_some_and(|due| due <= clock::now().instant) {
+                let result = self.save(latest.position).await;
+                report(&self, result);
+            }
+            if has_ended {
+                return;
+            }
+
+            tokio::select! {
+                changed = progress.changed() => has_ended = changed.is_err(),
+                () = clock::sleep_until(self.save_due(latest.position)) => {}
+            }
+        }
     }
 
     /// Notes that an event was delivered, so that the next position is saved soon.

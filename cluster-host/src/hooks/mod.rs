@@ -6,9 +6,9 @@
 //! ```
 //!
 //! Each hook has its own subscription to the event log, so a slow or failing hook doesn't delay the others. It handles
-//! one event at a time, and only moves on and saves its position once it has delivered the event or given up on it. A
-//! crash can therefore repeat events, but never skips any. If the log no longer has the next event, the hook receives
-//! one `resync` event with all members.
+//! one event at a time, and only moves on once it has delivered the event or given up on it. Its position is saved in the
+//! background, so a crash can repeat events. If the log no longer has the next event, the hook receives one `resync`
+//! event with all members. So it does after a crash, once it has had the events that were saved.
 //!
 //! A new hook only sees future events. A hook with `debounce` receives only resyncs: one when it starts, and one after
 //! each burst of events.
@@ -41,6 +41,7 @@ use self::worker::{HookContext, HookControl, HookSpec, StopRequest, Worker};
 use crate::{
     clock,
     config::{Config, HookConfig},
+    state::Crashes,
     status::HostStatus,
 };
 
@@ -77,6 +78,7 @@ pub struct HookChanges {
 pub(crate) struct Hooks {
     /// The state directory. Without one, positions aren't saved.
     state: Option<PathBuf>,
+    crashes: Crashes,
     /// The API address to pass to commands.
     api: Option<Address>,
     running: BTreeMap<String, RunningHook>,
@@ -94,8 +96,8 @@ struct RunningHook {
 }
 
 impl Hooks {
-    pub(crate) fn new(state: Option<&Path>, api: Option<Address>) -> Self {
-        Self { state: state.map(Path::to_owned), api, ..Self::default() }
+    pub(crate) fn new(state: Option<&Path>, crashes: Crashes, api: Option<Address>) -> Self {
+        Self { state: state.map(Path::to_owned), crashes, api, ..Self::default() }
     }
 
     /// Starts, updates and removes hooks to match the configuration. Unchanged hooks keep running.
@@ -116,6 +118,7 @@ impl Hooks {
             }
             let ctx = HookContext {
                 log: log.clone(),
+                crashes: self.crashes.clone(),
                 status: Arc::clone(status),
                 cluster: Arc::clone(&cluster),
                 api: self.api.clone(),

@@ -47,7 +47,7 @@ impl Rig {
 
     /// Replaces the hooks by those of a host that has just started. They are saved in the directory `state`.
     fn restart(&mut self) {
-        self.hooks = Hooks::new(Some(&self.path("state")), None);
+        self.hooks = Hooks::new(Some(&self.path("state")), Crashes::default(), None);
     }
 
     /// Returns a configuration. `DIR` is replaced by the scratch directory.

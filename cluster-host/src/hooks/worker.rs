@@ -15,17 +15,24 @@ use tokio::{
 use tracing::{error, info, warn};
 
 use super::{
-    checkpoint::{Checkpoint, ResumeFrom},
+    checkpoint::{Checkpoint, Progress, ResumeFrom},
     cloud_event::{CloudEvent, EventOrigin},
     delivery::Action,
     filter::Filter,
 };
-use crate::{clock, config::HookConfig, status::HostStatus};
+use crate::{
+    clock,
+    config::HookConfig,
+    state::{Crashes, has_recovered},
+    status::HostStatus,
+};
 
 /// How many `debounce` periods may pass before the hook runs even though events keep arriving.
 const DEBOUNCES_MAX: u32 = 10;
 /// How long a hook's first run waits for every topology to answer.
 const FIRST_LIST_MAX: Duration = Duration::from_secs(10);
+/// How often to check that after a crash, since an answer causes no event.
+const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct Worker {
     name: String,
@@ -33,11 +40,12 @@ pub(super) struct Worker {
     control: watch::Receiver<HookControl>,
     spec: Arc<HookSpec>,
     subscription: Subscription<Event, Snapshot>,
-    /// The position after the last event that was delivered, skipped or given up on.
-    position: Cursor,
+    progress: watch::Sender<Progress>,
     checkpoint: Checkpoint,
     /// The reason to give in the next resync, if the saved position was unreadable.
     resync_reason: Option<String>,
+    /// Until when the resync after a crash waits for the topologies.
+    answers_due: Instant,
     /// When the hook started or its settings changed. `None` once it has run since then.
     started: Option<Instant>,
 }
@@ -46,6 +54,7 @@ pub(super) struct Worker {
 #[derive(Debug, Clone)]
 pub(super) struct HookContext {
     pub(super) log: EventLog,
+    pub(super) crashes: Crashes,
     pub(super) status: Arc<HostStatus>,
     pub(super) cluster: Arc<str>,
     pub(super) api: Option<Address>,
@@ -135,22 +144,35 @@ impl Worker {
             control,
             spec,
             subscription,
-            position,
+            progress: watch::Sender::new(Progress { position, deliveries: 0 }),
+            answers_due: clock::now().instant + FIRST_LIST_MAX,
             checkpoint,
             resync_reason,
             started: Some(clock::now().instant),
         };
         worker.update_info(|info| info.cursor = position);
-        worker.note_saved(saved);
+        worker.update_info(|info| note_saved(info, &worker.checkpoint, saved));
         worker
     }
 
     /// Delivers events until the hook is stopped or the event log ends.
     pub(super) async fn run(mut self) {
+        let name = self.name.clone();
+        let status = Arc::clone(&self.ctx.status);
+        let report = move |checkpoint: &Checkpoint, result| {
+            status.hooks.with(&name, |info| note_saved(info, checkpoint, result));
+        };
+
+        // The two run side by side, so that no delivery waits for the disk.
+        let saving = std::mem::take(&mut self.checkpoint).follow(self.progress.subscribe(), report);
+        tokio::join!(self.deliver_all(), saving);
+    }
+
+    async fn deliver_all(mut self) {
         while let Some(event) = self.next_document().await {
             match self.deliver(&event).await {
                 DeliveryOutcome::Done => {
-                    self.checkpoint.note_delivery();
+                    self.progress.send_modify(|progress| progress.deliveries += 1);
                     (self.resync_reason, self.started) = (None, None);
                     self.advance(event.cursor);
                 }
@@ -159,7 +181,6 @@ impl Worker {
                 DeliveryOutcome::Interrupted => self.reload(),
             }
         }
-        self.save().await;
     }
 
     /// Waits for the next document to deliver. Returns `None` when the hook should stop.
@@ -223,11 +244,18 @@ impl Worker {
             if let (Some(_), Some(debounce)) = (self.started, self.spec.debounce) {
                 return Some(Trigger::Start(debounce));
             }
-            let save_due = self.checkpoint.save_due(self.position);
-            if save_due.is_some_and(|due| due <= clock::now().instant) {
-                self.save().await;
+            if let Some(event) = self.next_saved_event() {
+                return Some(Trigger::Event(event));
+            }
+            if self.awaits_recovery() {
+                // The hook keeps its position, so the next start sends the resync.
+                if self.stop_request().is_some() {
+                    return None;
+                }
+                sleep(ANSWERS_INTERVAL).await;
                 continue;
             }
+
             tokio::select! {
                 biased;
                 () = stop_deadline(&self.control) => return None,
@@ -237,9 +265,40 @@ impl Worker {
                         return Some(Trigger::Event(event));
                     }
                 }
-                () = clock::sleep_until(save_due) => {}
             }
         }
+    }
+
+    /// After a crash, returns the next matching event that was saved before it. The event keeps its original ID.
+    fn next_saved_event(&self) -> Option<CloudEvent> {
+        let HookContext { log, crashes, status, cluster, .. } = &self.ctx;
+        let revision = crashes.resume_after(self.position())?;
+        let mut saved = log.subscribe(Start::After(Cursor { epoch: log.epoch(), revision }));
+
+        while let Some(Delivery::Events(batch)) = saved.try_next() {
+            for (revision, event) in batch.iter() {
+                let cursor = Cursor { epoch: crashes.epoch_of(revision)?, revision };
+                if self.spec.filter.matches(event) {
+                    let node = status.node();
+                    // If the event can't be encoded, the resync replaces it.
+                    return CloudEvent::new(cursor, event, EventOrigin { cluster, node: node.as_ref() }).ok();
+                }
+            }
+        }
+        None
+    }
+
+    /// Whether the resync after a crash has to wait, because it could lack a member that the hook knows.
+    fn awaits_recovery(&self) -> bool {
+        if self.ctx.crashes.resume_after(self.position()).is_none()
+            || clock::now().instant >= self.answers_due
+        {
+            return false;
+        }
+
+        // Until the new epoch's first event, the topologies are those from before the crash.
+        let (revision, snapshot) = self.ctx.log.snapshot();
+        self.ctx.crashes.epoch_of(revision).is_some() || !has_recovered(&snapshot)
     }
 
     /// Returns a batch's first matching event. The rest are read from the log again later, so that the worker doesn't
@@ -337,37 +396,18 @@ impl Worker {
             });
             (self.spec, self.started) = (spec, Some(clock::now().instant));
         }
-        self.subscription = self.ctx.log.subscribe(Start::After(self.position));
+        self.subscription = self.ctx.log.subscribe(Start::After(self.position()));
     }
 
-    fn advance(&mut self, cursor: Cursor) {
-        self.position = cursor;
+    fn position(&self) -> Cursor {
+        self.progress.borrow().position
+    }
+
+    fn advance(&self, cursor: Cursor) {
+        self.progress.send_modify(|progress| progress.position = cursor);
         self.update_info(|info| {
             info.cursor = cursor;
             info.next_attempt = None;
-        });
-    }
-
-    async fn save(&mut self) {
-        let saved = self.checkpoint.save(self.position).await;
-        self.note_saved(saved);
-    }
-
-    fn note_saved(&self, result: Result<(), String>) {
-        let saved = self.checkpoint.saved();
-        self.update_info(|info| {
-            info.saved_cursor = saved;
-            let failure = result.err();
-            if let Some(reason) = &failure
-                && info.save_error.is_none()
-            {
-                warn!(
-                    hook = info.name,
-                    err = reason,
-                    "cannot save the hook's position; a crash would repeat events"
-                );
-            }
-            info.save_error = failure;
         });
     }
 
@@ -396,6 +436,17 @@ impl StopRequest {
     const fn is_abort(self) -> bool {
         matches!(self, Self::Abort(_))
     }
+}
+
+/// Shows the result of saving a hook's position in its status.
+fn note_saved(info: &mut Hook, checkpoint: &Checkpoint, result: Result<(), String>) {
+    if let Err(reason) = &result
+        && info.save_error.is_none()
+    {
+        warn!(hook = info.name, err = reason, "cannot save the hook's position; a crash would repeat events");
+    }
+    info.saved_cursor = checkpoint.saved();
+    info.save_error = result.err();
 }
 
 /// Waits until the settings differ from `spec`, or until a matching stop is requested.

@@ -42,7 +42,7 @@ impl Backend for HostHandle {
     }
 
     fn state(&self) -> StateHealth {
-        self.state.get()
+        self.state.health()
     }
 
     fn topologies(&self) -> Vec<Topology> {

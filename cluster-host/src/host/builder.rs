@@ -25,13 +25,13 @@ use crate::{
     config::Config,
     controller::{
         ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
-        STOP_MAX, StartError, Stop, incarnation_at,
+        StartError, Stop, incarnation_at,
     },
     net::{ListenAddress, Listener},
     platform,
     runtime_thread::RuntimeThread,
     shared_call::SharedCall,
-    state::{EventWriter, RETENTION_EVENTS_MIN, RestoredState, StateLimits, StoreKey},
+    state::{EventWriter, RETENTION_EVENTS_MIN, RestoredState, StoreKey},
     status::{Counters, HostStatus, ReadinessCheck},
 };
 
@@ -150,7 +150,7 @@ impl HostBuilder {
         let desired = DesiredState::new(config, &mut registry)?;
         counters.plugins(&registry);
         let new_epoch = Epoch(random.u64(..));
-        let state = open_state(&desired.config, self.default_state_directory.as_deref(), new_epoch)?;
+        let state = open_state(&desired.config, self.default_state_directory.as_deref())?;
         let members = members.into_iter().map(Arc::new).collect();
         let saved = SavedState { state, snapshot: Snapshot::builder().members(members).build(), new_epoch };
         let local_node = saved.local_node(&desired, self.incarnation, self.is_sidecar, self.update);
@@ -174,12 +174,12 @@ impl HostBuilder {
             .transpose()
             .map_err(StartError::FailureDetector)?;
         let saved_sources = match &saved.state {
-            Some(state) => Some(state.sources.clone()),
+            Some(state) => Some(state.content.sources.clone()),
             None if saved.snapshot.members.is_empty() => None,
             None => Some(desired.sources()),
         };
         let membership = Membership::new(saved.membership_options(random.u64(..)), now);
-        let events = saved.into_event_writer(random.fork())?;
+        let events = saved.into_event_writer()?;
         let (commands, requests) = mpsc::channel(COMMANDS_MAX);
         let registry = Arc::new(registry);
         let reloader = file.map(|file| {
@@ -196,7 +196,8 @@ impl HostBuilder {
             status: Arc::clone(&ctx.status),
             commands,
             reloader,
-            state: events.health(),
+            state: events.save_status(),
+            has_crashed: events.has_crashed,
             state_directory: events.directory().map(Arc::from),
             readiness: Arc::clone(&ctx.readiness),
             answers_due: now.instant + FIRST_ANSWER_MAX,
@@ -301,16 +302,12 @@ struct SavedState {
     state: Option<RestoredState>,
     /// The fallback if there is no state directory.
     snapshot: Snapshot,
-    /// The event log's epoch, unless one was saved.
+    /// The event log's epoch, unless the saved one continues.
     new_epoch: Epoch,
 }
 
 /// Opens the configured state directory, or else the default one if it is usable.
-fn open_state(
-    config: &Config,
-    default: Option<&Path>,
-    new_epoch: Epoch,
-) -> Result<Option<RestoredState>, StartError> {
+fn open_state(config: &Config, default: Option<&Path>) -> Result<Option<RestoredState>, StartError> {
     let open = |directory: &Path| {
         let node = config.node.as_ref().map(|node| node.name.clone());
         let boot_id = platform::boot_id().inspect_err(|error| {
@@ -320,7 +317,7 @@ fn open_state(
         });
 
         let key = StoreKey { cluster: config.cluster.clone(), node, boot_id: boot_id.ok() };
-        RestoredState::open(directory, key, StateLimits::new(RETENTION_EVENTS_MIN, STOP_MAX), new_epoch)
+        RestoredState::open(directory, key)
     };
     match (&config.state.directory, default) {
         _ if !config.state.enabled => Ok(None),
@@ -334,7 +331,7 @@ fn open_state(
 
 impl SavedState {
     fn snapshot(&self) -> &Snapshot {
-        self.state.as_ref().map_or(&self.snapshot, |state| &state.snapshot)
+        self.state.as_ref().map_or(&self.snapshot, |state| &state.content.snapshot)
     }
 
     /// Returns the local node's saved member. A machine that was cloned or has a new address counts as a different
@@ -355,7 +352,7 @@ impl SavedState {
     ) -> LocalNodeTracker {
         let node = desired.config.node.as_ref();
         let is_checked = node.is_some_and(|node| node.check.is_some());
-        let is_same_boot = self.state.as_ref().is_none_or(|state| state.is_same_boot);
+        let is_same_boot = self.state.as_ref().is_none_or(|state| state.content.is_same_boot);
         let saved = self.saved_node(&desired.config);
         let continued = if is_same_boot { saved } else { None };
         let running = continued.filter(|it| matches!(it.state, MemberState::Up | MemberState::Leaving));
@@ -400,9 +397,9 @@ impl SavedState {
         }
     }
 
-    fn into_event_writer(self, random: fastrand::Rng) -> Result<EventWriter, StartError> {
+    fn into_event_writer(self) -> Result<EventWriter, StartError> {
         if let Some(state) = self.state {
-            return Ok(EventWriter::with_disk(state, random)?);
+            return Ok(EventWriter::with_disk(state, self.new_epoch)?);
         }
         let options =
             LogOptions { epoch: self.new_epoch, revision: 0, retention_events_max: RETENTION_EVENTS_MIN };

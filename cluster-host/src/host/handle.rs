@@ -33,7 +33,7 @@ use crate::{
     endpoints::{self, Followers},
     platform,
     shared_call::SharedCall,
-    state::StateHealthHandle,
+    state::{SaveStatus, has_recovered},
     status::{Counters, HostStatus, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -84,7 +84,9 @@ pub struct HostHandle {
     pub(super) status: Arc<HostStatus>,
     pub(super) commands: mpsc::Sender<Command>,
     pub(super) reloader: Option<Arc<ConfigReloader>>,
-    pub(super) state: StateHealthHandle,
+    pub(super) state: SaveStatus,
+    /// Whether the restored members may be older than those that clients have seen.
+    pub(super) has_crashed: bool,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
     /// The deadline for each topology's first answer.
@@ -182,10 +184,12 @@ impl HostHandle {
 
     /// Waits until every topology has answered, but no longer than ten seconds after the host started.
     ///
-    /// Until then, members may be missing. [`Snapshot::is_complete`] tells you whether all have answered.
+    /// Until then, members may be missing. [`Snapshot::is_complete`] tells you whether all have answered. Saved
+    /// members count as an answer, but after a crash this waits for the sources all the same.
     pub async fn wait_complete(&self) {
+        let is_complete = if self.has_crashed { has_recovered } else { Snapshot::is_complete };
         // A topology's answer emits no event, so poll.
-        while clock::now().instant < self.answers_due && !self.members().is_complete() {
+        while clock::now().instant < self.answers_due && !is_complete(&self.members()) {
             tokio::time::sleep(ANSWERS_INTERVAL).await;
         }
     }
@@ -256,13 +260,10 @@ impl HostHandle {
 
     /// Explains why a node is a member, or why it is not connected. Returns `None` for an unknown node.
     pub async fn explain(&self, node: NodeName) -> Option<Explanation> {
-        let explanation = self.request(|reply| Command::Explain(node, reply)).await.flatten();
-        // Otherwise, the member list could still lack the node that was just explained.
-        self.wait_published().await;
-        explanation
+        self.request(|reply| Command::Explain(node, reply)).await.flatten()
     }
 
-    /// Returns the nodes that prevent disconnecting, or `None` without `disconnect_after`. Never waits for the disk.
+    /// Returns the nodes that prevent disconnecting, or `None` without `disconnect_after`.
     #[cfg(feature = "cli")]
     pub(crate) async fn disconnect_obstacles(&self) -> Option<Vec<cluster_core::Obstacle>> {
         let node = self.node()?;
@@ -278,6 +279,9 @@ impl HostHandle {
     }
 
     /// Drains the local node, or changes its attributes.
+    ///
+    /// The change takes effect at once. The call then waits up to five seconds for it to be saved, and sets
+    /// [`UpdatedNode::save_error`] if it isn't.
     ///
     /// ```
     /// use cluster_host::{Config, Host, NodeUpdate, PluginRegistry};
@@ -297,7 +301,8 @@ impl HostHandle {
     /// # Errors
     /// Returns an [`UpdateError`], in which case nothing has changed.
     pub async fn update_node(&self, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-        let _turn = self.change_turn.lock().await;
+        let is_change = update != NodeUpdate::default();
+        let turn = self.change_turn.lock().await;
 
         // The application may restart as soon as we answer, so its sockets have to be on record by then.
         let port = *self.status.application_port.lock();
@@ -305,7 +310,14 @@ impl HostHandle {
             if update.draining == Some(true) { port.map(platform::listening_sockets) } else { None };
         let updated = self.request(|answer| Command::UpdateNode { update, sockets, answer }).await;
         self.wait_published().await;
-        updated.unwrap_or(Err(UpdateError::Stopping))
+        let mut updated = updated.unwrap_or(Err(UpdateError::Stopping))?;
+
+        // The next change must not wait for the disk, and neither must a client that only reads the node.
+        drop(turn);
+        if is_change && let Err(reason) = self.state.wait_saved(self.log.revision()).await {
+            updated.save_error = Some(reason.to_string());
+        }
+        Ok(updated)
     }
 
     /// Whether the controller is responding.
@@ -313,12 +325,9 @@ impl HostHandle {
         self.request(Command::Ping).await.is_some()
     }
 
-    /// Waits until the effects of all earlier commands are on disk, so that the caller sees them.
+    /// Waits until the caller can see the effects of all earlier commands. The controller publishes after each one.
     async fn wait_published(&self) {
-        let mut events = self.log.subscribe(Start::Now);
-        if let Some(revision) = self.request(Command::Ping).await {
-            while self.log.revision() < revision && events.next().await.is_some() {}
-        }
+        self.request(Command::Ping).await;
     }
 
     pub(super) async fn request<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> Command) -> Option<T> {
@@ -400,12 +409,10 @@ impl HostHandle {
             Some(reloader) => restart_risks::of_files(reloader).await,
             None => Findings::default(),
         };
+        let health = self.state.health();
+        findings.warnings.extend(restart_risks::of_slow_disk(&health));
         let risks = &mut findings.risks;
-        risks.extend(restart_risks::of_state(
-            &self.state.get(),
-            self.state_directory.as_deref(),
-            &self.members(),
-        ));
+        risks.extend(restart_risks::of_state(&health, self.state_directory.as_deref(), &self.members()));
 
         // A survey involves every daemon, so it only runs during a rotation.
         if findings.is_rotating {
@@ -445,7 +452,8 @@ impl HostHandle {
         let options = LogOptions { epoch: Epoch(1), revision: 0, retention_events_max: 16 };
         let log = EventLog::new(options, Snapshot::default());
         Self {
-            state: StateHealthHandle::default(),
+            state: SaveStatus::default(),
+            has_crashed: false,
             state_directory: None,
             followers: Followers::new(log.clone()),
             log,
@@ -482,11 +490,11 @@ mod tests {
         assert!(matches!(received.try_recv(), Ok(Command::UpdateNode { .. })));
         assert!(first.as_mut().now_or_never().is_none() && second.as_mut().now_or_never().is_none());
         let Ok(Command::Ping(answer)) = received.try_recv() else {
-            panic!("the first should ask for its revision")
+            panic!("the first should wait for its events")
         };
         assert!(received.is_empty());
 
-        answer.send(0).unwrap();
+        answer.send(()).unwrap();
         first.await.unwrap_err();
         assert!(second.as_mut().now_or_never().is_none());
         assert!(matches!(received.try_recv(), Ok(Command::Forget(..))));

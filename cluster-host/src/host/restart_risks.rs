@@ -26,7 +26,7 @@ pub(super) struct Findings {
     pub(super) risks: Vec<Check>,
     /// Whether several secrets are configured, as they are during a rotation.
     pub(super) is_rotating: bool,
-    /// Warnings about the config file.
+    /// Warnings about the config file and the disk.
     pub(super) warnings: Vec<Check>,
 }
 
@@ -42,7 +42,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     if let StateHealth::Failing(reason) = health {
         return Some(risk(
             format!("the state directory can't be written, so a restart would begin with old data: {reason}"),
-            "free some space on its disk, and check its permissions",
+            "check that its disk responds and has free space, and check its permissions",
         ));
     }
 
@@ -52,6 +52,17 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
         risk(
             "no state is saved, so a restart would undo the node's drain and runtime attributes",
             "set `directory` in [state], and don't disable it",
+        )
+    })
+}
+
+/// Warns about a slow disk. It's no restart risk, because only a crash would lose anything.
+pub(super) fn of_slow_disk(health: &StateHealth) -> Option<Check> {
+    (*health == StateHealth::Slow).then(|| {
+        Check::warn(
+            "disk",
+            "the state directory's disk is slow, so a crash would lose the last few seconds of changes",
+            "find out what keeps the disk busy; failover isn't affected",
         )
     })
 }

@@ -13,6 +13,15 @@ use std::{
 /// If the machine crashes, the file has either the old content or the new. A process that has the old file open can
 /// still read it.
 pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result<()> {
+    atomic_write_with(|file| file.write_all(content), path, mode).map(drop)
+}
+
+/// Like [`atomic_write`], but `fill` writes the content. Returns the file, which is still open at its end.
+pub(crate) fn atomic_write_with(
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+    path: &Path,
+    mode: u32,
+) -> io::Result<File> {
     let mut temporary = OsString::from(path);
     temporary.push(".new");
     let write = || {
@@ -22,12 +31,13 @@ pub(crate) fn atomic_write(content: &[u8], path: &Path, mode: u32) -> io::Result
         let mut file = options.write(true).create_new(true).mode(mode).open(&temporary)?;
         // Root's umask must not hide the file from the daemon. Some file systems don't support modes.
         let _unsupported = file.set_permissions(fs::Permissions::from_mode(mode));
-        file.write_all(content)?;
+        fill(&mut file)?;
         file.sync_all()?;
         fs::rename(&temporary, path)?;
         // The rename only survives a crash once the directory is synced.
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()
+        File::open(directory.unwrap_or_else(|| Path::new(".")))?.sync_all()?;
+        Ok(file)
     };
     let written = write();
     if written.is_err() {

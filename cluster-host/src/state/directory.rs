@@ -1,9 +1,7 @@
 //! The state directory's permissions, lock and file names.
 
 use std::{
-    collections::BTreeSet,
     fs::{self, DirBuilder, File, OpenOptions},
-    io,
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
 };
@@ -15,16 +13,10 @@ use rustix::{
 };
 use tracing::warn;
 
-use super::{StateError, limits::DAMAGED_FILES_MAX};
-use crate::io::{atomic_file::remove_if_present, retry};
+use super::StateError;
+use crate::io::retry;
 
-const SNAPSHOT: &str = "snapshot";
 const JOURNAL: &str = "journal";
-pub(super) const DAMAGED: &str = "damaged";
-/// The extension added to a file in a newer version's format.
-pub(super) const NEWER: &str = "newer";
-/// The extension that a snapshot has until it is complete.
-const NEW: &str = "new";
 const LOCK: &str = "lock";
 const DIRECTORY_MODE: u32 = 0o700;
 pub(super) const FILE_MODE: u32 = 0o600;
@@ -72,61 +64,16 @@ impl StateDirectory {
         &self.path
     }
 
-    pub(super) fn snapshot(&self, generation: u64) -> PathBuf {
-        self.path.join(format!("{generation:010}.{SNAPSHOT}"))
+    pub(super) fn journal(&self) -> PathBuf {
+        self.path.join(JOURNAL)
     }
 
-    pub(super) fn journal(&self, generation: u64) -> PathBuf {
-        self.path.join(format!("{generation:010}.{JOURNAL}"))
-    }
-
-    /// Returns the generations that have a file. Removes incomplete snapshots.
-    pub(super) fn generations(&self) -> io::Result<BTreeSet<u64>> {
-        let mut generations = BTreeSet::new();
-        for entry in fs::read_dir(&self.path)? {
-            let path = entry?.path();
-            let extension = path.extension().and_then(|extension| extension.to_str());
-            let stem = path.file_stem().and_then(|stem| stem.to_str());
-            match (stem, extension) {
-                (Some(stem), Some(SNAPSHOT | JOURNAL)) => generations.extend(stem.parse::<u64>().ok()),
-                (Some(stem), Some(NEW)) if stem.ends_with(SNAPSHOT) => fs::remove_file(&path)?,
-                _ => {}
-            }
+    /// Copies a journal that can't be read in full, so that it can be inspected later. Returns the copy's path.
+    pub(super) fn keep_copy(&self, extension: &str) -> PathBuf {
+        let copy = self.journal().with_extension(extension);
+        if let Err(error) = fs::copy(self.journal(), &copy) {
+            warn!(file = %copy.display(), err = %error, "cannot keep a copy of the saved state");
         }
-        Ok(generations)
-    }
-
-    /// Removes a generation's files.
-    pub(super) fn remove(&self, generation: u64) {
-        for file in [self.snapshot(generation), self.journal(generation)] {
-            if let Err(error) = remove_if_present(&file) {
-                warn!(file = %file.display(), err = %error, "cannot remove a file of the state directory");
-            }
-        }
-    }
-
-    /// Renames an unreadable file by adding an extension, so that it can be inspected later. Returns the new path.
-    pub(super) fn set_aside(&self, file: &Path, extension: &str) -> PathBuf {
-        let aside = file.with_added_extension(extension);
-        if let Err(error) = fs::rename(file, &aside) {
-            warn!(file = %file.display(), err = %error, "cannot rename a file of the state directory");
-        }
-        self.limit_files(extension);
-        aside
-    }
-
-    fn limit_files(&self, extension: &str) {
-        let all = fs::read_dir(&self.path).into_iter().flatten().flatten().map(|entry| entry.path());
-        // The names sort by age.
-        let files: BTreeSet<PathBuf> =
-            all.filter(|path| path.extension() == Some(extension.as_ref())).collect();
-        for file in files.iter().take(files.len().saturating_sub(DAMAGED_FILES_MAX)) {
-            let _tried_again_later = fs::remove_file(file);
-        }
-    }
-
-    /// Flushes the directory's entries to disk.
-    pub(super) fn sync(&self) -> io::Result<()> {
-        File::open(&self.path)?.sync_all()
+        copy
     }
 }

@@ -1,29 +1,26 @@
 //! The entry point for `make fuzz`.
 
-use std::{env, fs};
+use std::{
+    env,
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
+};
 
 use super::{
-    directory::StateDirectory,
-    load::load,
+    load::RestoredState,
     record::{self, StoreKey},
 };
 
-const EVENTS_MAX: usize = 4;
-
-/// Loads a state directory with two generations. In the input, a zero byte separates the files.
+/// Loads a state directory whose journal is the input.
 #[expect(clippy::expect_used, reason = "a panic reports the failure to the fuzzer")]
 pub fn state(input: &[u8]) {
-    let directory = StateDirectory::lock(&env::temp_dir().join("fuzz-state")).expect("a usable directory");
-    let mut contents = input.split(|byte| *byte == 0);
-    for path in [directory.snapshot(1), directory.journal(1), directory.journal(2), directory.snapshot(2)] {
-        drop(fs::remove_file(&path));
-        if let Some(content) = contents.next() {
-            fs::write(path, with_checksums(content)).expect("a writable file");
-        }
-    }
+    let directory = env::temp_dir().join("fuzz-state");
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory).expect("a usable directory");
+    fs::write(directory.join("journal"), with_checksums(input)).expect("a writable file");
+
     let key = StoreKey { cluster: "shop".to_owned(), node: "me@127.0.0.1".parse().ok(), boot_id: None };
-    let Ok(loaded) = load(&directory, &key, EVENTS_MAX) else { return };
-    for member in loaded.snapshot.members.values() {
+    let Ok(loaded) = RestoredState::open(&directory, key) else { return };
+    for member in loaded.content.snapshot.members.values() {
         record::write(&mut Vec::new(), &**member).expect("a restored member can be saved again");
     }
 }

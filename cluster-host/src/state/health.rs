@@ -22,19 +22,22 @@ pub enum StateHealth {
     /// No state directory is configured.
     #[default]
     Off,
-    /// Each event is written to disk before subscribers receive it.
+    /// Events are saved moments after they are published.
     Saved,
+    /// A recent write took more than a second, so a crash would lose more than the last moment.
+    Slow,
     /// Writes are failing for this reason, so subscribers receive events that a restart would lose.
     Failing(Arc<str>),
 }
 
 impl StateHealth {
-    /// Returns `off`, `saved` or `failing`.
+    /// Returns `off`, `saved`, `slow` or `failing`.
     #[must_use]
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::Saved => "saved",
+            Self::Slow => "slow",
             Self::Failing(_) => "failing",
         }
     }
@@ -43,7 +46,7 @@ impl StateHealth {
     #[must_use]
     pub fn reason(&self) -> Option<&str> {
         match self {
-            Self::Off | Self::Saved => None,
+            Self::Off | Self::Saved | Self::Slow => None,
             Self::Failing(reason) => Some(reason),
         }
     }

@@ -1,332 +1,191 @@
-//! Reads the state directory: the newest readable snapshot, and the journals after it.
+//! Reads the journal.
 //!
-//! ```text
-//! snapshot 7 ──► journal 7 ──► journal 8 ──► …     each starts at the revision where the previous one ends
-//! ```
-//!
-//! If no journal is damaged or missing, the epoch continues. An incomplete last line doesn't count as damage, because
-//! no subscriber has seen its event. Any other gap means that published events are lost, so a new epoch starts with the
-//! members that can still be read.
+//! Each line describes a whole member, so a damaged one is simply skipped. The member's source will correct it.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::VecDeque,
     fs::File,
-    io::{self, Read as _},
-    path::{Path, PathBuf},
+    io::{self, BufRead, BufReader, Read as _},
+    path::Path,
+    slice,
+    sync::Arc,
 };
 
-use cluster_core::{Cursor, Epoch, Event, Snapshot};
+use cluster_core::{Epoch, Event, Snapshot};
+use serde::Deserialize;
+use tracing::warn;
 
 use super::{
     Sources, StateError,
+    crashes::Crashes,
     directory::StateDirectory,
-    limits::FILE_BYTES_MAX,
-    record::{FORMAT, FileHeader, FileKind, Lines, ReadEnd, StoreKey},
+    record::{self, Entry, FORMAT, Header, StoreKey},
     restore::Interner,
+    retention::Retention,
 };
 
-/// What a state directory contains.
-#[derive(Debug, Default)]
-pub(super) struct LoadedState {
-    /// The members as of the last readable event, without topologies.
-    pub(super) snapshot: Snapshot,
-    pub(super) sources: Sources,
-    /// `None` if published events are lost, or if the directory is new.
-    pub(super) history: Option<History>,
-    /// Whether the last event was saved since the machine booted.
-    pub(super) is_same_boot: bool,
-    /// The highest generation number, or 0 in a new directory.
-    pub(super) last_generation: u64,
-    /// The damaged files, each with the first problem found in it.
-    pub(super) damaged: BTreeMap<PathBuf, String>,
-    /// Files in a newer format. If there is one, nothing is restored, because the other files are out of date.
-    pub(super) newer: Vec<PathBuf>,
-}
+/// How much of the file is read.
+const FILE_BYTES_MAX: u64 = 1 << 30;
 
-/// What it takes to continue an epoch.
+/// A locked state directory, and what it held.
 #[derive(Debug)]
-pub(super) struct History {
-    pub(super) epoch: Epoch,
-    /// The latest events, up to the snapshot's revision.
-    pub(super) events: Vec<Event>,
-    /// For each generation in use, the position before its first event.
-    pub(super) generations: BTreeMap<u64, Cursor>,
-    pub(super) tail: JournalTail,
+pub(crate) struct RestoredState {
+    pub(super) directory: StateDirectory,
+    pub(super) key: StoreKey,
+    pub(crate) content: Content,
 }
 
-/// The end of the newest journal, where new events are appended.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct JournalTail {
-    pub(super) generation: u64,
-    /// The journal's size, not counting an incomplete last line.
-    pub(super) bytes: u64,
-    pub(super) events: u64,
-    /// Whether the journal was created since the machine booted.
-    pub(super) is_same_boot: bool,
+/// What could be read of a journal.
+#[derive(Debug, Default)]
+pub(crate) struct Content {
+    /// The members as of the last saved event.
+    pub(crate) snapshot: Snapshot,
+    pub(crate) sources: Sources,
+    /// Whether the last event was saved since the machine booted.
+    pub(crate) is_same_boot: bool,
+    /// `None` if nothing was restored.
+    pub(super) epoch: Option<Epoch>,
+    /// The latest events, without a gap up to the snapshot's revision.
+    pub(super) events: VecDeque<Event>,
+    /// The number of events in the file, including those that have expired.
+    pub(super) file_events: usize,
+    pub(super) crashes: Crashes,
+    pub(super) retention: Retention,
+    /// Where the mark of a clean stop begins, if the file is intact and ends with one.
+    pub(super) mark_offset: Option<u64>,
+    /// The first problem with the file.
+    damage: Option<String>,
 }
 
-struct Journal {
-    /// The position before the first event.
-    after: Cursor,
-    events: Vec<Event>,
-    tail: JournalTail,
-    is_damaged: bool,
+/// The part of the header that no format may change.
+#[derive(Deserialize)]
+struct FormatNumber {
+    format: u32,
 }
 
-/// Reads a state directory's files.
-struct StateReader<'a> {
-    directory: &'a StateDirectory,
-    key: &'a StoreKey,
-    interner: Interner,
-    /// What has been read so far.
-    loaded: LoadedState,
-}
+impl RestoredState {
+    /// Locks a directory and reads it. The journal stays as it is, so a start that fails later loses nothing.
+    pub(crate) fn open(path: &Path, key: StoreKey) -> Result<Self, StateError> {
+        let directory = StateDirectory::lock(path)?;
+        let content = match File::open(directory.journal()) {
+            Ok(file) => read(BufReader::new(file.take(FILE_BYTES_MAX)), &directory, &key)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Content::default(),
+            Err(error) => Content::unreadable(error.to_string()),
+        };
 
-/// Why a file has no readable content.
-enum Unreadable {
-    Missing,
-    Damaged(String),
-    /// The host exited while writing the first line.
-    Unfinished,
-    NewerFormat,
-    Rejected(StateError),
-}
-
-/// Reads a state directory. The history has at most `events_max` events.
-pub(super) fn load(
-    directory: &StateDirectory,
-    key: &StoreKey,
-    events_max: usize,
-) -> Result<LoadedState, StateError> {
-    let unusable = |error| StateError::Unusable { path: directory.path().to_owned(), error };
-    let generations = directory.generations().map_err(unusable)?;
-    let loaded =
-        LoadedState { last_generation: generations.last().copied().unwrap_or(0), ..LoadedState::default() };
-    let mut reader = StateReader { directory, key, interner: Interner::default(), loaded };
-    let mut earlier = reader.journals(&generations)?;
-
-    // Empty journals don't count. If the first start after a reboot fails, it leaves one behind, next to a
-    // snapshot that still describes the local node as it was before the reboot.
-    let last_written = earlier.values().flatten().rfind(|journal| !journal.events.is_empty());
-    reader.loaded.is_same_boot = last_written.is_some_and(|journal| journal.tail.is_same_boot);
-
-    for generation in generations.into_iter().rev() {
-        let path = directory.snapshot(generation);
-        match reader.snapshot(&path) {
-            Ok(_) if !reader.loaded.newer.is_empty() => break,
-            Ok((header, snapshot)) => {
-                reader.loaded.snapshot = snapshot;
-                reader.loaded.sources = header.sources;
-                let history = reader.replay(header.epoch, generation, earlier.split_off(&generation));
-                reader.loaded.history = history.map(|history| history.extend_back(earlier, events_max));
-                break;
-            }
-            Err(unreadable) => reader.note_unreadable(path, unreadable)?,
+        if let Some(reason) = &content.damage {
+            let copy = directory.keep_copy("damaged");
+            warn!(err = reason, copy = %copy.display(), "saved state is damaged; restoring what can be read");
         }
+        Ok(Self { directory, key, content })
     }
-    Ok(reader.loaded)
 }
 
-impl StateReader<'_> {
-    /// Reads each generation's journal. The value is `None` if the journal is missing or unreadable.
-    fn journals(
-        &mut self,
-        generations: &BTreeSet<u64>,
-    ) -> Result<BTreeMap<u64, Option<Journal>>, StateError> {
-        let mut journals = BTreeMap::new();
-        for generation in generations {
-            let path = self.directory.journal(*generation);
-            let journal = match self.journal(&path, *generation) {
-                Ok(journal) => Some(journal),
-                // The host exited before this generation began: a snapshot is written after its journal.
-                Err(Unreadable::Unfinished) if !self.directory.snapshot(*generation).exists() => continue,
-                Err(unreadable) => {
-                    self.note_unreadable(path, unreadable)?;
-                    None
-                }
-            };
-            journals.insert(*generation, journal);
-        }
-        Ok(journals)
+fn read(mut file: impl BufRead, directory: &StateDirectory, key: &StoreKey) -> Result<Content, StateError> {
+    let mut line = Vec::new();
+    if let Err(error) = file.read_until(b'\n', &mut line) {
+        return Ok(Content::unreadable(error.to_string()));
+    }
+    if record::parse::<FormatNumber>(&line).is_some_and(|header| header.format > FORMAT) {
+        let copy = directory.keep_copy("newer");
+        let help = "if this node was drained or had attributes set at run time, set them again";
+        warn!(copy = %copy.display(), help, "saved state has a newer format; starting without it");
+        return Ok(Content::default());
+    }
+    let Some(header) = record::parse::<Header>(&line) else {
+        return Ok(Content::unreadable("the first line is not valid".to_owned()));
+    };
+    check_key(&header, key, directory.path())?;
+
+    let mut content = Content {
+        snapshot: Snapshot::builder().revision(header.revision).is_isolated(header.isolated).build(),
+        sources: header.sources,
+        is_same_boot: header.boot_id.is_some() && header.boot_id == key.boot_id,
+        epoch: Some(header.epoch),
+        crashes: header.crashes,
+        retention: header.retention,
+        ..Content::default()
+    };
+    if let Err(error) = content.read_entries(file, line.len() as u64) {
+        content.damage = Some(error.to_string());
     }
 
-    /// Applies the journals to the loaded snapshot, which is from generation `first`. Returns `None` if published
-    /// events are lost.
-    fn replay(
-        &mut self,
-        epoch: Epoch,
-        first: u64,
-        journals: BTreeMap<u64, Option<Journal>>,
-    ) -> Option<History> {
-        let mut events = Vec::new();
-        let mut generations = BTreeMap::new();
-        let mut tail = None;
+    if content.damage.is_some() {
+        content.mark_offset = None;
+    }
+    if content.events.back().is_some_and(|last| last.revision != content.snapshot.revision) {
+        content.events.clear();
+    }
+    Ok(content)
+}
 
-        for (generation, journal) in journals {
-            let path = self.directory.journal(generation);
-            let Some(journal) = journal else {
-                self.note_damage(path, "missing");
-                return None;
-            };
-            let position = Cursor { epoch, revision: self.loaded.snapshot.revision };
-            if journal.after != position {
-                if journal.events.is_empty() && generation != first {
-                    // The host exited before this generation's snapshot was complete.
-                    continue;
-                }
-                self.note_damage(path, "does not continue the previous journal");
-                return None;
-            }
-
-            for event in &journal.events {
-                self.loaded.snapshot.apply(event);
-            }
-            if journal.is_damaged {
-                self.note_damage(path, &format!("damaged after revision {}", self.loaded.snapshot.revision));
-                return None;
-            }
-            tail = Some(journal.tail);
-            generations.insert(generation, journal.after);
-            events.extend(journal.events);
-        }
-        Some(History { epoch, events, generations, tail: tail? })
+/// Checks that the file belongs to this host.
+fn check_key(header: &Header, key: &StoreKey, path: &Path) -> Result<(), StateError> {
+    let wrong_key = |key, found: &str, configured: &str| StateError::WrongKey {
+        path: path.to_owned(),
+        key,
+        found: found.to_owned(),
+        configured: configured.to_owned(),
+    };
+    if header.cluster != key.cluster {
+        return Err(wrong_key("cluster", &header.cluster, &key.cluster));
     }
 
-    fn note_unreadable(&mut self, path: PathBuf, unreadable: Unreadable) -> Result<(), StateError> {
-        match unreadable {
-            Unreadable::Missing => {}
-            Unreadable::Damaged(reason) => self.note_damage(path, &reason),
-            Unreadable::Unfinished => self.note_damage(path, "the first line is incomplete"),
-            Unreadable::NewerFormat => self.loaded.newer.push(path),
-            Unreadable::Rejected(error) => return Err(error),
+    // The host part may differ, because a machine that was cloned or got a new address must still start.
+    if let (Some(found), Some(configured)) = (&header.node, &key.node)
+        && found.as_str().split('@').next() != configured.as_str().split('@').next()
+    {
+        return Err(wrong_key("node", found.as_str(), configured.as_str()));
+    }
+    Ok(())
+}
+
+impl Content {
+    fn unreadable(reason: String) -> Self {
+        Self { damage: Some(reason), ..Self::default() }
+    }
+
+    /// Reads the lines after the header, which ends at `offset`.
+    fn read_entries(&mut self, mut file: impl BufRead, mut offset: u64) -> io::Result<()> {
+        let mut interner = Interner::default();
+        let mut line = Vec::new();
+
+        while file.read_until(b'\n', &mut line)? > 0 {
+            let entry = record::parse::<Entry>(&line);
+            // An incomplete last line is normal after a crash.
+            if entry.is_none() && line.ends_with(b"\n") {
+                self.damage.get_or_insert_with(|| format!("the line at byte {offset} is not valid"));
+            }
+
+            let Entry { member, event, stopped } = entry.unwrap_or_default();
+            if let Some(member) = member {
+                self.snapshot.members.insert(interner.member(Arc::unwrap_or_clone(member)));
+            }
+            if let Some(event) = event {
+                self.add_event(interner.event(event));
+            }
+            self.mark_offset = stopped.then_some(offset);
+
+            offset += line.len() as u64;
+            line.clear();
         }
         Ok(())
     }
 
-    fn note_damage(&mut self, path: PathBuf, reason: &str) {
-        self.loaded.damaged.entry(path).or_insert_with(|| reason.to_owned());
+    fn add_event(&mut self, event: Event) {
+        if event.revision > self.snapshot.revision {
+            self.snapshot.apply(&event);
+            self.retention.record(slice::from_ref(&event), &self.snapshot);
+        }
+
+        // Nobody can resume across a gap.
+        if self.events.back().is_some_and(|last| last.revision.checked_add(1) != Some(event.revision)) {
+            self.events.clear();
+        }
+        if self.events.len() >= self.retention.events_max() {
+            self.events.pop_front();
+        }
+        self.events.push_back(event);
+        self.file_events += 1;
     }
-
-    fn snapshot(&mut self, path: &Path) -> Result<(FileHeader, Snapshot), Unreadable> {
-        let bytes = read(path)?;
-        let mut lines = Lines::new(&bytes);
-        let header = self.header(&mut lines, FileKind::Snapshot)?;
-
-        let mut snapshot = Snapshot::builder().revision(header.revision).is_isolated(header.isolated).build();
-        for line in lines.by_ref() {
-            let member = serde_json::from_slice(line).map_err(damaged)?;
-            snapshot.members.insert(self.interner.member(member));
-        }
-
-        let members = snapshot.members.len();
-        if lines.end != ReadEnd::Complete || members as u64 != header.members {
-            return Err(damaged(format!("{members} of {} members are readable", header.members)));
-        }
-        Ok((header, snapshot))
-    }
-
-    fn journal(&mut self, path: &Path, generation: u64) -> Result<Journal, Unreadable> {
-        let bytes = read(path)?;
-        let mut lines = Lines::new(&bytes);
-        let FileHeader { epoch, revision, boot_id, .. } = self.header(&mut lines, FileKind::Journal)?;
-
-        let mut events = Vec::new();
-        while let Some(line) = lines.next() {
-            let next = revision.saturating_add(events.len() as u64 + 1);
-            match serde_json::from_slice::<Event>(line) {
-                Ok(event) if event.revision == next => events.push(self.interner.event(event)),
-                _ => {
-                    lines.end = ReadEnd::Damaged;
-                    break;
-                }
-            }
-        }
-
-        // Nothing is appended to a damaged journal, so its size doesn't matter.
-        let is_same_boot = boot_id.is_some() && boot_id == self.key.boot_id;
-        let tail =
-            JournalTail { generation, bytes: lines.read as u64, events: events.len() as u64, is_same_boot };
-        Ok(Journal {
-            after: Cursor { epoch, revision },
-            events,
-            tail,
-            is_damaged: lines.end == ReadEnd::Damaged,
-        })
-    }
-
-    /// Reads the first line, and checks that the file belongs to this host.
-    fn header(&self, lines: &mut Lines<'_>, kind: FileKind) -> Result<FileHeader, Unreadable> {
-        #[derive(serde::Deserialize)]
-        struct FormatNumber {
-            format: u32,
-        }
-        let Some(line) = lines.next() else {
-            return Err(match lines.end {
-                ReadEnd::Damaged => damaged("the first line is damaged"),
-                ReadEnd::Complete | ReadEnd::Incomplete => Unreadable::Unfinished,
-            });
-        };
-        let FormatNumber { format } = serde_json::from_slice(line).map_err(damaged)?;
-        if format > FORMAT {
-            return Err(Unreadable::NewerFormat);
-        }
-        let header: FileHeader = serde_json::from_slice(line).map_err(damaged)?;
-        if header.kind != kind {
-            return Err(damaged("it is a file of another kind"));
-        }
-        let wrong_key = |key, found: &str, configured: &str| {
-            let (found, configured) = (found.to_owned(), configured.to_owned());
-            let path = self.directory.path().to_owned();
-            Unreadable::Rejected(StateError::WrongKey { path, key, found, configured })
-        };
-        if header.cluster != self.key.cluster {
-            return Err(wrong_key("cluster", &header.cluster, &self.key.cluster));
-        }
-        // The host part may differ, because a machine that was cloned or got a new address must still start.
-        if let (Some(found), Some(configured)) = (&header.node, &self.key.node)
-            && found.split('@').next() != configured.as_str().split('@').next()
-        {
-            return Err(wrong_key("node", found, configured.as_str()));
-        }
-        Ok(header)
-    }
-}
-
-impl History {
-    /// Prepends events from earlier journals as long as there is no gap, keeping at most `events_max` events.
-    fn extend_back(mut self, earlier: BTreeMap<u64, Option<Journal>>, events_max: usize) -> Self {
-        let mut first = self.generations.first_key_value().map_or(0, |(_, after)| after.revision);
-        for (generation, journal) in earlier.into_iter().rev() {
-            let Some(mut journal) = journal else { continue };
-            let end = journal.after.revision.saturating_add(journal.tail.events);
-            if journal.after.epoch != self.epoch || end != first {
-                break;
-            }
-            first = journal.after.revision;
-            self.generations.insert(generation, journal.after);
-            journal.events.append(&mut self.events);
-            self.events = journal.events;
-        }
-        self.events.drain(..self.events.len().saturating_sub(events_max));
-        self
-    }
-}
-
-#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
-fn damaged(error: impl ToString) -> Unreadable {
-    Unreadable::Damaged(error.to_string())
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, Unreadable> {
-    let file = File::open(path).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => Unreadable::Missing,
-        _ => damaged(error),
-    })?;
-
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(damaged)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(damaged(format!("it has more than {FILE_BYTES_MAX} bytes")));
-    }
-    Ok(bytes)
 }

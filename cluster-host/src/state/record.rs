@@ -1,19 +1,21 @@
-//! The line format of the state directory's files.
+//! The journal's format. Each line has a CRC-32, a space, and JSON in the shapes that the API uses.
 //!
 //! ```text
-//! 5d41402a {"format":1,"kind":"snapshot","cluster":"shop","node":"app@h","epoch":"…","revision":17,"members":2,…}
-//! 7e3f09bc {"name":"a@h","self":false,"state":"up",…}
+//! 5d41402a {"format":1,"cluster":"shop","node":"app@h","epoch":"…","revision":17,…}
+//! 7e3f09bc {"member":{"name":"a@h",…}}    each member at revision 17
+//! 1c291ca3 {"event":{"revision":9,…}}     the events that the log still had then, followed by all later ones
+//! 8b1a9953 {"stopped":true}               only after a clean stop
 //! ```
-//!
-//! A line is complete if it ends with a newline and its CRC-32 is correct. If a host exits in the middle of an append,
-//! the file ends with a partial line. Any other error counts as damage.
 
-use std::time::SystemTime;
+use std::{
+    io::{self, Write},
+    sync::Arc,
+};
 
-use cluster_core::{Epoch, NodeName, Rfc3339};
-use serde::{Deserialize, Serialize};
+use cluster_core::{Epoch, Event, Member, NodeName};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::Sources;
+use super::{Sources, crashes::Crashes, retention::Retention};
 
 /// The format that is written, and the newest one that can be read.
 ///
@@ -34,97 +36,47 @@ pub(crate) struct StoreKey {
     pub(crate) boot_id: Option<String>,
 }
 
-/// The first line of every file.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct FileHeader {
+/// The first line.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Header {
     pub(super) format: u32,
-    pub(super) kind: FileKind,
     pub(super) cluster: String,
     /// The configured node name.
-    pub(super) node: Option<String>,
-    /// The machine's boot ID when the file was created. A journal is only appended to during that boot.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) node: Option<NodeName>,
+    /// The machine's boot ID when the file was created. It's only appended to during that boot.
     pub(super) boot_id: Option<String>,
     pub(super) epoch: Epoch,
-    /// The snapshot's revision, or the revision before the journal's first event.
+    /// The last event that the `member` lines include.
     pub(super) revision: u64,
-    /// Number of members in the snapshot, 0 in a journal.
-    #[serde(default)]
-    pub(super) members: u64,
-    /// Fingerprint of each topology's source, only in a snapshot.
-    #[serde(default)]
-    pub(super) sources: Sources,
-    /// Whether the daemon is isolated, only in a snapshot.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) isolated: bool,
-    /// When the file was created.
-    #[serde(with = "Rfc3339")]
-    pub(super) at: SystemTime,
+    pub(super) sources: Sources,
+    pub(super) crashes: Crashes,
+    pub(super) retention: Retention,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum FileKind {
-    Snapshot,
-    Journal,
+/// Any other line. It has one of these keys, unless it's from a later release.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Entry {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) member: Option<Arc<Member>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) event: Option<Event>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) stopped: bool,
 }
 
-/// Where reading a file stopped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReadEnd {
-    /// After the last line, or reading hasn't stopped yet.
-    Complete,
-    /// At a truncated last line.
-    Incomplete,
-    /// At a damaged line.
-    Damaged,
-}
-
-/// Iterates over a file's lines, without their checksums, up to the first damaged one.
-#[derive(Debug)]
-pub(super) struct Lines<'a> {
-    rest: &'a [u8],
-    /// Number of bytes before `rest`.
-    pub(super) read: usize,
-    pub(super) end: ReadEnd,
-}
-
-/// Appends a record as one line.
-pub(super) fn write(buffer: &mut Vec<u8>, record: &impl Serialize) -> serde_json::Result<()> {
+/// Writes a record as one line.
+pub(super) fn write(out: &mut impl Write, record: &impl Serialize) -> io::Result<()> {
     let text = serde_json::to_string(record)?;
-    buffer.extend(format!("{:08x} {text}\n", crc32fast::hash(text.as_bytes())).into_bytes());
-    Ok(())
+    writeln!(out, "{:08x} {text}", crc32fast::hash(text.as_bytes()))
 }
 
-/// Returns a line's text if its checksum is correct.
-fn verify(line: &[u8]) -> Option<&[u8]> {
-    let (prefix, text) = line.split_at_checked(PREFIX_BYTES)?;
-    (prefix == format!("{:08x} ", crc32fast::hash(text)).as_bytes()).then_some(text)
-}
-
-impl<'a> Lines<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self { rest: bytes, read: 0, end: ReadEnd::Complete }
+/// Parses a line with its newline. Returns `None` if it's incomplete or damaged.
+pub(super) fn parse<T: DeserializeOwned>(line: &[u8]) -> Option<T> {
+    let (prefix, text) = line.strip_suffix(b"\n")?.split_at_checked(PREFIX_BYTES)?;
+    if prefix != format!("{:08x} ", crc32fast::hash(text)).as_bytes() {
+        return None;
     }
-}
-
-impl<'a> Iterator for Lines<'a> {
-    type Item = &'a [u8];
-
-    fn next(&mut self) -> Option<&'a [u8]> {
-        let line = self.rest.split_inclusive(|byte| *byte == b'\n').next()?;
-        let (last_byte, content) = line.split_last()?;
-
-        self.end = match (*last_byte == b'\n', verify(content)) {
-            (true, Some(text)) => {
-                self.read += line.len();
-                self.rest = self.rest.get(line.len()..)?;
-                return Some(text);
-            }
-            (false, None) => ReadEnd::Incomplete,
-            // If the line is valid without its last byte, that byte is a corrupted newline rather than a partial write.
-            (false, Some(_)) | (true, None) => ReadEnd::Damaged,
-        };
-        None
-    }
+    serde_json::from_slice(text).ok()
 }

@@ -27,6 +27,8 @@ impl Interner {
         event.member = event.member.map(|member| self.member(Arc::unwrap_or_clone(member)));
         if let Some(member) = &event.member {
             event.node = Some(member.name.clone());
+        } else if let Some(node) = &event.node {
+            self.members.remove(node);
         }
         event
     }

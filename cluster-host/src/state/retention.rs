@@ -1,6 +1,7 @@
 //! Decides how many events the log keeps.
 
 use cluster_core::{Event, EventKind, Snapshot};
+use serde::{Deserialize, Serialize};
 
 /// How many events the log has room for in a small cluster. A large one gets four for each member.
 pub const RETENTION_EVENTS_MIN: usize = 1_024;
@@ -11,7 +12,7 @@ const EVENTS_PER_MEMBER: usize = 4;
 ///
 /// Time is measured in *turns*, in each of which the log replaces all its events. A peak counts for its own turn and the
 /// next, so the log doesn't shrink under a client that is still reading about the members that have left.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Retention {
     /// The most room that was needed in this turn and in the previous one, in events.
     peak: usize,

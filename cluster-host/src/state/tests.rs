@@ -3,9 +3,7 @@
 
 mod damage;
 mod failing;
-mod killed;
 mod peers;
-mod queue;
 mod restart;
 
 use std::{
@@ -16,27 +14,17 @@ use std::{
 };
 
 use cluster_core::{
-    Attributes, ConnectionState, Delivery, Epoch, Event, EventKind, EventLog, Member, MemberState,
-    MemberTopology, NodeName, Snapshot, Subscription,
+    Attributes, ConnectionState, Delivery, Epoch, Event, EventKind, Member, MemberState, MemberTopology,
+    NodeName, Snapshot, Subscription,
 };
 
-use super::{EventWriter, RestoredState, StateError, StateLimits, StoreKey};
+use super::{EventWriter, RestoredState, StateError, StoreKey};
 
-/// Epoch of a new directory.
+/// The epoch of [`write_history`], and the one that a later start begins if it has to.
+const FIRST: Epoch = Epoch(1);
 const FRESH: Epoch = Epoch(0xf);
 /// Longer than any step takes on a busy machine.
 const DEADLINE: Duration = Duration::from_secs(120);
-/// A new generation starts often, and a slow disk is no failure.
-const LIMITS: StateLimits = StateLimits {
-    retention_events_max: 100,
-    close_max: DEADLINE,
-    write_max: DEADLINE,
-    waiting_events_max: 16_384,
-    retry_interval: DEADLINE,
-    journal_events_max: 20,
-    journal_bytes_max: 1 << 20,
-    generations_max: 12,
-};
 
 fn key() -> StoreKey {
     StoreKey { cluster: "shop".to_owned(), node: Some(name("me@h")), boot_id: Some("first".to_owned()) }
@@ -133,7 +121,7 @@ fn sources(fingerprint: &str) -> BTreeMap<cluster_core::TopologyName, String> {
 }
 
 fn try_open(directory: &Path) -> Result<RestoredState, StateError> {
-    RestoredState::open(directory, key(), LIMITS, FRESH)
+    RestoredState::open(directory, key())
 }
 
 fn open(directory: &Path) -> RestoredState {
@@ -141,7 +129,7 @@ fn open(directory: &Path) -> RestoredState {
 }
 
 fn writer(restored: RestoredState) -> EventWriter {
-    EventWriter::with_disk(restored, fastrand::Rng::with_seed(7)).unwrap()
+    EventWriter::with_disk(restored, FRESH).unwrap()
 }
 
 /// Publishes the events of these revisions one by one.
@@ -170,37 +158,44 @@ fn wait_until(is_done: impl Fn() -> bool) {
 }
 
 fn close(writer: EventWriter) {
-    block_on(writer.close());
+    block_on(writer.close(DEADLINE));
 }
 
-/// Writes the history up to a revision. Returns its epoch.
-fn write_history(directory: &Path, revision: u64) -> Epoch {
-    let mut writer = writer(open(directory));
-    let log = writer.log().clone();
+#[track_caller]
+fn wait_saved(writer: &EventWriter) {
+    let status = writer.save_status();
+    block_on(async {
+        while status.wait_saved(writer.log().revision()).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    });
+}
+
+/// Writes the history up to a revision, of which the second half is appended, and stops cleanly.
+fn write_history(directory: &Path, revision: u64) {
+    let mut writer = EventWriter::with_disk(open(directory), FIRST).unwrap();
     writer.set_sources(&sources("one"));
-    for first in (1..=revision).step_by(5) {
-        let last = revision.min(first + 4);
-        publish(&mut writer, first..=last);
-        wait_until(|| log.revision() == last);
-    }
+    publish(&mut writer, 1..=revision / 2);
+    wait_saved(&writer);
+    publish(&mut writer, revision / 2 + 1..=revision);
     close(writer);
-    log.epoch()
 }
 
 /// Checks that the restored state is the history up to a revision.
 #[track_caller]
 fn check_restored(restored: &RestoredState, epoch: Epoch, revision: u64) {
-    assert_eq!(restored.failure, None);
-    assert_eq!((restored.epoch, restored.snapshot.revision), (epoch, revision));
-    assert_eq!(restored.snapshot.members, snapshot(revision).members);
+    let content = &restored.content;
+    assert_eq!((content.epoch, content.snapshot.revision), (Some(epoch), revision));
+    assert_eq!(content.snapshot.members, snapshot(revision).members);
     check_events(restored);
 }
 
 /// Checks that the events end at the revision of the snapshot, and that none is missing.
 #[track_caller]
 fn check_events(restored: &RestoredState) {
-    let first = restored.snapshot.revision + 1 - restored.events.len() as u64;
-    for (event, revision) in restored.events.iter().zip(first..) {
+    let content = &restored.content;
+    let first = content.snapshot.revision + 1 - content.events.len() as u64;
+    for (event, revision) in content.events.iter().zip(first..) {
         assert_eq!(*event, self::event(revision));
     }
 }

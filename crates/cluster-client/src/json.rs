@@ -236,6 +236,10 @@ pub struct UpdatedNode {
     /// member's state.
     #[serde(default)]
     pub healthy: bool,
+    /// Why the change hasn't reached the state directory. It has taken effect, but a crash of the daemon would undo it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[builder(default)]
+    pub save_error: Option<String>,
 }
 
 impl NodeUpdate {

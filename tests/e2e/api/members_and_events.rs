@@ -208,7 +208,7 @@ fn follow_ends_when_its_output_is_closed() {
     assert_eq!(status.code(), Some(0));
 }
 
-/// `events --follow` prints each event once although the daemon is killed and restarted: by default, it saves
+/// `events --follow` prints each event once although the daemon is restarted: by default, it saves
 /// its state.
 #[test]
 fn follow_continues_after_a_restart() {
@@ -220,7 +220,7 @@ fn follow_continues_after_a_restart() {
     let mut seen = vec![following.next()];
     let bob = lan.start(BOB, "");
     seen.extend(following.until("node_up", Some(BOB)));
-    alice.kill();
+    assert!(alice.terminate().success());
     alice.restart_with_state();
     alice.wait_up(&[ALICE, BOB]);
     assert!(bob.terminate().success());

@@ -1,5 +1,5 @@
 //! Hooks (`[[on_event]]`) of a running daemon, with commands and HTTP servers, through reloads and restarts.
-//! `cluster-host/src/state/tests/killed.rs` tests them with `kill -9`.
+//! `tests/lab/state/faults.py` tests them with `kill -9`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

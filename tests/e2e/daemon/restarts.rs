@@ -398,7 +398,7 @@ fn doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
 
         // A hold is meant to outlast restarts, so the operator has to hear that this one wouldn't.
         let (code, _, warnings) = outcome(&host.cli("drain --hold"));
-        assert!(code == Some(0) && warnings.contains("the state directory can't be written"), "{warnings}");
+        assert!(code == Some(1) && warnings.contains("the state directory can't be written"), "{warnings}");
 
         fs::remove_dir_all(disk.path().join("state")).unwrap();
         check("the state directory was deleted");

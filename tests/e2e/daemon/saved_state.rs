@@ -48,7 +48,9 @@ fn wait_running(host: &Host, nodes: &[&str]) {
     host.wait_for("the topology to run", || (host.topology("t")["health"] == "running").then_some(()));
 }
 
-/// With a state directory, a client that reconnects receives each event once, even if the daemon was killed.
+/// With a state directory, a client that reconnects receives each event once after a clean stop, and a resync after
+/// a crash.
+///
 /// A restart without other changes causes events only for the topology and the local node, which has a new
 /// incarnation.
 #[test]
@@ -60,13 +62,9 @@ fn clients_continue_after_a_restart() {
     wait_running(&host, &nodes);
     let mut seen = since(&host, "0");
     let epoch = seen[0]["epoch"].clone();
-    for is_killed in [true, false, true] {
+    for _restart in 0..2 {
         let before = seen.len();
-        if is_killed {
-            host.kill();
-        } else {
-            assert!(host.terminate().success(), "{}", host.log());
-        }
+        assert!(host.terminate().success(), "{}", host.log());
         host.restart();
         wait_running(&host, &nodes);
         let last = cursor(seen.last().unwrap()).to_owned();
@@ -82,14 +80,14 @@ fn clients_continue_after_a_restart() {
         assert_eq!((&event["revision"], &event["epoch"]), (&Value::from(revision), &epoch));
     }
     host.check_members_match_events();
-    // Without the saved state, the daemon has another epoch, and the client receives one resync.
+
     host.kill();
-    fs::remove_dir_all(&state).unwrap();
     host.restart();
     wait_running(&host, &nodes);
     let events = since(&host, cursor(seen.last().unwrap()));
     assert_eq!((events.len(), &events[0]["type"]), (1, &Value::from("resync")));
     assert_ne!(events[0]["epoch"], epoch);
+    assert_eq!(names(&events[0]), [nodes[0], nodes[1], SELF]);
 }
 
 #[test]
@@ -131,6 +129,35 @@ fn no_member_leaves_when_the_daemon_restarts() {
     }
 }
 
+/// The old journal stands in for a disk that hadn't caught up, and the source needs a second to answer.
+#[test]
+fn a_member_that_joined_just_before_a_crash_does_not_appear_to_leave() {
+    let plugins = Plugins::with(&[BASIC]);
+    let [state, source, document] = ["state", "nodes", "document"].map(|name| plugins.path().join(name));
+    let text = format!(
+        "reload.watch = false\nnode.name = {SELF:?}\nstate.directory = {state:?}\n\
+         [topologies.t]\nstrategy = 'exec'\nconnect = 'none'\n\
+         config = {{ command = ['sh', '-c', 'sleep 1; cat $0', {source:?}], interval = '1s' }}\n\
+         [[on_event]]\nname = 'resyncs'\nevents = ['node_left']\ncommand = ['tee', {document:?}]"
+    );
+    fs::write(&source, "a@h").unwrap();
+    let mut host = start(&plugins, text);
+    wait_running(&host, &["a@h"]);
+    host.wait_saved();
+    let old_journal = fs::read(state.join("journal")).unwrap();
+
+    test_support::write_file(&source, "a@h\nb@h");
+    wait_running(&host, &["a@h", "b@h"]);
+    let last = host.view().events.pop().unwrap();
+    host.kill();
+    fs::write(state.join("journal"), old_journal).unwrap();
+    host.restart();
+
+    assert_eq!(names(&since(&host, cursor(&last))[0]), ["a@h", "b@h", SELF]);
+    let resync: Value = host.wait_for("the hook", || serde_json::from_slice(&fs::read(&document).ok()?).ok());
+    assert_eq!(names(&resync["data"]), ["a@h", "b@h", SELF]);
+}
+
 /// The other node is frozen while the daemon starts, so it cannot answer the first heartbeat.
 #[test]
 fn the_first_resync_waits_for_the_heartbeats_of_other_nodes() {
@@ -163,7 +190,7 @@ fn connects_restored_members_before_discovery() {
     ) + &format!("strategy = \"file\"\nconfig = {{ path = {source:?} }}\n");
     let mut host = start(&plugins, text);
     wait_running(&host, &[node]);
-    host.kill();
+    host.kill_once_saved();
     fs::remove_file(&source).unwrap();
     host.restart();
     host.wait_up(&[SELF, node]);

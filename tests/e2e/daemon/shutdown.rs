@@ -180,7 +180,7 @@ fn draining_ends_with_a_new_start_although_the_daemon_has_crashed_in_between() {
     pair.sidecar.cli("drain");
     pair.application = None;
     pair.wait_member("down", &json!({ "role": "old" }));
-    pair.sidecar.kill();
+    pair.sidecar.kill_once_saved();
     pair.application = Some(test_support::listen(pair.port));
     pair.sidecar.restart_with_state();
     pair.wait_member("up", &json!({ "role": "old" }));

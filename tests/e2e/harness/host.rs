@@ -364,6 +364,23 @@ impl Host {
         self.wait_end();
     }
 
+    /// Like [`Host::kill`], but first waits until the events so far are in the journal.
+    pub(crate) fn kill_once_saved(&self) {
+        self.wait_saved();
+        self.kill();
+    }
+
+    /// Waits until the journal has the latest event. It must be in the default or the plugin directory.
+    pub(crate) fn wait_saved(&self) {
+        let event = format!(r#"{{"event":{{"revision":{},"#, self.members()["revision"]);
+        let mut search = Command::new("grep");
+        search
+            .args(["-rqsF", "--include=journal", &event])
+            .arg(self.scratch.path())
+            .arg(&self.launch.plugins);
+        self.wait_for("the events to be saved", || search.status().unwrap().success().then_some(()));
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         self.process.signal(signal);
     }

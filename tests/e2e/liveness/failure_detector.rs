@@ -52,7 +52,7 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
         wait_state(&hosts[..2], &nodes[2], "down", "unreachable");
 
         // The result survives a restart of an observer.
-        hosts[0].kill();
+        hosts[0].kill_once_saved();
         hosts[0].restart_with_state();
         wait_liveness(&hosts[..1], &nodes[2], "unreachable");
         wait_liveness(&hosts[..1], &nodes[1], "alive");
@@ -184,7 +184,7 @@ fn saved_members_do_not_count_after_a_power_cut() {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let [mut first, second] = [1, 2].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), SECRET));
         first.wait_up(&nodes);
-        first.kill();
+        first.kill_once_saved();
         second.kill();
         // The probe lasts longer than `wait`.
         let config = std::fs::read_to_string(first.config_file()).unwrap();

@@ -204,7 +204,7 @@ fn a_pin_that_arrives_before_its_plugin_stops_nothing_until_the_daemon_restarts(
     alice.wait_health("lan", "running", &[]);
 
     // A daemon that starts never loads a version that isn't pinned.
-    alice.kill();
+    alice.kill_once_saved();
     alice.restart_with_state();
     alice.wait_health("lan", "degraded", &["is not installed", "cluster-host plugins install"]);
     alice.wait_topology("lan", "another attempt", |topology| topology["restarts"].as_u64() > Some(0));

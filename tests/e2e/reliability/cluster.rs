@@ -92,9 +92,10 @@ fn a_frozen_daemon_reports_no_living_member_as_down() {
 
 #[test]
 #[ignore = "make faults"]
-fn a_killed_daemon_returns_with_its_members_and_events() {
+fn a_killed_daemon_returns_with_its_members_in_a_new_epoch() {
     run(3, |lab| {
         let mut hosts = start(lab, &[]);
+        hosts[2].wait_saved();
         let before = kill(&hosts[2]);
         let shown_after = within(DEAD_S, || wait_down(lab, &hosts));
         let recovered_after = within(1, || {
@@ -102,13 +103,14 @@ fn a_killed_daemon_returns_with_its_members_and_events() {
             wait_recovery(lab, &hosts);
         });
         let after = hosts[2].view();
-        assert!(after.events.starts_with(&before.events), "before:\n{before}after:\n{after}");
+        assert_ne!(after.epoch, before.epoch);
+        assert_eq!(after.count("node_discovered"), before.count("node_discovered"), "{after}");
         check_downs(&hosts, [1, 1, 0]);
         Effect {
             fault: "Killed daemon",
             injected: "One of three daemons is killed with `kill -9`, and is started again when it is `down`.",
             shown: Some((DOWN, shown_after)),
-            lost: "no member and no event; only the killed node was `down`",
+            lost: "no member; only the killed node was `down`, and its clients need a `resync`",
             recovered_after,
         }
         .save("killed-daemon");

@@ -49,7 +49,7 @@ fn state_is_saved_again_after_a_full_disk() {
 }
 
 /// Linux does not remount a disk whose files are open for writing. So a read-only mount covers the disk, and
-/// the first error occurs when the daemon creates its next journal.
+/// the first error occurs when the daemon replaces its journal.
 #[test]
 #[ignore = "make faults"]
 fn state_is_saved_again_after_a_read_only_disk() {
@@ -79,20 +79,21 @@ fn check_disk<'a>(
     let recovered_after = within(DISK_RETRY_S, || {
         machine.host.wait_for("the state to be saved", || (machine.metric(SAVED) == 1).then_some(()));
     });
+    check_losses(&machine.host, 0);
     machine.change();
     machine.wait_current();
-    check_losses(&machine.host, 0);
+    // This command waits for the disk.
+    assert!(machine.host.cli("attributes disk=repaired").status.success());
     let before = kill(&machine.host);
-    assert_eq!(before.count("resync"), 1);
+    assert_eq!(before.count("resync"), 0);
     fs::remove_file(SOURCE).unwrap();
     machine.host.restart_with_state();
-    assert_eq!(machine.host.members()["epoch"], *before.epoch, "cursors must stay valid after the repair");
     machine.wait_current();
     Effect {
         fault,
         injected,
         shown: Some(("metric `cluster_state_health` is `failing`", shown_after)),
-        lost: "no member; one `resync` replaced the earlier events",
+        lost: "nothing",
         recovered_after,
     }
 }

@@ -398,10 +398,10 @@ fn add_hooks(metrics: &mut Exposition, hooks: &[Hook]) {
 }
 
 fn add_state(metrics: &mut Exposition, state: &StateHealth) {
-    let health = ["off", "saved", "failing"].map(|word| ([("health", word)], state.as_str() == word));
+    let health = ["off", "saved", "slow", "failing"].map(|word| ([("health", word)], state.as_str() == word));
     metrics.gauge(
         "cluster_state_health",
-        "1 for the current health of the state directory: off, saved or failing.",
+        "1 for the current health of the state directory: off, saved, slow or failing.",
         health,
     );
 }

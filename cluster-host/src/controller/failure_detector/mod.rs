@@ -220,12 +220,13 @@ impl FailureDetector {
         }
     }
 
-    /// Writes the saved peers one last time.
-    pub(super) async fn save_peers(&mut self) {
-        if let (Some(file), Some(detector)) = (self.peers_file.take(), &self.detector) {
-            let peers = self.discovery.saved_peers(detector, clock::now().instant);
+    /// Writes the saved peers one last time. That happens on a task, so that a leave message doesn't wait for the disk.
+    pub(super) fn save_peers(&mut self) -> Option<tokio::task::JoinHandle<()>> {
+        let file = self.peers_file.take()?;
+        let peers = self.discovery.saved_peers(self.detector.as_ref()?, clock::now().instant);
+        Some(tokio::spawn(async move {
             let _elapsed = tokio::time::timeout(SAVE_TIME_MAX, file.close(peers)).await;
-        }
+        }))
     }
 
     /// Sets the local node's description. A change is sent out immediately.

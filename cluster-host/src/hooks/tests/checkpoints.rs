@@ -6,7 +6,13 @@ use cluster_core::{Cursor, Epoch};
 use tokio::time::sleep;
 
 use super::{EPOCH, LINES, Rig, revisions, run_host, up_to};
-use crate::hooks::checkpoint::{Checkpoint, ResumeFrom, SAVE_INTERVAL};
+use crate::{
+    hooks::{
+        Hooks,
+        checkpoint::{Checkpoint, ResumeFrom, SAVE_INTERVAL},
+    },
+    state::Crashes,
+};
 
 fn cursor(revision: u64) -> Cursor {
     Cursor { epoch: EPOCH, revision }
@@ -40,6 +46,32 @@ fn a_crash_repeats_events_but_skips_none() {
         }
     }
     assert_eq!(first_times, up_to(60));
+}
+
+/// Epoch 1 was saved up to revision 3, and epoch 2 up to 5. A hook may also have been ahead of the disk.
+#[test]
+fn after_crashes_a_hook_gets_the_saved_events_with_their_ids_and_then_a_resync() {
+    for (position, expected) in
+        [("1:1", "1:2 1:3 2:4 2:5 7:6:resync"), ("1:9", "2:4 2:5 7:6:resync"), ("2:5", "7:6:resync")]
+    {
+        let mut rig = Rig::new();
+        rig.publish(6);
+        let mut crashes = Crashes::default();
+        crashes.push(Cursor { epoch: Epoch(1), revision: 3 });
+        crashes.push(Cursor { epoch: Epoch(2), revision: 5 });
+        rig.hooks = Hooks::new(Some(&rig.path("state")), crashes, None);
+        fs::create_dir_all(rig.path("state/hooks")).unwrap();
+        fs::write(rig.path("state/hooks/lines.cursor"), format!("{position:0>18}\n")).unwrap();
+
+        run_host(async || {
+            rig.apply(LINES);
+            rig.wait_done("lines").await;
+        });
+
+        let lines = rig.lines("lines");
+        let ids = lines.iter().map(|line| line.split(' ').next().unwrap().trim_start_matches('0'));
+        assert_eq!(Vec::from_iter(ids).join(" "), expected);
+    }
 }
 
 /// A hook that is removed and added again is not new.

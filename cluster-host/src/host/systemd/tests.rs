@@ -145,7 +145,7 @@ async fn sends_watchdog_messages_only_while_the_controller_responds() {
         let Some(Command::Ping(answer)) = requests.recv().await else { panic!("expected only pings") };
         tokio::task::yield_now().await;
         assert!(manager.is_empty(), "the controller has not responded yet");
-        answer.send(0).unwrap();
+        answer.send(()).unwrap();
         assert_eq!(manager.message().await, "WATCHDOG=1");
     }
     following.abort();

@@ -7,47 +7,63 @@ use expect_test::{Expect, expect};
 
 use super::*;
 
-/// The second and the third restart continue the same epoch too.
 #[test]
-fn subscribers_resume_after_a_restart() {
+fn subscribers_resume_after_each_clean_stop() {
     let directory = tempfile::tempdir().unwrap();
-    let epoch = write_history(directory.path(), 333);
-    for revision in [333, 334, 336] {
+    write_history(directory.path(), 30);
+    for revision in 30..33 {
         let restored = open(directory.path());
-        check_restored(&restored, epoch, revision);
-        assert_eq!((restored.events.len(), restored.sources.clone()), (100, sources("one")));
+        check_restored(&restored, FIRST, revision);
+        assert_eq!(restored.content.sources, sources("one"));
+
         let mut writer = writer(restored);
-        let log = writer.log().clone();
-        let mut subscription = log.subscribe(Start::After(Cursor { epoch, revision: revision - 50 }));
-        let expected: Vec<_> = (revision - 49..=revision).map(|revision| revision.to_string()).collect();
-        assert_eq!(drain(&mut subscription), expected);
-        publish(&mut writer, revision + 1..=revision + u64::from(revision > 333) + 1);
+        publish(&mut writer, revision + 1..=revision + 1);
+        let mut subscription = writer.log().subscribe(Start::After(Cursor { epoch: FIRST, revision: 5 }));
+        assert_eq!(drain(&mut subscription), Vec::from_iter((6..=revision + 1).map(|it| it.to_string())));
         close(writer);
     }
 }
 
+/// The daemon that crashes has saved nothing, so only the missing mark tells that it ran.
+#[test]
+fn a_crash_keeps_the_members_and_gives_subscribers_a_resync() {
+    let directory = tempfile::tempdir().unwrap();
+    write_history(directory.path(), 10);
+    drop(writer(open(directory.path())));
+
+    let mut writer = writer(open(directory.path()));
+    publish(&mut writer, 11..=12);
+    let unsaved = Cursor { epoch: FIRST, revision: 11 };
+    assert_eq!(drain(&mut writer.log().subscribe(Start::After(unsaved))), ["resync 12"]);
+    close(writer);
+
+    let restored = open(directory.path());
+    check_restored(&restored, FRESH, 12);
+    assert_eq!(restored.content.crashes.resume_after(unsaved), Some(10));
+}
+
 fn open_in_boot(directory: &Path, boot_id: Option<&str>) -> RestoredState {
     let key = StoreKey { boot_id: boot_id.map(str::to_owned), ..key() };
-    RestoredState::open(directory, key, LIMITS, FRESH).unwrap()
+    RestoredState::open(directory, key).unwrap()
 }
 
 #[test]
 fn a_reboot_keeps_the_history_and_is_reported_until_an_event_is_saved() {
     let directory = tempfile::tempdir().unwrap();
-    let epoch = write_history(directory.path(), 5);
-    assert!(open(directory.path()).is_same_boot);
+    write_history(directory.path(), 5);
+    assert!(open(directory.path()).content.is_same_boot);
 
     // This start fails before it saves an event.
-    assert!(!open_in_boot(directory.path(), Some("second")).is_same_boot);
+    assert!(!open_in_boot(directory.path(), Some("second")).content.is_same_boot);
 
     let restored = open_in_boot(directory.path(), Some("second"));
-    assert!(!restored.is_same_boot);
-    check_restored(&restored, epoch, 5);
+    assert!(!restored.content.is_same_boot);
+    check_restored(&restored, FIRST, 5);
 
     let mut writer = writer(restored);
     publish(&mut writer, 6..=6);
     close(writer);
-    assert!(open_in_boot(directory.path(), Some("second")).is_same_boot);
+    assert!(open_in_boot(directory.path(), Some("second")).content.is_same_boot);
 }
 
 #[test]
@@ -57,29 +73,27 @@ fn without_a_boot_id_every_start_counts_as_a_reboot() {
     publish(&mut writer, 1..=1);
     close(writer);
 
-    assert!(!open_in_boot(directory.path(), None).is_same_boot);
+    assert!(!open_in_boot(directory.path(), None).content.is_same_boot);
 }
 
 #[test]
-#[ignore = "make test-long"]
-fn removes_old_files() {
+fn the_journal_of_an_old_daemon_stays_short() {
     let directory = tempfile::tempdir().unwrap();
-    write_history(directory.path(), 2_000);
-    let mut names: Vec<_> =
-        fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().file_name()).collect();
-    names.sort();
-    let most = 2 * (LIMITS.retention_events_max / 20 + 2) + 1;
-    assert!(names.len() <= most, "{names:?}");
-    for name in names {
-        let mode = fs::metadata(directory.path().join(name)).unwrap().permissions().mode();
-        assert_eq!(mode & 0o777, 0o600);
-    }
+    write_history(directory.path(), 5_000);
+
+    let restored = open(directory.path());
+    check_restored(&restored, FIRST, 5_000);
+    assert!((896..=1_024).contains(&restored.content.events.len()));
+
+    let file = directory.path().join("journal");
+    assert!(fs::read_to_string(&file).unwrap().lines().count() < 1_600);
+    assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, 0o600);
 }
 
 #[test]
 fn writes_nothing_when_only_topologies_change() {
     let directory = tempfile::tempdir().unwrap();
-    let epoch = write_history(directory.path(), 5);
+    write_history(directory.path(), 5);
     let size = || {
         let files = fs::read_dir(directory.path()).unwrap().map(|file| file.unwrap().metadata().unwrap());
         files.map(|file| file.len()).sum::<u64>()
@@ -88,7 +102,7 @@ fn writes_nothing_when_only_topologies_change() {
     let mut shown = snapshot(5);
     Arc::make_mut(&mut shown.topologies).insert("t".parse().unwrap(), Arc::new(status()));
     writer.publish(Vec::new(), shown.clone());
-    assert_eq!(writer.log().latest(), (Cursor { epoch, revision: 5 }, shown));
+    assert_eq!(writer.log().latest(), (Cursor { epoch: FIRST, revision: 5 }, shown));
     close(writer);
     assert_eq!(size(), before);
 }
@@ -124,10 +138,10 @@ fn rejects_a_directory_with_one_line_that_contains_the_fix() {
         try_open(directory),
         expect!["another cluster-host uses the state directory DIR; give each its own directory"],
     );
-    drop(held);
+    close(writer(held));
     let opened = |cluster: &str, node: Option<&str>| {
         let key = StoreKey { cluster: cluster.to_owned(), node: node.map(name), ..key() };
-        RestoredState::open(directory, key, LIMITS, FRESH)
+        RestoredState::open(directory, key)
     };
     check_error(
         directory,
@@ -161,18 +175,4 @@ fn rejects_a_directory_with_one_line_that_contains_the_fix() {
             "cannot use the state directory DIR: File exists (os error 17); choose a directory that cluster-host can read and write"
         ],
     );
-}
-
-#[test]
-fn files_are_text_in_the_shapes_of_the_api() {
-    let directory = tempfile::tempdir().unwrap();
-    let epoch = write_history(directory.path(), 1);
-    let text = fs::read_to_string(directory.path().join("0000000001.journal")).unwrap();
-    let text: String = text.replace(&epoch.to_string(), "EPOCH");
-    let lines: Vec<_> = text.lines().map(|line| line.split_once(' ').unwrap().1).collect();
-    let (head, event) = (lines[0].split("\"at\"").next().unwrap(), lines[1]);
-    expect![[r#"
-        {"format":1,"kind":"journal","cluster":"shop","node":"me@h","boot_id":"first","epoch":"EPOCH","revision":0,"members":0,"sources":{},
-        {"revision":1,"type":"node_updated","node":"n1@h","member":{"name":"n1@h","self":false,"state":"discovered","incarnation":null,"addresses":["10.0.0.1"],"attributes":{"at":"1","zone":"eu"},"topologies":[{"name":"t","connection":"none","since":"1970-01-01T00:00:01.001000Z","reason":null,"removed_at":null}],"since":"1970-01-01T00:00:01.001000Z","reason":null},"topology":null,"reason":null,"at":"1970-01-01T00:00:01.001000Z"}
-    "#]].assert_eq(&format!("{head}\n{event}\n"));
 }

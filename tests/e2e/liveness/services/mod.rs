@@ -114,7 +114,7 @@ fn check_states_of_services(plugin: &str, topology: &str) {
     let before = losses(&hosts[3]);
     for signal in [Signal::TERM, Signal::KILL] {
         for host in &mut hosts[..3] {
-            host.view();
+            host.wait_saved();
             host.signal(signal);
             host.wait_end();
             host.restart_with_state();
@@ -196,7 +196,7 @@ fn the_example_programs_follow_the_endpoints_through_idle_times_and_restarts() {
     for it in &followers {
         assert!(!it.log().contains("reconnecting"), "{}", it.log());
     }
-    observer.kill();
+    observer.kill_once_saved();
     observer.restart_with_state();
     let _server = Server::start(1, port);
     wait_last(&format!("127.0.0.1:{port} 127.0.0.4"));

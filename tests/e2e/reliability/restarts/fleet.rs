@@ -213,7 +213,7 @@ impl<'a> Fleet<'a> {
         for daemon in self.machines[machine].daemons() {
             match stop {
                 Stop::Clean => assert!(daemon.terminate().success()),
-                Stop::Abrupt => daemon.kill(),
+                Stop::Abrupt => daemon.kill_once_saved(),
             }
         }
     }

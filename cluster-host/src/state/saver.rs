@@ -1,0 +1,268 @@
+//! The thread that saves the event log, and what it says about the disk.
+
+use std::{
+    fs::File,
+    io,
+    sync::{Arc, mpsc},
+    thread,
+    time::{Duration, Instant},
+};
+
+use cluster_core::EventLog;
+use parking_lot::{Condvar, Mutex};
+use tokio::{sync::watch, time::timeout};
+use tracing::{info, warn};
+
+use super::{
+    StateHealth,
+    crashes::Crashes,
+    journal::{Journal, OpenJournal, Settings},
+};
+use crate::clock;
+
+const STACK_BYTES: usize = 256 << 10;
+/// A write that takes this long makes the disk slow. A start doesn't wait any longer for the mark to be cleared.
+const SLOW_WRITE: Duration = Duration::from_secs(1);
+/// How long the disk then counts as slow, so that the warning neither flickers nor outlives its cause.
+const SLOW_PERIOD: Duration = Duration::from_secs(60);
+/// A write that takes this long makes the disk failing. A command doesn't wait any longer for its change to be saved.
+const WRITE_MAX: Duration = Duration::from_secs(5);
+/// How long to wait after an error.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Controls the thread. If this is dropped before [`Saver::close`], the thread exits without marking a clean stop.
+#[derive(Debug)]
+pub(super) struct Saver {
+    orders: Arc<SharedOrders>,
+    progress: watch::Receiver<Progress>,
+}
+
+/// What the thread needs once the epoch is decided.
+#[derive(Debug)]
+pub(super) struct Assignment {
+    pub(super) log: EventLog,
+    pub(super) crashes: Crashes,
+    pub(super) open: Option<OpenJournal>,
+}
+
+/// Tells how far the state is saved, even after the [`Saver`] is gone. The default is for a host that saves nothing.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct SaveStatus(Option<watch::Receiver<Progress>>);
+
+#[derive(Debug, Default)]
+struct SharedOrders {
+    orders: Mutex<Orders>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct Orders {
+    assignment: Option<Assignment>,
+    /// Set while there is something new to save.
+    unsaved: Option<Settings>,
+    end: Option<End>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    CleanStop,
+    Abandoned,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    /// The last event that is on disk.
+    revision: u64,
+    /// When the write in flight began.
+    writing_since: Option<Instant>,
+    slow_until: Option<Instant>,
+    /// Why the last write failed.
+    error: Option<Arc<str>>,
+}
+
+/// The thread's side.
+struct Worker {
+    // Fields are dropped in order, so the directory is unlocked by the time that `progress` closes.
+    journal: Journal,
+    orders: Arc<SharedOrders>,
+    progress: watch::Sender<Progress>,
+}
+
+impl Saver {
+    /// Starts the thread for a journal that ends at `revision`. Also returns the file, if it had the mark of a clean stop
+    /// and that was cleared promptly.
+    pub(super) fn start(
+        journal: Journal,
+        revision: u64,
+        mark_offset: Option<u64>,
+    ) -> io::Result<(Self, Option<File>)> {
+        let (sender, progress) = watch::channel(Progress { revision, ..Progress::default() });
+        let orders = Arc::<SharedOrders>::default();
+        let mut worker = Worker { journal, orders: Arc::clone(&orders), progress: sender };
+
+        let (clearing, cleared) = mpsc::channel();
+        thread::Builder::new().name("state".to_owned()).stack_size(STACK_BYTES).spawn(move || {
+            let file = mark_offset.and_then(|offset| worker.write(|journal| journal.clear_mark(offset)));
+            let _too_late = clearing.send(file);
+            worker.run();
+        })?;
+
+        let file = cleared.recv_timeout(SLOW_WRITE).ok().flatten();
+        Ok((Self { orders, progress }, file))
+    }
+
+    /// Tells the thread what to save. It writes nothing before the first [`Saver::save`].
+    pub(super) fn assign(&self, assignment: Assignment) {
+        self.orders.change(|orders| orders.assignment = Some(assignment));
+    }
+
+    /// Has the thread catch up with the log.
+    pub(super) fn save(&self, settings: Settings) {
+        self.orders.change(|orders| orders.unsaved = Some(settings));
+    }
+
+    pub(super) fn status(&self) -> SaveStatus {
+        SaveStatus(Some(self.progress.clone()))
+    }
+
+    /// Saves the rest of a closed log, marks the clean stop, and waits for the thread to exit.
+    pub(super) async fn close(mut self, settings: Settings) {
+        self.orders.change(|orders| {
+            orders.unsaved = Some(settings);
+            orders.end = Some(End::CleanStop);
+        });
+        while self.progress.changed().await.is_ok() {}
+    }
+}
+
+impl Drop for Saver {
+    fn drop(&mut self) {
+        self.orders.change(|orders| orders.end = orders.end.or(Some(End::Abandoned)));
+    }
+}
+
+impl SaveStatus {
+    pub(crate) fn health(&self) -> StateHealth {
+        self.0.as_ref().map(|progress| progress.borrow().health(clock::now().instant)).unwrap_or_default()
+    }
+
+    /// Waits briefly until an event is on disk, or returns why it isn't. Without a state directory, there is no wait.
+    pub(crate) async fn wait_saved(&self, revision: u64) -> Result<(), Arc<str>> {
+        let Some(mut progress) = self.0.clone() else { return Ok(()) };
+        let is_decided =
+            |it: &Progress| it.revision >= revision || it.health(clock::now().instant).reason().is_some();
+        drop(timeout(WRITE_MAX, progress.wait_for(is_decided)).await);
+
+        let progress = progress.borrow();
+        if progress.revision >= revision {
+            return Ok(());
+        }
+        Err(progress.error.clone().unwrap_or_else(no_response))
+    }
+}
+
+impl SharedOrders {
+    fn change(&self, change: impl FnOnce(&mut Orders)) {
+        change(&mut self.orders.lock());
+        self.changed.notify_one();
+    }
+
+    /// Waits for the assignment. Returns `None` if the thread is abandoned first.
+    fn assignment(&self) -> Option<Assignment> {
+        let mut orders = self.orders.lock();
+        self.changed.wait_while(&mut orders, |it| it.assignment.is_none() && it.end.is_none());
+        orders.assignment.take()
+    }
+
+    /// Waits until there is something to save, and returns whether it's the last time. Returns `None` at the end.
+    fn next(&self) -> Option<(Settings, bool)> {
+        let mut orders = self.orders.lock();
+        self.changed.wait_while(&mut orders, |it| it.unsaved.is_none() && it.end.is_none());
+        Some((orders.unsaved.take()?, orders.end == Some(End::CleanStop)))
+    }
+
+    /// Orders another attempt after a pause, unless the daemon stops first.
+    fn retry(&self, settings: Settings) {
+        let mut orders = self.orders.lock();
+        self.changed.wait_while_for(&mut orders, |it| it.end.is_none(), RETRY_INTERVAL);
+        if orders.end.is_none() {
+            orders.unsaved.get_or_insert(settings);
+        }
+    }
+}
+
+impl Progress {
+    fn health(&self, now: Instant) -> StateHealth {
+        let waited = now.saturating_duration_since(self.writing_since.unwrap_or(now));
+        if let Some(error) = &self.error {
+            StateHealth::Failing(Arc::clone(error))
+        } else if waited >= WRITE_MAX {
+            StateHealth::Failing(no_response())
+        } else if waited >= SLOW_WRITE || self.slow_until > Some(now) {
+            StateHealth::Slow
+        } else {
+            StateHealth::Saved
+        }
+    }
+
+    /// Records the end of a write, and logs a problem when it begins.
+    fn finish(&mut self, error: Option<&io::Error>, now: Instant) {
+        let took = now.saturating_duration_since(self.writing_since.take().unwrap_or(now));
+        if took >= SLOW_WRITE {
+            if self.slow_until <= Some(now) {
+                warn!(?took, "the state directory's disk is slow");
+            }
+            self.slow_until = Some(now + SLOW_PERIOD);
+        }
+
+        match (error, &self.error) {
+            (Some(error), None) => warn!(err = %error, "cannot write the state directory; trying again"),
+            (None, Some(_)) => info!("the state directory is written again"),
+            _ => {}
+        }
+        self.error = error.map(|error| error.to_string().into());
+    }
+}
+
+impl Worker {
+    fn run(mut self) {
+        let Some(Assignment { log, crashes, open }) = self.orders.assignment() else { return };
+        self.journal.crashes = crashes;
+        self.journal.open = open;
+
+        while let Some((settings, has_stopped)) = self.orders.next() {
+            match self.write(|journal| journal.save(&log, settings.clone(), has_stopped)) {
+                Some(revision) => self.progress.send_modify(|progress| progress.revision = revision),
+                None => self.orders.retry(settings),
+            }
+        }
+    }
+
+    /// Runs a write, and keeps track of what it shows about the disk. Returns `None` if it fails.
+    fn write<T>(&mut self, write: impl FnOnce(&mut Journal) -> io::Result<T>) -> Option<T> {
+        self.progress.send_modify(|progress| progress.writing_since = Some(clock::now().instant));
+        let result = write(&mut self.journal);
+        self.progress.send_modify(|progress| progress.finish(result.as_ref().err(), clock::now().instant));
+        result.ok()
+    }
+}
+
+fn no_response() -> Arc<str> {
+    format!("the disk did not respond within {WRITE_MAX:?}").into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_write_is_slow_and_then_failing_and_is_forgotten_after_a_minute() {
+        let began = clock::now().instant;
+        let after = |seconds| began + Duration::from_secs(seconds);
+        let mut progress = Progress { writing_since: Some(began), ..Progress::default() };
+        assert_eq!([0, 2, 6].map(|it| progress.health(after(it)).as_str()), ["saved", "slow", "failing"]);
+
+        progress.finish(None, after(7));
+        assert_eq!([8, 68].map(|it| progress.health(after(it)).as_str()), ["slow", "saved"]);
+    }
+}

@@ -1,0 +1,1 @@
+"""Slow disks, crashes and old daemons."""
