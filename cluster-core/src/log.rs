@@ -181,6 +181,13 @@ impl<E, S> Log<E, S> {
         self.shared().lock().cursor()
     }
 
+    /// Returns the cursor before the oldest event that is still retained.
+    #[must_use]
+    pub fn oldest(&self) -> Cursor {
+        let state = self.shared().lock();
+        Cursor { epoch: state.epoch, revision: state.segments.oldest() }
+    }
+
     /// Returns the revision of the last event.
     #[must_use]
     pub fn revision(&self) -> u64 {

@@ -343,8 +343,12 @@ async fn events(
     let last_event =
         last_event.map_err(|_error| bad_request(format!("{LAST_EVENT_ID} is not a valid cursor")))?;
     let since = last_event.filter(|id| !id.is_empty()).or(since);
-    let since = since.map(|text| Cursor::parse(text, log.epoch())).transpose();
-    let since = since.map_err(bad_request)?;
+    let since = match since {
+        // This client wants the history. One that follows may build its members from it, so a gap has to be a resync.
+        Some("0") if !follow => Some(log.oldest()),
+        Some(text) => Some(Cursor::parse(text, log.epoch()).map_err(bad_request)?),
+        None => None,
+    };
     let permit = subscriber_permit(&state)?;
     let revision = since.map_or(u64::MAX, |since| since.revision).min(log.revision());
     let subscriber = state.backend.api_counters().subscribe(revision, permit);

@@ -85,7 +85,7 @@ fn a_drain_and_attributes_survive_a_reload_a_crash_and_a_clean_restart() {
         outcome(&first.cli("wait --members 1 --state leaving --attribute role=api")).1,
         "1 member is leaving\n"
     );
-    assert_eq!(outcome(&first.cli("wait --members 1 --attribute role=api --timeout 100ms")).0, Some(1));
+    assert_eq!(outcome(&first.cli("wait --members 1 --attribute role=api --timeout 2s")).0, Some(1));
 
     let incarnation = first.view().incarnation(B);
     second.kill();

@@ -2,6 +2,8 @@
 
 /** Maximum number of events in memory, after they are trimmed, and in the list. */
 const EVENTS_MAX = 1500, EVENTS_TRIMMED = 1000, EVENT_ROWS_MAX = 200;
+// The daemon always has its last 896 events. Asking for more than it has would return none.
+const EARLIER_EVENTS = 800;
 /** Maximum number of tiles of one topology. */
 const TILES_MAX = 2000;
 /** Maximum number of members that are shown as cards, and as chips. More are shown as dots, except in a small topology. */
@@ -163,7 +165,7 @@ const entryOf = ({ type, at, node, member, members: all, topology, status, reaso
 
 /** Adds the events from before the first resync to the list. They change no member. */
 async function loadHistory(first) {
-	const since = `${first.epoch}:${Math.max(0, first.revision - EVENTS_TRIMMED)}`;
+	const since = `${first.epoch}:${Math.max(0, first.revision - EARLIER_EVENTS)}`;
 	const text = await request(`v1/events?follow=false&since=${since}`, { read: (response) => response.text() });
 	const earlier = [];
 	sseParser((event) => event.type !== 'resync' && event.revision <= first.revision && earlier.push(entryOf(event)))(text ?? '');

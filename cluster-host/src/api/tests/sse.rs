@@ -51,6 +51,7 @@ async fn stream_continues_after_the_cursor_or_begins_with_a_resync() {
         (None, vec!["resync 10"], None),
         (Some(at(7)), vec!["node_up 8", "node_up 9", "node_up 10"], None),
         (Some("8".to_owned()), vec!["node_up 9", "node_up 10"], None),
+        (Some("0".to_owned()), vec!["node_up 8", "node_up 9", "node_up 10"], None),
         (Some(at(10)), vec![], None),
         (Some(at(11)), vec!["resync 10"], Some("revision 11 is newer than the last event")),
         (Some(at(6)), vec!["resync 10"], Some("the events after revision 6 are no longer available")),
