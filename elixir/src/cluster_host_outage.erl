@@ -22,14 +22,14 @@
     node :: node(),
     %% This identifies the connection, so that a new one to the same node is never closed in its place.
     controller :: port() | pid(),
-    machine = unknown :: unknown | {dead, ControllerMonitor :: reference(), Sockets :: [port()]}
+    machine = unknown :: unknown | {dead, Sockets :: [port()]}
 }).
 
 %% Starts a process that ends after the port is closed. It has to be quicker than a handshake.
 -spec start(port()) -> pid().
 start(Port) ->
     Watcher = spawn_opt(?MODULE, watch, [Port, #{}], [{priority, high}]),
-    Watcher ! due,
+    Watcher ! start,
     Watcher.
 
 %% Closes connections at once. `erlang:disconnect_node/1` can block `net_kernel` (OTP 29.0.1).
@@ -47,19 +47,27 @@ watch(Port, Checks) ->
         _ -> erlang:hibernate(?MODULE, watch, [Port, Next])
     end.
 
+handle(start, Checks) ->
+    ok = net_kernel:monitor_nodes(true),
+    handle(due, Checks);
 handle(due, Checks) ->
     erlang:send_after(?INTERVAL_MS, self(), due),
     maps:merge(Checks, new_checks(nodes(), Checks));
-%% The controller's exit is the earliest sign that a connection is lost.
 handle({dead, Pid, Sockets}, Checks) when is_map_key(Pid, Checks) ->
-    #{Pid := #check{controller = Controller} = Check} = Checks,
-    Type = if is_port(Controller) -> port; true -> process end,
-    Monitor = monitor(Type, Controller, [{tag, {lost, Pid}}]),
-    Checks#{Pid := Check#check{machine = {dead, Monitor, Sockets}}};
-handle({{lost, Pid}, _, _, _, _}, Checks) ->
-    finish(Pid, lost, Checks);
-handle({'DOWN', _, process, Pid, Result}, Checks) ->
-    finish(Pid, Result, Checks);
+    #{Pid := Check} = Checks,
+    Checks#{Pid := Check#check{machine = {dead, Sockets}}};
+handle({'DOWN', _, process, Pid, _}, Checks) ->
+    maps:remove(Pid, Checks);
+%% A monitor would show the loss sooner, but `global` has to hear of this one first. Until it does, it reports other
+%% losses to this node, whose new handshake may already be under way.
+handle({nodedown, Node}, Checks) ->
+    Lost = maps:filter(fun(_, Check) -> Check#check.node =:= Node end, Checks),
+    Others = maps:without(maps:keys(Lost), Checks),
+    kill(maps:keys(Lost)),
+    case maps:values(Lost) of
+        [#check{machine = {dead, _}}] -> close_dead(Node, Others);
+        _ -> Others
+    end;
 handle(_, Checks) ->
     Checks.
 
@@ -85,21 +93,22 @@ start_checks(Nodes, ProbeAfterMs) ->
     Controllers = maps:with(Nodes, maps:from_list(erlang:system_info(dist_ctrl))),
     maps:fold(Start, #{}, Controllers).
 
-%% The ping ends this process with its result, whether the probe is still running or not. Only the ping can clear a
+%% An answer to the ping ends this process, whether the probe is still running or not. Only the ping can clear a
 %% dead machine, because one that accepts new connections again may well have closed the old one.
 check(Watcher, #check{node = Node, controller = Controller}, ProbeAfterMs) ->
     Check = self(),
-    spawn_opt(fun() -> exit(Check, ping(Node)) end, [link, {priority, high}]),
+    spawn_opt(fun() -> ping(Node, Check) end, [link, {priority, high}]),
     timer:sleep(ProbeAfterMs),
     await_death(Node),
     Watcher ! {dead, Check, sockets(Controller)},
     timer:sleep(infinity).
 
-ping(Node) ->
+ping(Node, Check) ->
     Monitor = monitor(process, {cluster_host_no_such_process, Node}),
     receive
-        {'DOWN', Monitor, _, _, noconnection} -> lost;
-        {'DOWN', Monitor, _, _, _} -> answered
+        %% `nodedown` follows, and ends the check.
+        {'DOWN', Monitor, _, _, noconnection} -> ok;
+        {'DOWN', Monitor, _, _, _} -> exit(Check, answered)
     end.
 
 %% Silence alone proves nothing. With TLS, a busy node takes seconds to answer.
@@ -120,19 +129,6 @@ sockets(Controller) ->
         _:_ -> []
     end.
 
-finish(Pid, Result, Checks) ->
-    case maps:take(Pid, Checks) of
-        {#check{machine = {dead, _, _}, node = Node}, Others} when Result =:= lost ->
-            close_dead(Node, Others);
-        {#check{machine = {dead, Monitor, _}}, Others} ->
-            demonitor(Monitor, [flush]),
-            Others;
-        {#check{machine = unknown}, Others} ->
-            Others;
-        error ->
-            Checks
-    end.
-
 close_dead(Lost, Checks) ->
     Open = erlang:system_info(dist_ctrl),
     IsDead = fun(_, #check{node = Node, controller = Controller, machine = Machine}) ->
@@ -141,10 +137,11 @@ close_dead(Lost, Checks) ->
     Dead = maps:filter(IsDead, Checks),
     lists:foreach(fun reset/1, maps:values(Dead)),
     lists:foreach(fun(#check{node = Node}) -> log(Node, Lost) end, maps:values(Dead)),
+    kill(maps:keys(Dead)),
     maps:without(maps:keys(Dead), Checks).
 
 %% With lingering, the kernel would still deliver `global`'s report of the first loss.
-reset(#check{controller = Controller, machine = {dead, _, Sockets}}) ->
+reset(#check{controller = Controller, machine = {dead, Sockets}}) ->
     lists:foreach(fun(Socket) -> inet:setopts(Socket, [{linger, {true, 0}}]) end, Sockets),
     kill([Controller | Sockets]).
 

@@ -53,7 +53,7 @@ defmodule OutageTest do
     {a, [b, c, d]} = start_cluster()
     cut_off(a, [b, c, d])
     route("del", d)
-    wait_until(fn -> not found_dead?(a, d) end)
+    wait_until(fn -> dead_machines(a) == 2 end)
 
     lose(a, b)
     wait_for_log(a, "connection closed node=#{c.name}")
@@ -94,7 +94,7 @@ defmodule OutageTest do
 
   defp cut_off(node, peers) do
     for peer <- peers, do: route("add", peer)
-    for peer <- peers, do: wait_until(fn -> found_dead?(node, peer) end)
+    wait_until(fn -> dead_machines(node) == length(peers) end)
   end
 
   defp route(action, peer) do
@@ -102,9 +102,13 @@ defmodule OutageTest do
     {_, 0} = System.cmd(ip, ~w(route #{action} unreachable #{peer.host} table local))
   end
 
-  # The rule monitors a connection for as long as its machine counts as dead.
-  defp found_dead?(node, peer),
-    do: call(node, :erlang, :port_info, [controller(node, peer), :monitored_by]) != {:monitored_by, []}
+  # A check that has reported its machine dead has nothing left to do but sleep, until the node answers.
+  defp dead_machines(node) do
+    Enum.count(call(node, :erlang, :processes, []), fn pid ->
+      info = call(node, :erlang, :process_info, [pid, [:priority, :current_stacktrace]])
+      match?([priority: :high, current_stacktrace: [{:timer, :sleep, 1, _}]], info)
+    end)
+  end
 
   defp lose(node, peer), do: call(node, :erlang, :exit, [controller(node, peer), :kill])
   defp controller(node, peer), do: call(node, :erlang, :system_info, [:dist_ctrl])[peer.name]
