@@ -102,8 +102,10 @@ impl Doubt {
 pub(crate) enum Wanted {
     /// No topology reports the node.
     No,
-    /// The node is leaving, not ready or silent. An existing connection stays, but no new one is made.
+    /// The node is leaving or not ready. An existing connection stays, but no new one is made.
     Keep,
+    /// The node is silent. An existing connection stays, and only one that we closed in an outage is made again.
+    Restore,
     /// Each attempt needs a fresh heartbeat, as in libcluster. Otherwise it could reach a node from another cluster
     /// that has taken over a crashed node's name.
     AfterHeartbeat,
@@ -193,6 +195,9 @@ pub(crate) struct Connection {
     doubt: Option<Doubt>,
     /// The failure detector's last result, so that each outage closes the connection only once.
     sighting: Option<Sighting>,
+    /// Whether an outage has ended the last connection. The application may be fine while its daemon stays silent, as
+    /// behind a blocked port, so we owe it attempts that don't wait for a heartbeat.
+    is_owed: bool,
     /// When to check the node's machine next. It's `None` unless the node is [dropped](Demand::is_dropped).
     check_at: Option<Instant>,
     /// Failures and flaps since the last stable connection: the backoff's exponent.
@@ -256,6 +261,7 @@ impl Connection {
             is_damped: false,
             doubt: None,
             sighting: None,
+            is_owed: false,
             check_at: None,
             failures: 0,
             addresses: Arc::default(),
@@ -507,6 +513,7 @@ impl Connection {
 
         let has_handshake = context.spec.connections_persist && !self.is_up();
         self.state = State::Up;
+        self.is_owed = false;
         self.down_since = None;
         self.lost_at = None;
         context.change = Some(ConnectionChange { has_handshake, ..ConnectionChange::default() });
@@ -528,6 +535,7 @@ impl Connection {
         self.failures = if has_flapped { self.failures.saturating_add(1) } else { 0 };
         let due = if is_local { now.instant } else { self.retry_at(context) };
 
+        self.is_owed = self.is_presumed_dead();
         self.set_down(reason, due, now);
         self.lost_at = (!is_local).then_some(now.instant);
         self.is_damped = has_flapped && !context.spec.connections_persist;
@@ -673,8 +681,8 @@ impl Connection {
     pub(crate) fn details(&self, connector: &Arc<str>, is_silent: bool, now: Now) -> ConnectionDetails {
         let is_unknown = matches!(self.state, State::Unknown { .. });
         let (next_attempt, awaits_heartbeat) = match (self.state, self.wanted) {
-            (State::Down { due }, Wanted::AfterHeartbeat | Wanted::Yes) => (Some(now.wall_at(due)), false),
-            (State::Down { .. }, Wanted::Keep) => (None, is_silent),
+            (State::Down { due }, _) if self.is_dialled() => (Some(now.wall_at(due)), false),
+            (State::Down { .. }, Wanted::Keep | Wanted::Restore) => (None, is_silent),
             (state, _) => (None, matches!(state, State::AwaitingHeartbeat { .. })),
         };
         ConnectionDetails {
@@ -716,14 +724,14 @@ impl Connection {
     }
 
     fn is_dialled(&self) -> bool {
-        self.wanted >= Wanted::AfterHeartbeat
+        self.wanted >= Wanted::AfterHeartbeat || (self.wanted == Wanted::Restore && self.is_owed)
     }
 
     /// Whether a due attempt may start. A registry goes on reporting a crashed node until its lease runs out, so only a
     /// later report counts as a heartbeat.
     fn is_allowed(&self, due: Instant, has_heartbeat: impl Fn(Instant) -> bool) -> bool {
         let lease_end = self.lost_at.map_or(due, |lost_at| later(lost_at, self.lease));
-        self.wanted == Wanted::Yes || has_heartbeat(due.max(lease_end))
+        self.wanted == Wanted::Yes || self.is_owed || has_heartbeat(due.max(lease_end))
     }
 
     /// Whether the last attempt used an address that the node no longer has.

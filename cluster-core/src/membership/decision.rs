@@ -310,7 +310,7 @@ fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> 
         _ if !evidence.has_been_up => None,
         (Some(Reachability::Down { .. }), _) => Some(Contact::Lost),
         _ if life(evidence, source) == Life::Unsupported => Some(Contact::Lost),
-        _ => (dial(evidence, source) != Wanted::Keep).then_some(Contact::Reached),
+        _ => (dial(evidence, source) >= Wanted::AfterHeartbeat).then_some(Contact::Reached),
     };
     let mut of_sources = evidence.sources.iter().filter_map(of_source);
 
@@ -378,7 +378,7 @@ fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
         _ if is_refused => Wanted::Keep,
         // An answer proves that the node has the secret, so its name was not reused by another cluster.
         _ if evidence.probe.answers() => Wanted::Yes,
-        (_, Some(Absence::Silent)) => Wanted::Keep,
+        (_, Some(Absence::Silent)) => Wanted::Restore,
         (Claim::Heartbeat, _) => Wanted::AfterHeartbeat,
         (Claim::Exists | Claim::Listed, _) => Wanted::Yes,
     }

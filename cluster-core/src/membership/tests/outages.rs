@@ -85,16 +85,32 @@ fn a_node_without_a_daemon_stays_connected() {
 
 #[test]
 fn a_blocked_detector_port_closes_the_connection_once_for_each_outage() {
-    let mut cluster = with_list(Exec);
-    for outages in 1..=2 {
-        for _ in 0..3 {
-            cluster.declare("a/1", Unreachable);
-            cluster.wait(60);
-            assert!(cluster.is_connected("a"));
+    for mut cluster in with_each_source(Exec) {
+        for outages in 1..=2 {
+            for _ in 0..3 {
+                cluster.declare("a/1", Unreachable);
+                cluster.wait(60);
+                assert!(cluster.is_connected("a"));
+            }
+            cluster.answer_probes("a/1");
+            cluster.check("a b");
+            assert_eq!(cluster.disconnected.len(), outages);
         }
-        cluster.answer_probes("a/1");
-        cluster.check("a b");
-        assert_eq!(cluster.disconnected.len(), outages);
+    }
+}
+
+#[test]
+fn a_node_whose_daemon_has_stopped_gets_its_connection_back_after_an_outage() {
+    for mut cluster in with_each_source(Exec) {
+        cluster.declare("a/1", Stopped);
+        cluster.cut_off("a/1");
+        cluster.wait(60);
+        assert!(!cluster.is_connected("a"));
+
+        cluster.accept("a");
+        cluster.declare("a/1", Stopped);
+        cluster.wait(10);
+        assert!(cluster.is_connected("a"));
     }
 }
 
