@@ -23,7 +23,7 @@ use super::{
 use crate::{
     clock,
     config::HookConfig,
-    state::{Crashes, has_recovered},
+    state::{Crashes, is_resync_due},
     status::HostStatus,
 };
 
@@ -218,6 +218,10 @@ impl Worker {
                     due = clock::now().instant + debounce;
                 }
             }
+            while self.awaits_recovery() {
+                sleep(ANSWERS_INTERVAL).await;
+            }
+
             let ((cursor, snapshot), now) = (self.ctx.log.latest(), clock::now());
             let is_starting = self.started.is_some_and(|started| now.instant < started + FIRST_LIST_MAX);
             let Some(unknown) = self.spec.filter.unknown(&snapshot, is_starting, now.instant) else {
@@ -290,15 +294,10 @@ impl Worker {
 
     /// Whether the resync after a crash has to wait, because it could lack a member that the hook knows.
     fn awaits_recovery(&self) -> bool {
-        if self.ctx.crashes.resume_after(self.position()).is_none()
-            || clock::now().instant >= self.answers_due
-        {
-            return false;
-        }
-
-        // Until the new epoch's first event, the topologies are those from before the crash.
-        let (revision, snapshot) = self.ctx.log.snapshot();
-        self.ctx.crashes.epoch_of(revision).is_some() || !has_recovered(&snapshot)
+        let HookContext { log, crashes, .. } = &self.ctx;
+        crashes.resume_after(self.position()).is_some()
+            && clock::now().instant < self.answers_due
+            && crashes.last_saved().is_some_and(|revision| !is_resync_due(log, revision))
     }
 
     /// Returns a batch's first matching event. The rest are read from the log again later, so that the worker doesn't

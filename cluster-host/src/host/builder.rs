@@ -197,7 +197,7 @@ impl HostBuilder {
             commands,
             reloader,
             state: events.save_status(),
-            has_crashed: events.has_crashed,
+            crashed_after: events.crashed_after,
             state_directory: events.directory().map(Arc::from),
             readiness: Arc::clone(&ctx.readiness),
             answers_due: now.instant + FIRST_ANSWER_MAX,

@@ -33,7 +33,7 @@ use crate::{
     endpoints::{self, Followers},
     platform,
     shared_call::SharedCall,
-    state::{SaveStatus, has_recovered},
+    state::{SaveStatus, is_resync_due},
     status::{Counters, HostStatus, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -85,8 +85,8 @@ pub struct HostHandle {
     pub(super) commands: mpsc::Sender<Command>,
     pub(super) reloader: Option<Arc<ConfigReloader>>,
     pub(super) state: SaveStatus,
-    /// Whether the restored members may be older than those that clients have seen.
-    pub(super) has_crashed: bool,
+    /// The last saved revision, if the daemon crashed and its clients may have seen later ones.
+    pub(super) crashed_after: Option<u64>,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
     /// The deadline for each topology's first answer.
@@ -185,11 +185,14 @@ impl HostHandle {
     /// Waits until every topology has answered, but no longer than ten seconds after the host started.
     ///
     /// Until then, members may be missing. [`Snapshot::is_complete`] tells you whether all have answered. Saved
-    /// members count as an answer, but after a crash this waits for the sources all the same.
+    /// members count as an answer, but after a crash this waits for the sources all the same, unless a member fails first.
     pub async fn wait_complete(&self) {
-        let is_complete = if self.has_crashed { has_recovered } else { Snapshot::is_complete };
+        let is_complete = || match self.crashed_after {
+            Some(revision) => is_resync_due(&self.log, revision),
+            None => self.members().is_complete(),
+        };
         // A topology's answer emits no event, so poll.
-        while clock::now().instant < self.answers_due && !is_complete(&self.members()) {
+        while clock::now().instant < self.answers_due && !is_complete() {
             tokio::time::sleep(ANSWERS_INTERVAL).await;
         }
     }
@@ -453,7 +456,7 @@ impl HostHandle {
         let log = EventLog::new(options, Snapshot::default());
         Self {
             state: SaveStatus::default(),
-            has_crashed: false,
+            crashed_after: None,
             state_directory: None,
             followers: Followers::new(log.clone()),
             log,

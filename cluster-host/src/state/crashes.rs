@@ -1,6 +1,8 @@
 //! What remains of the epochs that didn't end with a clean stop.
 
-use cluster_core::{Cursor, Epoch, Health, MissingCause, Snapshot};
+use cluster_core::{
+    Cursor, Delivery, Epoch, Event, EventKind, EventLog, Health, MemberState, MissingCause, Snapshot, Start,
+};
 use serde::{Deserialize, Serialize};
 
 /// A hook that has been stuck for more crashes than this only gets a resync.
@@ -24,15 +26,48 @@ impl Crashes {
         Some(position.revision.min(last_saved.revision))
     }
 
+    /// Returns the last revision that was saved before the latest crash.
+    pub(crate) fn last_saved(&self) -> Option<u64> {
+        self.0.last().map(|end| end.revision)
+    }
+
     /// Returns the epoch that first published an event, unless that is the current one.
     pub(crate) fn epoch_of(&self, revision: u64) -> Option<Epoch> {
         self.0.iter().find(|end| revision <= end.revision).map(|end| end.epoch)
     }
 }
 
-/// Whether every source has answered since the daemon started. Until then, a member that joined just before a crash may
-/// be missing, and a resync would make it appear to leave.
-pub(crate) fn has_recovered(snapshot: &Snapshot) -> bool {
+/// Whether to send the resync after a crash that left the log at the revision `last_saved`.
+///
+/// Until every source has answered, a member that joined just before the crash may be missing, and a resync would make it
+/// appear to leave. But a source may be down, and failover can't wait for that.
+pub(crate) fn is_resync_due(log: &EventLog, last_saved: u64) -> bool {
+    // Until the new epoch's first event, the topologies are those from before the crash.
+    let (revision, snapshot) = log.snapshot();
+    if (revision > last_saved || snapshot.topologies.is_empty()) && have_sources_answered(&snapshot) {
+        return true;
+    }
+
+    let mut news = log.subscribe(Start::After(Cursor { epoch: log.epoch(), revision: last_saved }));
+    while let Some(delivery) = news.try_next() {
+        match delivery {
+            Delivery::Events(batch) if !batch.events().iter().any(needs_failover) => {}
+            _ => return true,
+        }
+    }
+    false
+}
+
+/// Whether an event takes another member out of service.
+fn needs_failover(event: &Event) -> bool {
+    match &event.member {
+        Some(member) if member.is_self => false,
+        Some(member) => event.kind == EventKind::NodeDown || member.state == MemberState::Leaving,
+        None => event.kind == EventKind::NodeLeft,
+    }
+}
+
+fn have_sources_answered(snapshot: &Snapshot) -> bool {
     snapshot.topologies.values().all(|status| match status.health {
         Health::Starting => false,
         // A topology with seeds is running before they have answered.
@@ -40,4 +75,41 @@ pub(crate) fn has_recovered(snapshot: &Snapshot) -> bool {
         // Restored members count as an answer too, so look at what the source has said about them.
         _ => status.answered && status.missing.iter().all(|node| node.cause != MissingCause::NoAnswer),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cluster_core::{LogOptions, TopologyStatus};
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    const TIME: &str = "2026-01-01T00:00:00.000000Z";
+
+    #[test]
+    fn a_silent_source_delays_the_resync_only_until_a_member_fails_or_drains() {
+        let mut snapshot = Snapshot::default();
+        let starting: TopologyStatus = from_value(
+            json!({ "health": "starting", "since": TIME, "answered": true, "missing": [], "unmanaged": [] }),
+        )
+        .unwrap();
+        snapshot.topologies = Arc::new([("t".parse().unwrap(), Arc::new(starting))].into());
+
+        for (kind, state, expected) in
+            [("node_up", "up", false), ("node_down", "down", true), ("node_updated", "leaving", true)]
+        {
+            let member = json!({
+                "name": "a@h", "self": false, "state": state, "addresses": [], "attributes": {}, "topologies": [], "since": TIME,
+            });
+            let event = json!({ "revision": 1, "type": kind, "node": "a@h", "member": member, "at": TIME });
+
+            let options = LogOptions { epoch: Epoch(2), revision: 0, retention_events_max: 16 };
+            let log = EventLog::new(options, Snapshot::default());
+            log.publish([from_value(event).unwrap()], snapshot.clone());
+            assert_eq!(is_resync_due(&log, 0), expected, "{kind}");
+            assert!(!is_resync_due(&log, 1), "an event from before the crash is no news");
+        }
+    }
 }

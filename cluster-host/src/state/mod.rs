@@ -36,7 +36,7 @@ use std::collections::BTreeMap;
 use cluster_core::TopologyName;
 
 pub(crate) use self::{
-    crashes::{Crashes, has_recovered},
+    crashes::{Crashes, is_resync_due},
     load::RestoredState,
     peers::PeersFile,
     record::StoreKey,

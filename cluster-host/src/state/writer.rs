@@ -25,8 +25,8 @@ pub(crate) struct EventWriter {
     log: EventLog,
     pub(crate) followers: Arc<Followers>,
     pub(crate) crashes: Crashes,
-    /// Whether the restored members may be older than those that clients have seen.
-    pub(crate) has_crashed: bool,
+    /// The last saved revision, if the daemon crashed and its clients may have seen later ones.
+    pub(crate) crashed_after: Option<u64>,
     /// The last snapshot that was published.
     latest: Snapshot,
     settings: Settings,
@@ -45,7 +45,7 @@ impl EventWriter {
         Self {
             followers: Followers::new(log.clone()),
             crashes: Crashes::default(),
-            has_crashed: false,
+            crashed_after: None,
             latest: log.snapshot().1,
             settings: Settings::default(),
             disk: None,
@@ -97,7 +97,7 @@ impl EventWriter {
 
         Ok(Self {
             crashes,
-            has_crashed: content.epoch.is_some() && mark_offset.is_none(),
+            crashed_after: (content.epoch.is_some() && mark_offset.is_none()).then_some(revision),
             settings: Settings { sources, retention },
             disk: Some(Disk { directory: path, saver }),
             ..Self::without_disk(log)
