@@ -44,8 +44,8 @@ pub(super) struct Worker {
     checkpoint: Checkpoint,
     /// The reason to give in the next resync, if the saved position was unreadable.
     resync_reason: Option<String>,
-    /// Until when the resync after a crash waits for the topologies.
-    answers_due: Instant,
+    /// Since when the resync after a crash has been waiting for the topologies.
+    created_at: Instant,
     /// When the hook started or its settings changed. `None` once it has run since then.
     started: Option<Instant>,
 }
@@ -145,7 +145,7 @@ impl Worker {
             spec,
             subscription,
             progress: watch::Sender::new(Progress { position, deliveries: 0 }),
-            answers_due: clock::now().instant + FIRST_LIST_MAX,
+            created_at: clock::now().instant,
             checkpoint,
             resync_reason,
             started: Some(clock::now().instant),
@@ -295,9 +295,10 @@ impl Worker {
     /// Whether the resync after a crash has to wait, because it could lack a member that the hook knows.
     fn awaits_recovery(&self) -> bool {
         let HookContext { log, crashes, .. } = &self.ctx;
+        let uptime = clock::now().instant.saturating_duration_since(self.created_at);
         crashes.resume_after(self.position()).is_some()
-            && clock::now().instant < self.answers_due
-            && crashes.last_saved().is_some_and(|revision| !is_resync_due(log, revision))
+            && uptime < FIRST_LIST_MAX
+            && crashes.last_saved().is_some_and(|revision| !is_resync_due(log, revision, uptime))
     }
 
     /// Returns a batch's first matching event. The rest are read from the log again later, so that the worker doesn't

@@ -4,7 +4,6 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use cluster_client::NodeUpdate;
@@ -37,8 +36,6 @@ use crate::{
 
 /// How many commands can queue up for the controller.
 const COMMANDS_MAX: usize = 64;
-/// How long the first member list and readiness wait for every topology to answer.
-const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 
 /// Configures and starts a [`Host`].
 ///
@@ -200,7 +197,7 @@ impl HostBuilder {
             crashed_after: events.crashed_after,
             state_directory: events.directory().map(Arc::from),
             readiness: Arc::clone(&ctx.readiness),
-            answers_due: now.instant + FIRST_ANSWER_MAX,
+            started_at: now.instant,
             counters,
             registry,
             api_counters: Arc::default(),

@@ -40,6 +40,8 @@ use crate::{
 /// Maximum length of [`Topology::unwatched`].
 const UNWATCHED_MAX: usize = 50;
 
+/// How long the first member list and readiness wait for every topology to answer.
+const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
 /// How often to poll for every topology having answered, or for a member being confirmed.
 const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// How many times to ask a daemon for its secrets.
@@ -89,8 +91,7 @@ pub struct HostHandle {
     pub(super) crashed_after: Option<u64>,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
-    /// The deadline for each topology's first answer.
-    pub(super) answers_due: Instant,
+    pub(super) started_at: Instant,
     pub(super) counters: Arc<Counters>,
     /// The plugins, if the host has no config file.
     pub(super) registry: Arc<PluginRegistry>,
@@ -188,13 +189,17 @@ impl HostHandle {
     /// members count as an answer, but after a crash this waits for the sources all the same, unless a member fails first.
     pub async fn wait_complete(&self) {
         let is_complete = || match self.crashed_after {
-            Some(revision) => is_resync_due(&self.log, revision),
+            Some(revision) => is_resync_due(&self.log, revision, self.uptime()),
             None => self.members().is_complete(),
         };
         // A topology's answer emits no event, so poll.
-        while clock::now().instant < self.answers_due && !is_complete() {
+        while self.uptime() < FIRST_ANSWER_MAX && !is_complete() {
             tokio::time::sleep(ANSWERS_INTERVAL).await;
         }
+    }
+
+    fn uptime(&self) -> Duration {
+        clock::now().instant.saturating_duration_since(self.started_at)
     }
 
     /// Checks the configured `[ready]` conditions, as `/ready` does.
@@ -203,7 +208,7 @@ impl HostHandle {
     /// [`NotReady`] lists the conditions that do not hold.
     pub fn ready(&self) -> Result<Ready, NotReady> {
         let (snapshot, node, topologies) = (self.members(), self.node(), self.topologies());
-        let is_starting = clock::now().instant < self.answers_due;
+        let is_starting = self.uptime() < FIRST_ANSWER_MAX;
         let inputs = ReadinessInputs {
             snapshot: &snapshot,
             node: node.as_ref(),
@@ -464,7 +469,7 @@ impl HostHandle {
             commands,
             reloader: None,
             readiness: Arc::default(),
-            answers_due: clock::now().instant,
+            started_at: clock::now().instant,
             counters: Arc::new(Counters::new(clock::now().wall, "")),
             registry: Arc::new(PluginRegistry::new()),
             api_counters: Arc::default(),

@@ -1,5 +1,7 @@
 //! What remains of the epochs that didn't end with a clean stop.
 
+use std::time::Duration;
+
 use cluster_core::{
     Cursor, Delivery, Epoch, Event, EventKind, EventLog, Health, MemberState, MissingCause, Snapshot, Start,
 };
@@ -7,6 +9,9 @@ use serde::{Deserialize, Serialize};
 
 /// A hook that has been stuck for more crashes than this only gets a resync.
 const CRASHES_MAX: usize = 16;
+/// How long working sources get to answer, even if a member fails meanwhile. Otherwise, the quickest one would end the
+/// wait for the others, merely by repeating a departure that wasn't saved.
+const ANSWERS_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The last saved event of each recent epoch, oldest first.
 ///
@@ -41,11 +46,14 @@ impl Crashes {
 ///
 /// Until every source has answered, a member that joined just before the crash may be missing, and a resync would make it
 /// appear to leave. But a source may be down, and failover can't wait for that.
-pub(crate) fn is_resync_due(log: &EventLog, last_saved: u64) -> bool {
+pub(crate) fn is_resync_due(log: &EventLog, last_saved: u64, uptime: Duration) -> bool {
     // Until the new epoch's first event, the topologies are those from before the crash.
     let (revision, snapshot) = log.snapshot();
     if (revision > last_saved || snapshot.topologies.is_empty()) && have_sources_answered(&snapshot) {
         return true;
+    }
+    if uptime < ANSWERS_GRACE_PERIOD {
+        return false;
     }
 
     let mut news = log.subscribe(Start::After(Cursor { epoch: log.epoch(), revision: last_saved }));
@@ -108,8 +116,11 @@ mod tests {
             let options = LogOptions { epoch: Epoch(2), revision: 0, retention_events_max: 16 };
             let log = EventLog::new(options, Snapshot::default());
             log.publish([from_value(event).unwrap()], snapshot.clone());
-            assert_eq!(is_resync_due(&log, 0), expected, "{kind}");
-            assert!(!is_resync_due(&log, 1), "an event from before the crash is no news");
+            assert!(!is_resync_due(&log, 0, Duration::from_secs(1)));
+
+            let uptime = Duration::from_secs(3);
+            assert_eq!(is_resync_due(&log, 0, uptime), expected, "{kind}");
+            assert!(!is_resync_due(&log, 1, uptime), "an event from before the crash is no news");
         }
     }
 }
