@@ -11,7 +11,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use super::{connections::Shutdown, problem::Problem};
+use super::{connections::Shutdown, problem::Problem, sse::KEEP_ALIVE};
 use crate::endpoints::EndpointUpdate;
 
 /// Sends each update as an `endpoints` or `unknown` event, with keep-alives in between, until the server stops.
@@ -32,7 +32,7 @@ pub(super) fn body(
             return Poll::Ready(None);
         }
         match events.poll_next_unpin(cx) {
-            Poll::Pending => keep_alive.poll_tick(cx).map(|_| Some(Bytes::from_static(b":\n\n"))),
+            Poll::Pending => keep_alive.poll_tick(cx).map(|_| Some(Bytes::from_static(KEEP_ALIVE))),
             event @ Poll::Ready(_) => event,
         }
     });

@@ -24,8 +24,9 @@ use super::{
 };
 use crate::clock;
 
-/// An SSE comment, which lets both sides detect a lost connection.
-const KEEP_ALIVE: &[u8] = b":\n\n";
+/// An SSE comment, which lets both sides detect a lost connection. No blank line follows it, because some
+/// clients, such as httpx-sse, would dispatch an empty event there.
+pub(super) const KEEP_ALIVE: &[u8] = b":\n";
 
 /// The response to `/v1/events`.
 pub(super) struct EventStream {

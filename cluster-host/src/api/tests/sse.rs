@@ -141,12 +141,12 @@ async fn a_hundred_subscribers_each_get_every_event() {
 }
 
 #[tokio::test]
-async fn stream_without_events_sends_comments() {
+async fn stream_without_events_sends_comments_without_blank_lines() {
     let limits = Limits { keep_alive_interval: Duration::from_millis(10), ..Limits::default() };
     let server = Server::start(fake(), limits);
     let mut socket = connected(&server, "GET /v1/events?since=7 HTTP/1.1\r\nhost: x\r\n\r\n").await;
     let mut answer = String::new();
-    while answer.matches("\r\n:\n\n\r\n").count() < 2 {
+    while answer.matches("\r\n:\n\r\n").count() < 2 {
         let mut buffer = [0; 1024];
         let read = tokio::time::timeout(DEADLINE, socket.read(&mut buffer)).await.unwrap().unwrap();
         assert!(read > 0, "{answer}");
