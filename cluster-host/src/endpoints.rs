@@ -177,6 +177,7 @@ fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<End
         Some(
             Endpoint::builder()
                 .node(member.name.clone())
+                .is_self(member.is_self)
                 .address(address.to_owned())
                 .attributes(member.attributes.clone())
                 .build(),

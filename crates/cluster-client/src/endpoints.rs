@@ -44,6 +44,12 @@ pub struct Endpoints {
 pub struct Endpoint {
     /// Name of the node.
     pub node: NodeName,
+    /// Whether this is the daemon's own node.
+    #[serde(rename = "self", default)]
+    // It's always sent, but formats only grow, so the schema can't require it.
+    #[cfg_attr(feature = "schemars", schemars(skip_serializing_if = "std::ops::Not::not"))]
+    #[builder(default)]
+    pub is_self: bool,
     /// Its first working address with a port, as `host:port`. If no address has a port, only a host.
     pub address: String,
     /// Its attributes.

@@ -47,6 +47,8 @@ async fn a_follower_receives_only_complete_lists_also_across_a_restart() {
     list("primary");
     assert_eq!(next_list(&mut all).await, ["a", "me:1"]);
     assert_eq!(next_list(&mut primary).await, ["a"]);
+    let listed = client.endpoints("db").await.unwrap().endpoints;
+    assert_eq!([listed[0].is_self, listed[1].is_self], [false, true]);
     host.kill();
     list("replica");
     host.restart();
