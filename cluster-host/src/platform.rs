@@ -200,6 +200,21 @@ fn macos_files_limit(files: Rlimit) -> Option<u64> {
     files.current.map(|current| current.max(allowed))
 }
 
+/// Returns the machine's temporary IPv6 addresses (RFC 8981). On macOS, the list is always empty.
+pub(crate) fn temporary_addresses() -> Vec<std::net::IpAddr> {
+    const IFA_F_TEMPORARY: u32 = 0x01;
+
+    // The columns are the address, interface index, prefix length, scope and flags, all in hex.
+    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    let temporary = table.lines().filter_map(|line| {
+        let mut columns = line.split_whitespace();
+        let address = u128::from_str_radix(columns.next()?, 16).ok()?;
+        let flags = u32::from_str_radix(columns.nth(3)?, 16).ok()?;
+        (flags & IFA_F_TEMPORARY != 0).then(|| address.to_be_bytes().into())
+    });
+    temporary.collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

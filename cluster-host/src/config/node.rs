@@ -36,7 +36,7 @@ pub struct NodeConfig {
     /// The application's port, announced with this machine's address.
     pub port: Option<NonZeroU16>,
     /// Interface or subnet to take that address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet.
-    /// Default: `$POD_IP`, then the last start's IPv4 address, then the one that routes to the seeds.
+    /// Default: `$POD_IP`, then the last start's address, then the one that routes to the seeds.
     /// Loopback and container bridges are skipped.
     pub interface: Option<String>,
     /// Name of the node.

@@ -138,7 +138,7 @@ impl Expansion {
         } else {
             let wanted = match selector {
                 Some(selector) => format!("address for {selector:?}"),
-                None => "IPv4 address for other machines".to_owned(),
+                None => "address for other machines".to_owned(),
             };
             let message = format!("this machine has no {wanted}, only [{}]", joined(&all, ", "));
             self.errors.add_with_help(

@@ -55,6 +55,12 @@ impl InterfaceAddress {
         }
     }
 
+    /// Whether this is an IPv6 address that other machines may use.
+    pub(crate) fn is_routable_ipv6(&self) -> bool {
+        let IpAddr::V6(ip) = self.address.addr() else { return false };
+        !ip.is_loopback() && !ip.is_unicast_link_local() && !self.is_local()
+    }
+
     fn is_local(&self) -> bool {
         let is_id = |id: &str| id.len() == DOCKER_ID_CHARS && id.chars().all(|it| it.is_ascii_hexdigit());
         self.interface == "lo"

@@ -31,6 +31,14 @@ fn one_file_and_one_command_cover_all_services() {
 }
 
 #[test]
+#[ignore = "needs namespaces, ip"]
+fn ipv6_seeds_select_an_ipv6_address() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/ipv6_seeds.sh");
+    let program = env!("CARGO_BIN_EXE_cluster-host");
+    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
+}
+
+#[test]
 #[ignore = "needs namespaces, root"]
 fn as_root_another_users_file_in_tmp_hides_no_daemon() {
     let script = r#"
