@@ -10,7 +10,7 @@ use crate::platform;
 const MAIN_FILE: &str = "cluster.toml";
 /// The user that the systemd services run as.
 pub(crate) const SERVICE_USER: &str = "cluster-host";
-pub(crate) const COPY_HELP: &str = "for a second service, change `service` and `port` in [node], or add a table such as [services.api] to cluster.toml";
+pub(crate) const COPY_HELP: &str = "for a second service, change `service` and `port` in [node], or add a table such as [services.api] to cluster.toml; for a second instance of the same service, set its own `name` and `port`";
 
 /// Which part of `[node]` was left unchanged in a copy of the main file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
