@@ -7,7 +7,7 @@ use kube::core::{ObjectList, WatchEvent};
 
 use crate::{
     environment::PodEnvironment,
-    object::{EndpointSlice, Endpoints, Object, Pod},
+    object::{EndpointSlice, Endpoints, Object, Pod, Scope},
     pod_table::PodTable,
     policy::{OwnPod, Policy},
 };
@@ -31,9 +31,9 @@ fn receive<O: Object>(input: &[u8], mode: &str) {
             Ok(WatchEvent::Deleted(object)) => table.handle_deletion(&object.key()),
             _ => {
                 let Ok(list) = serde_json::from_slice::<ObjectList<O>>(line) else { continue };
-                table.handle_list(None, list.items)
+                table.handle_list(Scope::All, list.items)
             }
         });
     }
-    black_box((table.view(None), table.note()));
+    black_box((table.view(Scope::All), table.note()));
 }

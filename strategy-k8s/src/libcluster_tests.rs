@@ -15,7 +15,7 @@ use test_apiserver::{
 use crate::{
     config::{KubernetesConfig, Mode},
     environment::PodEnvironment,
-    object::{Endpoints, Object, Pod},
+    object::{Endpoints, Object, Pod, Scope},
     pod_table::PodTable,
     policy::{OwnPod, Policy},
     testing::{config, follow, simulate},
@@ -25,8 +25,8 @@ use crate::{
 fn names<O: Object>(config: &KubernetesConfig, environment: &PodEnvironment, items: Value) -> Vec<String> {
     let objects: Vec<O> = serde_json::from_value(items).unwrap();
     let mut table = PodTable::new(Policy::new(config, environment, OwnPod::default()));
-    table.handle_list(None, objects);
-    let nodes = table.view(None).nodes;
+    table.handle_list(Scope::All, objects);
+    let nodes = table.view(Scope::All).nodes;
     let nodes = nodes.iter().map(|node| node.to_node().unwrap());
     nodes.filter(cluster_sdk::Node::is_ready).map(|node| node.name().to_string()).collect()
 }

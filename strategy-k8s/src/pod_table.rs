@@ -25,7 +25,7 @@ use crate::{
     config::{IpFamily, Mode},
     endpoint::Condition,
     naming::NamingError,
-    object::{Object, ObjectKey},
+    object::{Object, ObjectKey, Scope},
     observation::ObservedPod,
     policy::Policy,
 };
@@ -98,21 +98,17 @@ impl PodTable {
         self.names.is_empty()
     }
 
-    /// Whether objects in a namespace are known.
-    pub(crate) fn has_objects_in(&self, namespace: Option<&str>) -> bool {
-        self.objects.keys().any(|key| key.is_in(namespace))
+    /// Whether objects in a scope are known.
+    pub(crate) fn has_objects_in(&self, scope: Scope<'_>) -> bool {
+        self.objects.keys().any(|key| key.is_in(scope))
     }
 
     /// Checks whether accepting these objects would rename every node, because they only have addresses of
     /// the wrong IP family. If so, returns the family that they lack.
     ///
     /// That's only a risk if node names contain addresses, and if the preferred family is either configured
-    /// or in use by the namespace's known pods.
-    pub(crate) fn missing_family<O: Object>(
-        &self,
-        namespace: Option<&str>,
-        objects: &[O],
-    ) -> Option<IpFamily> {
+    /// or in use by the scope's known pods.
+    pub(crate) fn missing_family<O: Object>(&self, scope: Scope<'_>, objects: &[O]) -> Option<IpFamily> {
         let wanted = Some(self.policy.prefer);
         let mut endpoints = objects.iter().flat_map(|object| object.clone().into_endpoints(None)).peekable();
         let is_missing =
@@ -120,16 +116,16 @@ impl PodTable {
 
         let is_in_use = || {
             let mut observations = self.pods.values().flat_map(|entry| &entry.observations);
-            observations.any(|(key, observation)| key.is_in(namespace) && observation.family == wanted)
+            observations.any(|(key, observation)| key.is_in(scope) && observation.family == wanted)
         };
         let is_in_names = self.policy.naming.mode != Mode::Hostname;
         let is_required = is_in_names && (self.policy.configured_family.is_some() || is_in_use());
         (is_missing && is_required).then_some(self.policy.prefer)
     }
 
-    /// Replaces all objects in a namespace.
-    pub(crate) fn handle_list<O: Object>(&mut self, namespace: Option<&str>, objects: Vec<O>) -> NodeChanges {
-        let old: Vec<_> = self.objects.keys().filter(|key| key.is_in(namespace)).cloned().collect();
+    /// Replaces all objects in a scope.
+    pub(crate) fn handle_list<O: Object>(&mut self, scope: Scope<'_>, objects: Vec<O>) -> NodeChanges {
+        let old: Vec<_> = self.objects.keys().filter(|key| key.is_in(scope)).cloned().collect();
         let mut affected = Vec::new();
         for key in &old {
             self.remove_object(key, &mut affected);
@@ -169,16 +165,16 @@ impl PodTable {
         names.iter().filter_map(|name| self.node(name)).cloned().collect()
     }
 
-    /// Returns all nodes in a namespace. The view is partial if an object is truncated.
-    pub(crate) fn view(&self, namespace: Option<&str>) -> View {
-        let is_in_namespace = |pod: &PodKey| {
+    /// Returns all nodes in a scope. The view is partial if an object is truncated.
+    pub(crate) fn view(&self, scope: Scope<'_>) -> View {
+        let is_in_scope = |pod: &PodKey| {
             let entry = self.pods.get(pod);
-            entry.is_some_and(|entry| entry.observations.iter().any(|(key, _)| key.is_in(namespace)))
+            entry.is_some_and(|entry| entry.observations.iter().any(|(key, _)| key.is_in(scope)))
         };
-        let names = self.names.values().filter(|pods| pods.iter().any(is_in_namespace));
+        let names = self.names.values().filter(|pods| pods.iter().any(is_in_scope));
         // The daemon shows the conflict if a name is repeated, and uses the last node.
         let nodes = names.flat_map(|pods| self.rivals(pods).chain(self.node_of(pods))).cloned();
-        let is_truncated = self.objects.iter().any(|(key, entry)| entry.is_truncated && key.is_in(namespace));
+        let is_truncated = self.objects.iter().any(|(key, entry)| entry.is_truncated && key.is_in(scope));
         if is_truncated { View::partial(nodes) } else { View::complete(nodes) }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use cluster_sdk::{Changes, Context, Node, NodeName, Reason, ReportError, View};
 
 use crate::{
-    object::{Object, ObjectKey},
+    object::{Object, ObjectKey, Scope},
     pod_table::{NodeChanges, PodTable},
 };
 
@@ -69,7 +69,7 @@ impl<H: ReportSink> Reporter<H> {
     pub(crate) fn handle_list<O: Object>(&mut self, id: WatcherId, objects: Vec<O>) {
         let Some(watcher) = self.watchers.get_mut(id) else { return };
         watcher.is_listed = true;
-        let update = self.table.handle_list(watcher.namespace.as_deref(), objects);
+        let update = self.table.handle_list(Scope::of(watcher.namespace.as_deref()), objects);
         tracing::debug!(
             namespace = watcher.namespace,
             changed = update.changed.len(),
@@ -120,7 +120,8 @@ impl<H: ReportSink> Reporter<H> {
         let mut refused = None;
         for watcher in watchers {
             let namespace = watcher.namespace.as_deref();
-            let mut view = if watcher.is_listed { self.table.view(namespace) } else { View::partial([]) };
+            let mut view =
+                if watcher.is_listed { self.table.view(Scope::of(namespace)) } else { View::partial([]) };
             view.part = self.part(namespace);
             // A rejected namespace does not stop the others.
             let error = self.sink.report(view).err();

@@ -44,7 +44,7 @@ use crate::{
     client::RequestOutcome,
     config::{IpFamily, LookupMode},
     error::{ApiError, ErrorKind, Verb},
-    object::{EndpointSlice, Endpoints, Object, ObjectKind, Pod},
+    object::{EndpointSlice, Endpoints, Object, ObjectKind, Pod, Scope},
     query::ObjectQuery,
     reason,
     reporter::{Health, ReportSink, Reporter, WatcherId},
@@ -387,7 +387,7 @@ impl<H: ReportSink> NamespaceWatcher<H> {
         if O::KIND != Endpoints::KIND {
             return None;
         }
-        self.reporter.borrow().table.missing_family(self.namespace.as_deref(), objects)
+        self.reporter.borrow().table.missing_family(Scope::of(self.namespace.as_deref()), objects)
     }
 
     /// Whether to double-check a refusal, because the same request was allowed before.
@@ -399,8 +399,8 @@ impl<H: ReportSink> NamespaceWatcher<H> {
 
     /// Whether the list is suddenly empty and needs double-checking. If so, marks the topology as degraded.
     fn is_suddenly_empty<O: Object>(&mut self, objects: &[O]) -> bool {
-        let is_empty =
-            objects.is_empty() && self.reporter.borrow().table.has_objects_in(self.namespace.as_deref());
+        let is_empty = objects.is_empty()
+            && self.reporter.borrow().table.has_objects_in(Scope::of(self.namespace.as_deref()));
         let should_recheck = is_empty && self.retry.should_recheck();
         if should_recheck {
             let place = self.place();

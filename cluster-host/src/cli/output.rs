@@ -26,7 +26,8 @@ const STATES: [MemberState; 4] =
 /// The titles of the columns whose words are coloured.
 const COLOURED_COLUMNS: [&str; 3] = ["STATE", "HEALTH", "RESULT"];
 
-/// Whether to colour the output. It's plain until [`detect_colour`] has run.
+/// Whether to colour the output. It's plain until [`detect_colour`] has run. Like standard output, which it
+/// describes, it belongs to the whole process.
 static IS_COLOURED: OnceLock<bool> = OnceLock::new();
 
 /// Combines the errors into one, with a line for each.

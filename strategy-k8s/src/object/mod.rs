@@ -70,10 +70,26 @@ pub(crate) struct ObjectKey {
     pub(crate) name: Arc<str>,
 }
 
+/// The objects that one watcher is responsible for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    All,
+    Namespace(&'a str),
+}
+
 impl ObjectKey {
-    /// Whether the object is in this namespace. `None` stands for all namespaces.
-    pub(crate) fn is_in(&self, namespace: Option<&str>) -> bool {
-        namespace.is_none_or(|namespace| *namespace == *self.namespace)
+    pub(crate) fn is_in(&self, scope: Scope<'_>) -> bool {
+        match scope {
+            Scope::All => true,
+            Scope::Namespace(namespace) => *namespace == *self.namespace,
+        }
+    }
+}
+
+impl<'a> Scope<'a> {
+    /// Returns the scope of a request to the API server, which covers all namespaces unless it names one.
+    pub(crate) fn of(namespace: Option<&'a str>) -> Self {
+        namespace.map_or(Self::All, Self::Namespace)
     }
 }
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::{
     environment::PodEnvironment,
-    object::{EndpointSlice, Endpoints, Pod},
+    object::{EndpointSlice, Endpoints, Pod, Scope},
     policy::OwnPod,
     testing::config,
 };
@@ -35,11 +35,11 @@ fn lines(table: &PodTable) -> String {
             attributes.join(" ")
         )
     };
-    table.view(None).nodes.iter().map(|node| line(node.to_node().unwrap())).collect()
+    table.view(Scope::All).nodes.iter().map(|node| line(node.to_node().unwrap())).collect()
 }
 
 fn names(table: &PodTable) -> Vec<String> {
-    table.view(None).nodes.iter().map(|node| node.to_node().unwrap().name().to_string()).collect()
+    table.view(Scope::All).nodes.iter().map(|node| node.to_node().unwrap().name().to_string()).collect()
 }
 
 /// Four slices contain ten pods 23 times. One of the Services is headless and publishes pods that are not
@@ -54,7 +54,7 @@ fn merges_recorded_slices_into_one_node_per_pod() {
         json!({ "mode": "hostname", "kubernetes_service_name": "myapp-headless" }),
     ] {
         let mut table = table(options.clone());
-        table.handle_list(None, slices.clone());
+        table.handle_list(Scope::All, slices.clone());
         let expected = match options["include"].as_str() {
             None if options["mode"].is_null() => expect_test::expect![[r#"
                 myapp@10.244.1.10 ["10.244.1.10"] namespace=demo node=node-a pod=myapp-0 zone=zone-1
@@ -107,7 +107,7 @@ fn merges_recorded_slices_into_one_node_per_pod() {
 #[test]
 fn reads_recorded_pods_with_their_labels() {
     let mut table = table(json!({ "kubernetes_ip_lookup_mode": "pods" }));
-    table.handle_list(None, recorded::<Pod>("pods-list.json"));
+    table.handle_list(Scope::All, recorded::<Pod>("pods-list.json"));
     expect_test::expect![[r#"
         myapp@10.244.1.10 ["10.244.1.10"] label/app=myapp label/tier=backend label/topology.kubernetes.io/zone=zone-1 namespace=demo node=node-a pod=myapp-0 zone=zone-1
         myapp@10.244.1.12 ["10.244.1.12"] label/app=myapp label/tier=backend label/topology.kubernetes.io/zone=zone-1 namespace=demo node=node-a pod=myapp-2 zone=zone-1
@@ -224,11 +224,11 @@ fn deleting_a_dual_stack_service_removes_no_node_immediately() {
     let of =
         |family: &str, address: &str| slice(family, "svc", family, &json!([endpoint(address, "a", false)]));
     let slices = [of("IPv4", "10.0.0.1"), of("IPv6", "fd00::1")];
-    table.handle_list(None, slices.to_vec());
+    table.handle_list(Scope::All, slices.to_vec());
     for slice in &slices {
         assert_eq!(table.handle_deletion(&slice.key()).left, []);
     }
-    table.handle_list(None, slices.to_vec());
+    table.handle_list(Scope::All, slices.to_vec());
     for family in ["IPv4", "IPv6"] {
         assert_eq!(table.handle_object(slice(family, "svc", family, &json!([]))).left, []);
     }
@@ -243,7 +243,7 @@ fn a_dual_stack_pod_is_one_node() {
     let (four, six) = ("myapp@10.0.0.1", "myapp@fd00::1");
     for (prefer, expected, other) in [("ipv4", four, six), ("ipv6", six, four)] {
         let mut table = table(json!({ "prefer": prefer }));
-        table.handle_list(None, vec![empty("IPv4"), empty("IPv6")]);
+        table.handle_list(Scope::All, vec![empty("IPv4"), empty("IPv6")]);
         table.handle_object(of("IPv6", "fd00::1"));
         table.handle_object(of("IPv4", "10.0.0.1"));
         assert_eq!(names(&table), [expected]);
@@ -293,8 +293,8 @@ fn keeps_pods_that_are_missing_from_truncated_endpoints() {
         .unwrap()
     };
     let mut table = table(json!({}));
-    table.handle_list(None, vec![object(&["10.0.0.1", "10.0.0.2"])]);
-    assert_eq!(table.view(None).completeness, cluster_sdk::Completeness::Partial);
+    table.handle_list(Scope::All, vec![object(&["10.0.0.1", "10.0.0.2"])]);
+    assert_eq!(table.view(Scope::All).completeness, cluster_sdk::Completeness::Partial);
     let update = table.handle_object(object(&["10.0.0.2", "10.0.0.3"]));
     assert_eq!(shown(&table, &update), "=3");
     assert_eq!(names(&table).len(), 3);
@@ -331,7 +331,7 @@ fn ignores_this_pod_if_the_local_node_has_another_name() {
     for (own, expected, expects_note) in rows {
         let mut table =
             PodTable::new(Policy::new(&config(json!({})), &PodEnvironment::default(), own.clone()));
-        table.handle_list(None, vec![pods.clone()]);
+        table.handle_list(Scope::All, vec![pods.clone()]);
         assert_eq!(names(&table), expected, "{own:?}");
         assert_eq!(
             table.note().is_some_and(|note| note.help().is_some_and(|help| help.contains("set [node].name"))),
@@ -342,7 +342,7 @@ fn ignores_this_pod_if_the_local_node_has_another_name() {
     // The local node reports its name later.
     let own = OwnPod { node: None, ..own("x@y", Some("pod-a"), None) };
     let mut table = PodTable::new(Policy::new(&config(json!({})), &PodEnvironment::default(), own));
-    table.handle_list(None, vec![pods]);
+    table.handle_list(Scope::All, vec![pods]);
     assert_eq!(names(&table), both);
     assert!(table.handle_own_name(Some("x@elsewhere".parse().unwrap())));
     assert_eq!(names(&table), both[1..]);
@@ -353,7 +353,7 @@ fn ignores_this_pod_if_the_local_node_has_another_name() {
 fn explains_why_there_are_no_nodes() {
     let check = |options: Value, slices: &[EndpointSlice], expected: &str| {
         let mut table = table(options);
-        table.handle_list(None, slices.to_vec());
+        table.handle_list(Scope::All, slices.to_vec());
         let note = table.note().map(|note| note.to_string()).unwrap_or_default();
         assert!(note.contains(expected), "{expected} in {note}");
     };
@@ -432,15 +432,15 @@ proptest! {
                 }
                 Step::List(list) => {
                     objects = list.iter().map(|(number, pods)| (*number, any_slice(*number, pods))).collect();
-                    table.handle_list(None, objects.values().cloned().collect::<Vec<_>>())
+                    table.handle_list(Scope::All, objects.values().cloned().collect::<Vec<_>>())
                 }
             };
             let mut fresh = self::table(json!({}));
-            fresh.handle_list(None, objects.values().cloned().collect::<Vec<_>>());
+            fresh.handle_list(Scope::All, objects.values().cloned().collect::<Vec<_>>());
             let nodes = |view: &View| -> BTreeMap<String, Node> {
                 view.nodes.iter().map(|node| node.to_node().unwrap()).map(|node| (node.name().to_string(), node)).collect()
             };
-            let expected = nodes(&fresh.view(None));
+            let expected = nodes(&fresh.view(Scope::All));
             for node in table.nodes(&update.changed) {
                 let before = reported.insert(node.name().to_string(), node.clone());
                 prop_assert!(before.as_ref() != Some(&node), "reported again: {node:?}");
@@ -449,7 +449,7 @@ proptest! {
                 prop_assert!(reported.remove(name.as_str()).is_some(), "{name} was not reported");
             }
             prop_assert_eq!(&reported, &expected);
-            prop_assert_eq!(&nodes(&table.view(None)), &expected);
+            prop_assert_eq!(&nodes(&table.view(Scope::All)), &expected);
         }
     }
 }

@@ -110,11 +110,15 @@ struct PanicScope(u32);
 
 impl PanicScope {
     fn enter() -> Self {
-        Self(DEPTH.replace(DEPTH.get().saturating_add(1)))
+        let outer = DEPTH.get();
+        DEPTH.set(outer.saturating_add(1));
+        Self(outer)
     }
 
     fn leave() -> Self {
-        Self(DEPTH.replace(0))
+        let outer = DEPTH.get();
+        DEPTH.set(0);
+        Self(outer)
     }
 }
 
