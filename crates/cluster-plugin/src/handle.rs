@@ -95,7 +95,7 @@ impl Plugin for LoadedPlugin {
     }
 
     fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
-        Self::properties(self, name, config, local).unwrap_or_default()
+        Self::properties(self, name, config, local).unwrap_or_else(|error| fallback_properties(name, &error))
     }
 
     fn start(
@@ -127,4 +127,20 @@ impl Instance for RunningInstance {
     fn try_destroy(self: Box<Self>) -> Result<(), InstanceHandle> {
         Self::try_destroy(*self).map_err(|running| Box::new(running) as InstanceHandle)
     }
+}
+
+/// Returns the defaults for a strategy that didn't state its properties. The ABI lets a plugin ignore the question, so
+/// only a failure gets a warning.
+pub(crate) fn fallback_properties(strategy: &str, error: &PluginError) -> StrategyProperties {
+    let mut properties = StrategyProperties::default();
+    if matches!(error, PluginError::Panicked(_) | PluginError::Died(_) | PluginError::Exhausted(_)) {
+        // The daemon asks again after it has checked the config, and only the log can show a failure then.
+        tracing::warn!(strategy, err = %error, "cannot read a strategy's properties");
+
+        let message =
+            format!("the strategy failed to describe its source, so it's treated as a plain list: {error}");
+        let help = "reload to try again, and report it to the plugin's author if it persists";
+        properties.warnings.push(ConfigError::new("", message).with_help(help));
+    }
+    properties
 }

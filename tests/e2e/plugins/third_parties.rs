@@ -50,7 +50,24 @@ macro_rules! renamed {
 renamed!(Pods, "pods", Kubernetes);
 renamed!(Chatter, "chatter", Gossip);
 renamed!(Whisper, "whisper", AuthenticatedGossip);
-cluster_sdk::plugin!(strategies: [Pods, Chatter, Whisper]);
+
+/// Panics when it's asked for its properties.
+struct Secretive;
+
+impl Strategy for Secretive {
+    const NAME: &'static str = "secretive";
+    type Config = <Gossip as Strategy>::Config;
+
+    fn properties(_config: &Self::Config, _local: &LocalNode) -> StrategyProperties {
+        panic!("no comment")
+    }
+
+    async fn run(config: Self::Config, ctx: Context) -> Result<()> {
+        Gossip::run(config, ctx).await
+    }
+}
+
+cluster_sdk::plugin!(strategies: [Pods, Chatter, Whisper, Secretive]);
 
 /// Returns the errors or the warnings of a configuration, followed by what the daemon derives for its topologies.
 fn review(text: &str) -> String {
@@ -114,6 +131,13 @@ fn our_strategies_have_the_same_defaults_and_warnings_under_other_names() {
         assert!(review(ours).contains(expected), "{expected}: {}", review(ours));
         assert_eq!(review(ours), review(theirs));
     }
+}
+
+#[test]
+fn a_strategy_that_fails_to_state_its_properties_gets_a_warning() {
+    let reviewed = review("topologies.t.strategy = 'secretive'");
+    assert!(reviewed.contains("topologies.t.config: the strategy failed to describe"), "{reviewed}");
+    assert!(reviewed.contains("no comment"), "{reviewed}");
 }
 
 #[test]

@@ -37,7 +37,7 @@ use super::{
 };
 use crate::{
     error::LoadError,
-    handle::{InstanceHandle, Plugin},
+    handle::{InstanceHandle, Plugin, fallback_properties},
     isolation::ProcessConfig,
     loader, platform,
     source::Source,
@@ -246,7 +246,7 @@ impl Plugin for Launcher {
     fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
         let request =
             Request::Properties { name: name.to_owned(), config: config.clone(), local: local.clone() };
-        self.request(&request).unwrap_or_default()
+        self.request(&request).unwrap_or_else(|error| fallback_properties(name, &error))
     }
 
     fn start(
