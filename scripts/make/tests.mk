@@ -2,7 +2,7 @@
 # decides its set: see "Choose a set for a new test" in CONTRIBUTING.md.
 
 # Parts of the names of the smoke tests, by the tools that they need. They are the main promises, with real processes.
-SMOKE_ERLANG := sidecar::three_form_by_ erlang::kubernetes::connects_the_pods_of_a_service forms_one_cluster_with_libcluster
+SMOKE_ERLANG := sidecar::three_form_by_ erlang::kubernetes::connects_the_pods_of_a_service forms_one_cluster_with_a_libcluster_stand_in
 SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
 SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
 SMOKE_ELIXIR := test/cluster_host_test.exs

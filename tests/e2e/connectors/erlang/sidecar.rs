@@ -68,10 +68,10 @@ fn two_form_by_a_hosts_file() {
     super::wait_connected(&beams);
 }
 
-/// Nodes with `cluster-host` and nodes with libcluster form one cluster. They only have heartbeats in common.
+/// Nodes with `cluster-host` and nodes that imitate libcluster form one cluster. They only have heartbeats in common.
 #[test]
 #[ignore = "needs erlang"]
-fn connects_nodes_with_libcluster() {
+fn connects_nodes_with_a_libcluster_stand_in() {
     let site = Site::new();
     let libcluster = [C, "d@127.0.0.1"].map(|node| {
         let beam = site.beam(node, &[]);

@@ -19,7 +19,7 @@ fn dead_addresses_delay_no_other_node() {
         let _listeners: Vec<TcpListener> =
             [1, 2].map(|host| lab.within(host, || TcpListener::bind("0.0.0.0:9000").unwrap())).into();
         lab.filter(3, "tcp dport 9000 counter drop");
-        let options = "heartbeat_interval = \"500ms\"\nheartbeat_timeout = \"20s\"";
+        let options = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"20s\"";
         let first = lab.start(1, options, CONNECT);
         first.wait("the local node", |view| view.members.len() == 1);
 
@@ -52,12 +52,22 @@ fn dead_addresses_delay_no_other_node() {
         for (host, other) in [(&first, &living[1]), (&second, &living[0])] {
             host.wait("a connection between the living nodes", |view| view.state(other) == Some("up"));
         }
-        let accepted = || second.counter("lan", "datagrams_accepted");
-        let before = accepted();
-        second.wait_for("twenty more heartbeats", || {
+
+        // The second node dials no dead address, so its heartbeats are the clock. These rules only count packets.
+        for (receiver, sender) in [(2, 1), (1, 2)] {
+            lab.filter(
+                receiver,
+                &format!("ip saddr {} udp dport {GOSSIP_PORT} counter", lab.address(sender)),
+            );
+        }
+        second.wait_for("120 datagrams from the second node", || {
             announce_all();
-            (accepted() >= before + 20).then_some(())
+            (lab.dropped(1) >= 120).then_some(())
         });
+        // Both send at the same average rate, but each interval is random.
+        let sent = lab.dropped(2);
+        assert!(sent >= 30, "the first node sent only {sent} datagrams in the meantime");
+
         let view = second.view();
         assert_eq!(view.events_of("node_down", &living[0]).count(), 0, "{view}");
         let view = first.view();

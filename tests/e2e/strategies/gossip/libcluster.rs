@@ -115,7 +115,7 @@ fn no_version_of_libcluster_connects_to_a_leaving_node() {
 /// Two daemons and two nodes with libcluster find each other.
 #[test]
 #[ignore = "needs erlang"]
-fn forms_one_cluster_with_libcluster() {
+fn forms_one_cluster_with_a_libcluster_stand_in() {
     let lan = Lan::new();
     let beams = ["beam1@127.0.0.1", "beam2@127.0.0.1"];
     let hosts = [RUSTY, "crusty@127.0.0.1"];
