@@ -38,8 +38,8 @@ struct Probes {
     scrape: SharedCall<Result<Bytes, Problem>>,
 }
 
-/// Serves only the probes and metrics until `shutdown` completes. At the connection limit, the oldest connection is
-/// closed.
+/// Serves only the probes and metrics until `shutdown` completes. At the connection limit, a new connection replaces
+/// the longest idle one from the address that has the most.
 ///
 /// # Examples
 ///

@@ -32,7 +32,7 @@ addresses = ["${POD_IP:-127.0.0.1}:9000"]          # addresses where connectors 
 attributes = { zone = "eu-1", role = "api" }       # sent to the other nodes
 
 [topologies.office]
-strategy = "gossip"                                # required
+strategy = "gossip"                                # how nodes are discovered
 config = { secret = { file = "/run/secrets/gossip" } }
 connect = { tcp = { port = 9000 } }                # default: "erlang"
 opts = { restart = "permanent", max_restarts = 3, max_seconds = 5 }      # when to restart a failed strategy
@@ -40,7 +40,7 @@ prune = { after = "10s", hold = "5m" }    # when to remove missing nodes, or "ne
 members_max = 100000
 ```
 
-In a topology, only `strategy` is required. `connect` selects the connector:
+A topology needs only a `strategy` or a list of `seeds`. `connect` selects the connector:
 
 | `connect =` | A connection is |
 |---|---|
