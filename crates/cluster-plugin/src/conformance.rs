@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use self::trial::{Failure, Trial};
 use crate::{
-    handle::Plugin as _,
+    Plugin as _,
     inspect::{self, ExportId, InspectedPlugin, RejectReason},
     isolation::ProcessConfig,
     loader,

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tokio::{sync::watch, time::timeout};
 use tracing::level_filters::LevelFilter;
 
-use crate::handle::Plugin;
+use crate::Plugin;
 
 /// How long the instance gets to exit once we have its result.
 const STOP_WITHIN: Duration = Duration::from_secs(2);

@@ -42,7 +42,6 @@ mod conformance;
 pub mod connectors;
 mod dry_run;
 mod error;
-mod handle;
 mod inspect;
 mod isolation;
 #[cfg(feature = "loader")]
@@ -60,10 +59,10 @@ mod subprocess;
 #[cfg(test)]
 mod test_plugin;
 
+pub use cluster_sdk::host::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use config::{PluginPin, PluginsConfig};
 pub use dry_run::{Discovered, DryRun, DryRunResult};
 pub use error::LoadError;
-pub use handle::{Instance, InstanceHandle, Plugin, PluginHandle};
 pub use inspect::{
     CodeId, ContentHash, ExportId, FileId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX,
     PluginManifest, RejectReason, RejectedPlugin, Writers, check_protected, inspect, inspect_content,

@@ -9,8 +9,8 @@ use cluster_sdk::{
 use serde_json::Value;
 
 use crate::{
+    InstanceHandle, Plugin, PluginHandle,
     error::LoadError,
-    handle::{InstanceHandle, Plugin, PluginHandle},
     isolation::IsolationConfig,
     registry::{LookupError, PluginRegistry},
     source::Source,

@@ -22,7 +22,6 @@
 //! assert_eq!(errors[0].to_string(), "hosts[1]: expected a string, found 5");
 //! ```
 
-mod error;
 mod explanation;
 mod one_or_many;
 mod path;
@@ -39,17 +38,17 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub use self::one_or_many::{OneOrMany, one_or_many};
-pub use self::{
-    error::ConfigError,
-    path::key_path,
-    suggestion::{nearest, suggestion},
-};
 use self::{
     explanation::InvalidConfig,
     path::{Step, render, steps_of_ignored},
     schema::Subschemas,
     serde_error::steps_of_error,
 };
+pub use self::{
+    path::key_path,
+    suggestion::{nearest, suggestion},
+};
+pub use crate::config_error::ConfigError;
 
 /// The most errors that [`parse`] returns. Only unknown keys can reach this limit.
 pub const ERRORS_MAX: usize = 32;

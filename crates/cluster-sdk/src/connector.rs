@@ -16,9 +16,10 @@ use serde::de::DeserializeOwned;
 use crate::{
     abi::{host_client::HostClient, table::OperationCode},
     config::ConfigError,
-    context::{Context, StopReason},
+    context::Context,
     diagnosis::Check,
     local::{LocalIdentity, LocalNode, LocalReport},
+    requests::{Operation, StopReason},
 };
 
 /// Connects and disconnects nodes. The methods mirror libcluster's `connect`, `disconnect` and `list_nodes`.
@@ -175,32 +176,6 @@ pub enum Outcome {
     NotPartOfNetwork(Reason),
     /// The connector is keeping the connection open until it closes on its own. Only valid for a disconnect.
     Retained(Reason),
-}
-
-/// An operation for a connector to perform.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_sdk::{Node, Operation};
-///
-/// let operation = Operation::Connect(Node::try_new("a@10.0.0.7")?.address("10.0.0.7:9000"));
-/// let (kind, record) = operation.encode();
-/// assert_eq!(Operation::decode(kind, &record), Some(operation));
-/// assert_eq!(Operation::decode(kind, b"nonsense"), None);
-/// # Ok::<(), cluster_sdk::NodeError>(())
-/// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Operation {
-    /// Connect to a node.
-    Connect(Node),
-    /// Disconnect from a node.
-    Disconnect(NodeName),
-    /// List all connections.
-    List,
-    /// Disconnect from a node if its machine is dead.
-    DisconnectIfDead(NodeName),
 }
 
 /// A [`Connector`]'s handle to the daemon. It is cheap to clone.

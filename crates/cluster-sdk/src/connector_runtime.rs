@@ -11,10 +11,11 @@ use tokio::{
 
 use crate::{
     abi::{guard::guarded_future, table::OutcomeCode},
-    connector::{Connector, ConnectorContext, Operation, Outcome},
+    connector::{Connector, ConnectorContext, Outcome},
     context::Context,
     error_reason::error_reason,
     lifecycle::{Ended, until_stopped},
+    requests::Operation,
 };
 
 /// A request to a connector.

@@ -22,6 +22,7 @@ use crate::{
     local::LocalNode,
     mutex::lock,
     report_error::ReportError,
+    requests::StopReason,
 };
 
 /// The most counters that one instance can have. Any further ones are ignored.
@@ -68,15 +69,6 @@ pub struct Context {
     shared: Arc<SharedState>,
     /// The version of the local node that this clone last returned.
     seen: AtomicU64,
-}
-
-/// Why an instance is being stopped.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum StopReason {
-    /// The local node is leaving the cluster. Tell the other nodes if you can.
-    Leave,
-    /// Another instance will take over, or the daemon is restarting. The local node stays in the cluster.
-    Restart,
 }
 
 /// The state shared by all clones of a context.

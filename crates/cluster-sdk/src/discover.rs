@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::{
     abi::table::HealthCode, config::ConfigError, context::Context, diagnosis::Check,
-    error_reason::error_reason, local::LocalNode, properties::StrategyProperties,
+    error_reason::error_reason, jitter::poll_delay, local::LocalNode, properties::StrategyProperties,
 };
 
 /// A strategy that polls its source. The implementing type holds any state between lookups, such as a client.
@@ -156,20 +156,6 @@ pub(crate) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
         };
         let _elapsed = timeout(strategy.next_delay(failures, delay), renamed(&ctx, name)).await;
     }
-}
-
-/// Returns `interval` with 10% jitter, so that nodes don't all poll at once.
-///
-/// The SDK already does this for every [`Discover`]. Call it from [`Discover::next_delay`] to retry without backoff, or
-/// from a [`Strategy`](crate::Strategy) that falls back to polling when it can't watch its source.
-///
-/// ```
-/// let delay = cluster_sdk::poll_delay(std::time::Duration::from_secs(10));
-/// assert!((9_000..=11_000).contains(&delay.as_millis()));
-/// ```
-#[must_use]
-pub fn poll_delay(interval: Duration) -> Duration {
-    interval.mul_f64(0.9 + 0.2 * fastrand::f64())
 }
 
 /// Reports a lookup's view, followed by its health.

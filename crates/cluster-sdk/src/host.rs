@@ -2,23 +2,33 @@
 //! this module.
 
 mod callbacks;
+#[cfg(feature = "abi")]
 mod calls;
+#[cfg(feature = "abi")]
 mod conflicts;
+#[cfg(feature = "abi")]
 mod decoder;
 mod error;
 mod events;
+mod export;
+mod handle;
 mod logging;
 
 pub use self::{
     callbacks::HostCallbacks,
-    calls::{Call, RawHostCalls, ReasonBytes},
-    decoder::CallDecoder,
-    error::{LoadError, PluginError},
+    error::{LoadError, NotRunning, PluginError},
     events::{ConnectionChange, Exit, ExitKind, InstanceStatus, OperationOutcome},
+    export::{Export, InstanceArgs},
+    handle::{Instance, InstanceHandle, Plugin, PluginHandle, fallback_properties},
     logging::LogRecord,
 };
-pub use crate::abi::{
-    loaded_plugin::{Export, InstanceArgs, LoadedPlugin},
-    running_instance::{NotRunning, RunningInstance},
+#[cfg(feature = "abi")]
+pub use self::{
+    calls::{Call, RawHostCalls, ReasonBytes},
+    decoder::CallDecoder,
 };
-pub use crate::config::schema::SchemaNode;
+#[cfg(feature = "abi")]
+pub use crate::{
+    abi::{loaded_plugin::LoadedPlugin, running_instance::RunningInstance},
+    config::schema::SchemaNode,
+};

@@ -14,12 +14,12 @@ use tokio::sync::mpsc;
 use crate::{
     abi::{handshake::ExportKind, host_client::HostClient, table::Code},
     clock::Clock,
-    connector::Operation,
     connector_runtime::{ConnectorRequest, Submitted},
-    context::{SharedState, Stop, StopReason},
+    context::{SharedState, Stop},
     diagnosis::DiagnosisContext,
     export::ExportDef,
     local::LocalNode,
+    requests::{Operation, StopReason},
     runtime::{self, Settings},
 };
 

@@ -59,10 +59,11 @@
 //!
 //! # Features
 //!
-//! None is on by default. Each one adds the module of the same name, except for `tls-lenient`.
+//! Only `abi` is on by default. Each one adds the module of the same name, except for `tls-lenient`.
 //!
 //! | Feature | Adds |
 //! |---|---|
+//! | `abi` | everything that a plugin needs; without it, only the types that `libcluster` shares with plugins remain |
 //! | `http` | a client for JSON APIs that handles retries, pagination, limits, secrets and proxies |
 //! | `tls` | TLS options for a client of any protocol |
 //! | `tls-lenient` | `tls::LenientVerifier`, for protocols whose clients accept more certificates than rustls |
@@ -77,39 +78,65 @@
     allow(dead_code, reason = "only hosts use the other direction of some types")
 )]
 
+#[cfg(feature = "abi")]
 pub mod abi;
 mod builders;
+#[cfg(feature = "abi")]
 mod clock;
+#[cfg(feature = "abi")]
 pub mod config;
+mod config_error;
+mod configured;
+#[cfg(feature = "abi")]
 mod connector;
+#[cfg(feature = "abi")]
 mod connector_runtime;
+#[cfg(feature = "abi")]
 mod context;
+#[cfg(feature = "abi")]
 mod diagnosis;
+#[cfg(feature = "abi")]
 mod discover;
+#[cfg(feature = "abi")]
 mod duration;
+#[cfg(feature = "abi")]
 mod environment;
+#[cfg(feature = "abi")]
 mod error_reason;
+#[cfg(feature = "abi")]
 mod export;
+mod export_kind;
 #[cfg(feature = "host")]
 pub mod host;
 #[cfg(feature = "http")]
 pub mod http;
+#[cfg(feature = "abi")]
 mod instance;
+mod jitter;
+#[cfg(feature = "abi")]
 mod lifecycle;
 mod local;
+#[cfg(feature = "abi")]
 mod log;
+#[cfg(feature = "abi")]
 mod macros;
+#[cfg(feature = "abi")]
 mod mutex;
 #[cfg(feature = "watch")]
 mod platform;
 #[cfg(feature = "process")]
 pub mod process;
 mod properties;
+#[cfg(feature = "abi")]
 mod registry;
 mod report_error;
+mod requests;
+#[cfg(feature = "abi")]
 mod runtime;
 mod secret;
+#[cfg(feature = "abi")]
 mod strategy;
+#[cfg(feature = "abi")]
 mod template;
 #[cfg(feature = "testing")]
 pub mod testing;
@@ -118,38 +145,50 @@ pub mod tls;
 #[cfg(feature = "watch")]
 pub mod watch;
 
-pub use anyhow::{self, Error, Result};
 pub use cluster_core::{
     Allow, Backoff, Changes, Completeness, NODE_ENTRIES_MAX, NameError, NetworkError, Node, NodeError,
     NodeList, NodeName, Now, Reason, Report, View,
 };
-pub use schemars;
 pub use serde;
 pub use serde_json;
-pub use tokio;
 pub use tracing;
+#[cfg(feature = "abi")]
+pub use {
+    anyhow::{self, Error, Result},
+    schemars, tokio,
+};
 
-pub use abi::handshake::ExportKind;
-pub use config::ConfigError;
-pub use connector::{Connector, ConnectorContext, Operation, Outcome};
-pub use context::{COUNTERS_MAX, Context, StopReason};
-pub use diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext};
-pub use discover::{Discover, poll_delay};
-pub use duration::{ConfigDuration, ConfigDurationError};
-pub use environment::Environment;
-pub use export::ExportDef;
-pub use local::{LocalIdentity, LocalNode, LocalReport};
-pub use properties::StrategyProperties;
-pub use registry::Registry;
+pub use self::{
+    config_error::ConfigError,
+    configured::Configured,
+    export_kind::ExportKind,
+    jitter::poll_delay,
+    local::{LocalIdentity, LocalNode, LocalReport},
+    properties::StrategyProperties,
+    report_error::ReportError,
+    requests::{Operation, StopReason},
+    secret::{SECRET_BYTES_MAX, Secret, SecretError},
+};
+#[cfg(feature = "abi")]
+pub use self::{
+    connector::{Connector, ConnectorContext, Outcome},
+    context::{COUNTERS_MAX, Context},
+    diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext},
+    discover::Discover,
+    duration::{ConfigDuration, ConfigDurationError},
+    environment::Environment,
+    export::ExportDef,
+    registry::Registry,
+    strategy::Strategy,
+    template::{
+        AnyPlaceholder, NameTemplate, NameTemplateError, Placeholders, Suggestion, TemplateValues,
+        UnnamedError,
+    },
+};
 // Used by the cluster simulation.
+#[cfg(feature = "abi")]
 #[doc(hidden)]
 pub use registry::protocol::{Protocol as RegistryProtocol, StoreOperation};
-pub use report_error::ReportError;
-pub use secret::{SECRET_BYTES_MAX, Secret, SecretError};
-pub use strategy::Strategy;
-pub use template::{
-    AnyPlaceholder, NameTemplate, NameTemplateError, Placeholders, Suggestion, TemplateValues, UnnamedError,
-};
 
 /// Compiles and runs the examples in these pages.
 #[cfg(doctest)]

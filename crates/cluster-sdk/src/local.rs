@@ -120,6 +120,7 @@ pub enum LocalReport {
 }
 
 /// The JSON form of a [`LocalReport`].
+#[cfg(feature = "abi")]
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct LocalReportJson {
@@ -212,6 +213,7 @@ impl LocalIdentity {
     }
 }
 
+#[cfg(feature = "abi")]
 impl LocalReport {
     pub(crate) fn encode(self) -> Vec<u8> {
         let message = match self {

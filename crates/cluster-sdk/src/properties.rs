@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::config::ConfigError;
+use crate::ConfigError;
 
 /// How a strategy's source behaves with a given config. The daemon derives its defaults and warnings from this, and
 /// knows no strategy by name. The default describes a plain list of nodes.

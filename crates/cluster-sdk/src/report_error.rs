@@ -1,5 +1,6 @@
 //! Report errors and their ABI codes.
 
+#[cfg(feature = "abi")]
 use crate::abi::table::Code;
 
 /// The error returned when the daemon rejects a report. Earlier reports stay in effect.
@@ -24,6 +25,7 @@ pub enum ReportError {
     HostFailed,
 }
 
+#[cfg(feature = "abi")]
 impl ReportError {
     pub(crate) fn from_code(code: Code) -> Result<(), Self> {
         match code {

@@ -1,13 +1,13 @@
 //! Secrets in configs: a string, a file or an environment variable.
 
 use std::{
-    borrow::Cow,
     fmt,
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
 };
 
+#[cfg(feature = "abi")]
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
@@ -172,11 +172,12 @@ impl<'de> Deserialize<'de> for Secret {
     }
 }
 
+#[cfg(feature = "abi")]
 impl JsonSchema for Secret {
     fn inline_schema() -> bool {
         true
     }
-    fn schema_name() -> Cow<'static, str> {
+    fn schema_name() -> std::borrow::Cow<'static, str> {
         "Secret".into()
     }
     fn json_schema(_: &mut SchemaGenerator) -> Schema {

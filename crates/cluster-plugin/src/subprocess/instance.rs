@@ -14,7 +14,7 @@ use super::{
     message::{ToPlugin, to_json},
     session::{ProcessMessage, RunningProcess},
 };
-use crate::handle::{Instance, InstanceHandle};
+use crate::{Instance, InstanceHandle};
 
 /// How many messages may queue up for the session. It kills a process that doesn't read them.
 const MESSAGES_MAX: usize = 4096;

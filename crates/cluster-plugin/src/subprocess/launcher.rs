@@ -15,7 +15,7 @@ use std::{
 
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode, StrategyProperties,
-    host::{CallDecoder, Export, HostCallbacks, InstanceArgs, PluginError},
+    host::{CallDecoder, Export, HostCallbacks, InstanceArgs, PluginError, fallback_properties},
 };
 use rustix::{
     cmsg_space,
@@ -36,11 +36,7 @@ use super::{
     user::User,
 };
 use crate::{
-    error::LoadError,
-    handle::{InstanceHandle, Plugin, fallback_properties},
-    isolation::ProcessConfig,
-    loader, platform,
-    source::Source,
+    InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader, platform, source::Source,
 };
 
 const BACKTRACE: &str = "RUST_BACKTRACE";

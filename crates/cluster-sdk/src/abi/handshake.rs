@@ -1,10 +1,7 @@
 //! A plugin's handshake, which the host reads from the file before loading the library.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-
 use super::table::ExportCode;
+pub use crate::export_kind::ExportKind;
 
 /// The target triple that this crate was built for.
 pub const TARGET: &str = env!("CLUSTER_SDK_TARGET");
@@ -111,35 +108,7 @@ pub struct Handshake {
     pub exports: [u8; 512],
 }
 
-/// Whether an export is a strategy or a connector.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_sdk::ExportKind;
-///
-/// assert_eq!(ExportKind::Strategy.as_str(), "strategy");
-/// assert_eq!(ExportKind::Connector.to_string(), "connector");
-/// ```
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ExportKind {
-    /// A strategy, which implements `Strategy`, `Discover` or `Registry`.
-    Strategy,
-    /// A connector.
-    Connector,
-}
-
 impl ExportKind {
-    /// Returns `strategy` or `connector`.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Strategy => "strategy",
-            Self::Connector => "connector",
-        }
-    }
-
     pub(crate) const fn code(self) -> ExportCode {
         match self {
             Self::Strategy => ExportCode::STRATEGY,
@@ -153,12 +122,6 @@ impl ExportKind {
             Self::Strategy => b's',
             Self::Connector => b'c',
         }
-    }
-}
-
-impl fmt::Display for ExportKind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }
 

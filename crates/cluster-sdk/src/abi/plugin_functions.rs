@@ -21,11 +21,10 @@ use super::{
     },
 };
 use crate::{
-    connector::Operation,
-    context::StopReason,
     export::{ExportDef, Plugin, describe_all},
     instance::{StartContext, Thread},
     local::LocalNode,
+    requests::{Operation, StopReason},
 };
 
 /// The functions of plugin `P`.

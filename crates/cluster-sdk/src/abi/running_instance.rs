@@ -5,7 +5,11 @@
 use std::{fmt, sync::Arc, thread, time::Duration};
 
 use super::table::{Bytes, Code, Instance, PluginTable_Ref, StopCode};
-use crate::{connector::Operation, context::StopReason, host::RawHostCalls, local::LocalNode};
+use crate::{
+    host::{self, InstanceHandle, NotRunning, RawHostCalls},
+    local::LocalNode,
+    requests::{Operation, StopReason},
+};
 
 /// How many times `drop` checks whether the instance's thread has exited.
 const DROP_CHECKS_MAX: u32 = 200;
@@ -69,11 +73,6 @@ pub struct RunningInstance {
     calls: Arc<dyn RawHostCalls>,
     destroyed: bool,
 }
-
-/// The error returned when an instance has exited or isn't a connector.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("instance accepts no operations: it has ended, or is not a connector")]
-pub struct NotRunning;
 
 // SAFETY: the functions of a plugin may be called from any thread.
 unsafe impl Send for RunningInstance {}
@@ -145,6 +144,28 @@ impl RunningInstance {
             self.destroyed = unsafe { self.table.destroy()(self.instance) } == Code::OK;
         }
         self.destroyed
+    }
+}
+
+impl host::Instance for RunningInstance {
+    fn update(&self, local: &LocalNode) {
+        Self::update(self, local);
+    }
+
+    fn stop(&self, reason: StopReason, within: Duration) {
+        Self::stop(self, reason, within);
+    }
+
+    fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
+        Self::submit(self, op, operation, within)
+    }
+
+    fn cancel(&self, op: u64) {
+        Self::cancel(self, op);
+    }
+
+    fn try_destroy(self: Box<Self>) -> Result<(), InstanceHandle> {
+        Self::try_destroy(*self).map_err(|running| Box::new(running) as InstanceHandle)
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    error::ConfigError,
+    ConfigError,
     path::{Step, locate, render},
     schema::Subschemas,
     serde_error::{in_words, quoted},

@@ -1,13 +1,13 @@
 //! Errors from loading and calling plugins.
 
+#[cfg(feature = "abi")]
 use serde::de::DeserializeOwned;
 
-use crate::{
-    abi::{
-        handshake::{INTERFACE_ABI_STABLE, INTERFACE_C},
-        table::Code,
-    },
-    config::ConfigError,
+use crate::ConfigError;
+#[cfg(feature = "abi")]
+use crate::abi::{
+    handshake::{INTERFACE_ABI_STABLE, INTERFACE_C},
+    table::Code,
 };
 
 /// The error returned when a plugin's function tables are unusable. None of its code has run.
@@ -15,6 +15,7 @@ use crate::{
 #[non_exhaustive]
 pub enum LoadError {
     /// The plugin describes its tables in an unknown way.
+    #[cfg(feature = "abi")]
     #[error(
         "interface {0} is unknown; this program supports {INTERFACE_ABI_STABLE} (Rust) and {INTERFACE_C} (C)"
     )]
@@ -73,6 +74,12 @@ pub enum PluginError {
     },
 }
 
+/// The error returned when an instance has exited or isn't a connector.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("instance accepts no operations: it has ended, or is not a connector")]
+pub struct NotRunning;
+
+#[cfg(feature = "abi")]
 impl PluginError {
     /// Decodes an error from its ABI code and text.
     #[must_use]

@@ -76,6 +76,22 @@ pub enum ExitKind {
     Stopped,
 }
 
+impl InstanceStatus {
+    /// Creates a status without counters.
+    #[must_use]
+    pub fn new(health: Health, reason: Option<Reason>) -> Self {
+        Self { health, reason, counters: BTreeMap::new() }
+    }
+}
+
+impl ConnectionChange {
+    /// Describes a connection that has opened (`up`) or closed.
+    #[must_use]
+    pub fn new(generation: u64, node: NodeName, up: bool, reason: Option<Reason>) -> Self {
+        Self { generation, node, up, reason }
+    }
+}
+
 impl fmt::Display for ExitKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

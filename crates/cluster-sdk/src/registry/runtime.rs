@@ -11,10 +11,11 @@ use super::{
     protocol::{OPERATION_TIMEOUT, Protocol, StoreOperation},
 };
 use crate::{
-    context::{Context, StopReason},
+    context::Context,
     diagnosis::{Check, CheckResult},
     error_reason::error_reason,
     local::LocalNode,
+    requests::StopReason,
 };
 
 /// The timeout for an operation once the topology has been stopped.

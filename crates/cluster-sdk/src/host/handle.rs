@@ -2,11 +2,10 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use cluster_sdk::{
-    ConfigError, ExportKind, LocalNode, Operation, StopReason, StrategyProperties,
-    host::{Export, HostCallbacks, InstanceArgs, LoadedPlugin, NotRunning, PluginError, RunningInstance},
-};
 use serde_json::Value;
+
+use super::{Export, HostCallbacks, InstanceArgs, NotRunning, PluginError};
+use crate::{ConfigError, ExportKind, LocalNode, Operation, StopReason, StrategyProperties};
 
 /// A plugin that's ready to start, either here or in separate processes.
 pub type PluginHandle = Arc<dyn Plugin>;
@@ -79,59 +78,10 @@ pub trait Instance: fmt::Debug + Send + Sync {
     fn try_destroy(self: Box<Self>) -> Result<(), InstanceHandle>;
 }
 
-impl Plugin for LoadedPlugin {
-    fn describe(&self) -> Result<Vec<Export>, PluginError> {
-        Self::describe(self)
-    }
-
-    fn validate(
-        &self,
-        kind: ExportKind,
-        name: &str,
-        config: &Value,
-        local: &LocalNode,
-    ) -> Result<Vec<ConfigError>, PluginError> {
-        Self::validate(self, kind, name, config, local)
-    }
-
-    fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
-        Self::properties(self, name, config, local).unwrap_or_else(|error| fallback_properties(name, &error))
-    }
-
-    fn start(
-        &self,
-        start: &InstanceArgs,
-        host: Arc<dyn HostCallbacks>,
-    ) -> Result<InstanceHandle, PluginError> {
-        Ok(Box::new(Self::start(self, start, host)?))
-    }
-}
-
-impl Instance for RunningInstance {
-    fn update(&self, local: &LocalNode) {
-        Self::update(self, local);
-    }
-
-    fn stop(&self, reason: StopReason, within: Duration) {
-        Self::stop(self, reason, within);
-    }
-
-    fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
-        Self::submit(self, op, operation, within)
-    }
-
-    fn cancel(&self, op: u64) {
-        Self::cancel(self, op);
-    }
-
-    fn try_destroy(self: Box<Self>) -> Result<(), InstanceHandle> {
-        Self::try_destroy(*self).map_err(|running| Box::new(running) as InstanceHandle)
-    }
-}
-
 /// Returns the defaults for a strategy that didn't state its properties. The ABI lets a plugin ignore the question, so
 /// only a failure gets a warning.
-pub(crate) fn fallback_properties(strategy: &str, error: &PluginError) -> StrategyProperties {
+#[must_use]
+pub fn fallback_properties(strategy: &str, error: &PluginError) -> StrategyProperties {
     let mut properties = StrategyProperties::default();
     if matches!(error, PluginError::Panicked(_) | PluginError::Died(_) | PluginError::Exhausted(_)) {
         // The daemon asks again after it has checked the config, and only the log can show a failure then.
