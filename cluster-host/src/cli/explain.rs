@@ -117,6 +117,9 @@ pub(super) fn surroundings(
     for Topology { name, strategy, status, last_report, members, .. } in topologies {
         let last = match *last_report {
             Some(at) => format!("last report {} ago", age(at, now)),
+            // A list of seeds has no strategy that could report.
+            None if status.seeds_answer == Some(true) => "seeds answer".to_owned(),
+            None if status.seeds_answer == Some(false) => "no seed answers".to_owned(),
             None => "no report yet".to_owned(),
         };
         let names = count(usize::try_from(*members).unwrap_or(usize::MAX), "member");

@@ -260,6 +260,15 @@ fn explanation_of_an_unknown_node_lists_topologies_and_members_on_its_host() {
 }
 
 #[test]
+fn working_seeds_are_not_said_to_lack_a_report() {
+    let mut seeds = topology();
+    seeds.last_report = None;
+    seeds.status.seeds_answer = Some(true);
+    let shown = explain::surroundings("n9@h", &[seeds], &[], now());
+    assert!(shown.contains("; seeds answer;"), "{shown}");
+}
+
+#[test]
 fn suggests_similar_names() {
     let members = ["app@10.0.0.7", "app@10.0.0.8", "db@10.0.0.9", "worker-1@blue.example"];
     let nearest = |name| explain::nearest(name, members.iter().copied());

@@ -12,7 +12,7 @@ const CARDS_MAX = 24, CHIPS_MAX = 240;
 const LIST_MAX = 50;
 /** Maximum number of changes that flash in one frame. */
 const FLASHES_MAX = 12;
-/** The daemon sends a comment every 15 s. After this time without any data, the connection is lost. */
+/** The daemon sends a comment every 3 s. After this time without any data, the connection is lost. */
 const SILENCE_MAX_MS = 40_000;
 const RETRY_FIRST_MS = 500, RETRY_MAX_MS = 10_000;
 /** Interval of requests for data that no event contains. */
@@ -821,6 +821,12 @@ function addCard(name) {
 	return part;
 }
 
+function reportText(topology) {
+	if (topology.last_report) return ['report ', ticking(topology.last_report)];
+	if (topology.seeds_answer === undefined) return ['no report yet'];
+	return [topology.seeds_answer ? 'seeds answer' : 'no seed answers'];
+}
+
 function fillCard(part, topology) {
 	setAttribute(part.element, 'data-healthy', HEALTHY.includes(topology.health) ? 'yes' : 'no');
 	showHealth(part.health, topology.health);
@@ -829,7 +835,7 @@ function fillCard(part, topology) {
 	part.numbers.replaceChildren(
 		part.members,
 		make('span', 0, `${topology.health} `, ticking(topology.since, 'for')),
-		make('span', 0, ...(topology.last_report ? ['report ', ticking(topology.last_report)] : ['no report yet'])),
+		make('span', 0, ...reportText(topology)),
 		...(topology.restarts ? [make('span', 0, count(topology.restarts, 'restart'))] : []));
 	setText(part.reason, topology.reason ?? '');
 	part.reason.hidden = !topology.reason;
