@@ -90,7 +90,11 @@ impl<'a> Machine<'a> {
         self.lab.filter(self.number, "drop");
         self.daemon.kill();
         self.processes.clear();
-        fs::remove_file(control_socket(self.number)).unwrap();
+
+        // If the script was in the middle of an update, `wg` has found the socket dead and removed it already.
+        if let Err(error) = fs::remove_file(control_socket(self.number)) {
+            assert_eq!(error.kind(), std::io::ErrorKind::NotFound);
+        }
     }
 
     fn boot(&mut self) {
