@@ -2,7 +2,7 @@
 //!
 //! This is the core of `cluster-host`. It has no I/O, clock or threads, so tests can simulate a whole cluster.
 //! You rarely need to depend on it yourself: use [`cluster-client`](https://docs.rs/cluster-client) to query a running
-//! daemon, [`cluster-host`](https://docs.rs/cluster-host) to embed one, or [`cluster-sdk`](https://docs.rs/cluster-sdk)
+//! daemon, [`libcluster`](https://docs.rs/libcluster) to run a node, or [`cluster-sdk`](https://docs.rs/cluster-sdk)
 //! to write a plugin.
 //!
 //! - [`Node`], [`View`] and [`Report`] are what strategies report.
@@ -59,6 +59,8 @@ mod explanation;
 #[cfg(feature = "membership")]
 pub mod formation;
 mod health;
+#[cfg(feature = "membership")]
+mod inspection;
 #[cfg(feature = "serde")]
 mod json;
 #[cfg(feature = "membership")]
@@ -76,6 +78,8 @@ mod node;
 #[cfg(feature = "serde")]
 mod node_fields;
 #[cfg(feature = "membership")]
+mod node_update;
+#[cfg(feature = "membership")]
 mod observation;
 #[cfg(feature = "membership")]
 mod obstacle;
@@ -84,6 +88,8 @@ mod queue;
 #[cfg(feature = "membership")]
 mod reach;
 mod reason;
+#[cfg(feature = "membership")]
+mod service;
 #[cfg(feature = "membership")]
 mod snapshot;
 #[cfg(feature = "membership")]
@@ -107,14 +113,17 @@ pub use self::{
     endpoints::{Instances, Selected},
     event::{Event, EventKind},
     explanation::{Attempt, ConnectionDetails, Explanation, ReportDetails},
+    inspection::{DiscoveryErrors, Forgotten, Isolation, SecretHolder},
     log::{Batch, Delivery, EventLog, Log, LogOptions, ResyncReason, Start, Subscription},
     member::{ConnectionState, Member, MemberState, MemberTopology},
     member_map::MemberMap,
     membership::Membership,
     name_set::NameSet,
+    node_update::{NodeUpdate, UpdatedNode},
     observation::{Liveness, Observation},
     obstacle::Obstacle,
     reach::Reach,
+    service::{Endpoint, Endpoints, ServiceQuery},
     snapshot::Snapshot,
     status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
     suspicion::{PortState, Suspicion, Witness},

@@ -1,20 +1,21 @@
 //! The API client.
 
-use cluster_core::{Cursor, Explanation, NodeName};
+use cluster_core::{
+    Cursor, Endpoints, Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, ServiceQuery, UpdatedNode,
+};
 use reqwest::{Method, header::HeaderValue};
 
 use crate::{
     address::{Address, Instance, find_socket},
-    endpoints::{Endpoints, ServiceQuery},
     error::{Error, ErrorKind},
     events::Events,
     filter::MemberFilter,
     follower::Follower,
     http::{HttpClient, Response},
-    json::{Daemon, Forgotten, Hooks, Members, NodeUpdate, Reload, SecretHolder, Topologies, UpdatedNode},
+    json::{Daemon, Hooks, Members, Reload, Topologies},
     status::Status,
     update::Message,
-    url::encode,
+    url::{encode, endpoints_path},
 };
 
 /// A client for one daemon. It is cheap to clone, and opens a new connection for each request.
@@ -109,7 +110,7 @@ impl Client {
     /// # Errors
     /// Fails with status 503 if the endpoints are unknown. For other errors, see [`ErrorKind`].
     pub async fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Error> {
-        self.get(&service.into().path(false)).await?.json()
+        self.get(&endpoints_path(&service.into(), false)).await?.json()
     }
 
     /// Returns a stream that yields a service's current endpoints, and a new list after each change.

@@ -2,14 +2,13 @@
 
 use std::{collections::BTreeSet, pin::pin};
 
+use cluster_core::{Endpoint, Endpoints};
 use futures_util::{
     Stream, StreamExt as _,
     stream::{self, BoxStream},
 };
 use tokio::sync::watch;
 use tower::discover::Change;
-
-use crate::endpoints::{Endpoint, Endpoints};
 
 /// Turns a [`Follower`](crate::Follower) into a [`Discover`](tower::discover::Discover) whose keys are addresses.
 /// `connect` creates the service for a new address, or returns `None` if the address is not usable.

@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use cluster_core::{Endpoints, ServiceQuery};
 use futures_util::{
     Stream, StreamExt as _,
     stream::{self, BoxStream},
@@ -15,9 +16,9 @@ use reqwest::StatusCode;
 use tokio::time::sleep;
 
 use crate::{
-    endpoints::{Endpoints, ServiceQuery},
     error::Error,
     http::{EventStream, HttpClient, lost, rejected},
+    url::endpoints_path,
 };
 
 /// The delay before reconnecting. There is no backoff, because the caller is using old endpoints in the meantime.
@@ -39,7 +40,8 @@ struct Connection {
 
 impl Follower {
     pub(crate) fn new(http: HttpClient, query: &ServiceQuery) -> Self {
-        let connection = Connection { http, path: query.path(true), stream: None, wait: Duration::ZERO };
+        let connection =
+            Connection { http, path: endpoints_path(&query, true), stream: None, wait: Duration::ZERO };
         let lists = stream::unfold(Some(connection), |connection| async {
             let mut connection = connection?;
             let result = connection.next().await;

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 
 use cluster_core::{
-    Cursor, Epoch, Event, Member, NodeName, Rfc3339, Rfc3339Option, Snapshot, TopologyName, TopologyStatus,
+    Cursor, DiscoveryErrors, Epoch, Event, Isolation, Member, NodeName, Rfc3339, Rfc3339Option, Snapshot,
+    TopologyName, TopologyStatus,
 };
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
@@ -107,18 +108,6 @@ pub struct Daemon {
     pub member_versions: BTreeMap<NodeName, String>,
 }
 
-/// An element of `/v1/secrets`: the secrets of one daemon. The local daemon comes first.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[non_exhaustive]
-pub struct SecretHolder {
-    /// Name of the member, or else `watcher at ADDRESS`. A local watcher is just `watcher`.
-    pub daemon: String,
-    /// Its secrets, starting with the one that it sends with; empty if it didn't answer. A number is a position in the
-    /// local daemon's `secret`, from 1. Higher numbers stand for secrets that the local daemon doesn't have.
-    pub secrets: Vec<usize>,
-}
-
 /// Response of `/v1/topologies`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]
@@ -171,102 +160,6 @@ pub struct Topology {
     pub last_success: Option<SystemTime>,
     /// Errors of the discovery since the strategy was configured.
     pub errors: DiscoveryErrors,
-}
-
-/// Process in which the code of a plugin runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
-pub enum Isolation {
-    /// The daemon itself.
-    #[default]
-    InProcess,
-    /// A process of its own.
-    #[serde(other)]
-    Process,
-}
-
-/// Number of errors of the discovery, by kind.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, TypedBuilder)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[non_exhaustive]
-pub struct DiscoveryErrors {
-    /// The strategy became `degraded`. A repeated status counts once.
-    pub degraded: u64,
-    /// The strategy became `denied`. A repeated status counts once.
-    pub denied: u64,
-    /// A report was rejected: too many members, or invalid names.
-    pub rejected: u64,
-    /// The strategy exited with an error, or did not start.
-    pub exited: u64,
-}
-
-/// Request of `PATCH /v1/node`: changes of the local node, as in a JSON merge patch (RFC 7396).
-///
-/// The changes take precedence over the configuration. They survive a reload and a restart of the daemon, and
-/// end when the machine reboots. A drain also ends when the application restarts. A hold ends only when it is cancelled.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
-pub struct NodeUpdate {
-    /// Whether the node is draining. Other nodes show it as `leaving`, and its connections stay.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub draining: Option<bool>,
-    /// Drains the node until `draining` is set to false, for this reason. All daemons show it as the attribute
-    /// `maintenance`. An empty string releases the hold, and leaves a plain drain alone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hold: Option<String>,
-    /// Attributes to set. Null removes an attribute, and other attributes stay.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub attributes: BTreeMap<String, Option<String>>,
-}
-
-/// Response of `PATCH /v1/node`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[non_exhaustive]
-pub struct UpdatedNode {
-    /// The local node after the change.
-    pub member: Arc<Member>,
-    /// Whether the failure detector or a strategy sends the change to the other nodes.
-    pub announced: bool,
-    /// Whether the node passes its check and is ready in its source, as far as it has either. A drain hides that in the
-    /// member's state.
-    #[serde(default)]
-    pub healthy: bool,
-    /// Why the change hasn't reached the state directory. It has taken effect, but a crash of the daemon would undo it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[builder(default)]
-    pub save_error: Option<String>,
-}
-
-impl NodeUpdate {
-    /// Creates an update that starts or cancels a drain.
-    #[must_use]
-    pub fn draining(is_draining: bool) -> Self {
-        Self { draining: Some(is_draining), ..Self::default() }
-    }
-
-    /// Creates an update that drains the node until the drain is cancelled.
-    #[must_use]
-    pub fn hold(reason: &str) -> Self {
-        Self { hold: Some(reason.to_owned()), ..Self::default() }
-    }
-
-    /// Creates an update that releases a hold. Unlike cancelling, that doesn't end the plain drain of a deploy.
-    #[must_use]
-    pub fn release() -> Self {
-        Self::hold("")
-    }
-
-    /// Creates an update that sets attributes. `None` removes an attribute.
-    #[must_use]
-    pub fn attributes<S: Into<String>>(changes: impl IntoIterator<Item = (S, Option<S>)>) -> Self {
-        let attributes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into)));
-        Self { attributes: attributes.collect(), ..Self::default() }
-    }
 }
 
 /// Response of `/v1/hooks`.
@@ -452,19 +345,6 @@ pub struct Preview {
     pub partial: bool,
     /// Why the strategy found no nodes.
     pub error: Option<String>,
-}
-
-/// Response of `POST /v1/members/NODE/forget`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
-#[cfg_attr(feature = "schemars", derive(JsonSchema))]
-#[non_exhaustive]
-pub struct Forgotten {
-    /// Name of the node.
-    pub name: NodeName,
-    /// Topologies that removed the node.
-    pub removed_from: Vec<TopologyName>,
-    /// Topologies whose strategies still report the node. It stays a member as long as they do.
-    pub reported_by: Vec<TopologyName>,
 }
 
 /// An element of `/v1/prometheus/targets`, in the format of `http_sd_configs`.

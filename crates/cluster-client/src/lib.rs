@@ -4,7 +4,6 @@ mod address;
 mod client;
 #[cfg(feature = "tower")]
 mod discover;
-mod endpoints;
 mod error;
 mod events;
 mod filter;
@@ -17,10 +16,11 @@ mod update;
 mod url;
 
 pub use cluster_core::{
-    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, Epoch, Event, EventKind,
-    Explanation, Health, Liveness, Member, MemberState, MemberTopology, MissingCause, MissingNode, NameError,
-    Node, NodeError, NodeName, Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, Suspicion,
-    TopologyName, TopologyStatus, Witness,
+    Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, DiscoveryErrors, Endpoint,
+    Endpoints, Epoch, Event, EventKind, Explanation, Forgotten, Health, Isolation, Liveness, Member,
+    MemberState, MemberTopology, MissingCause, MissingNode, NameError, Node, NodeError, NodeName, NodeUpdate,
+    Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, SecretHolder, ServiceQuery, Suspicion,
+    TopologyName, TopologyStatus, UpdatedNode, Witness,
 };
 
 #[cfg(feature = "tower")]
@@ -28,16 +28,14 @@ pub use self::discover::discover;
 pub use self::{
     address::{Address, AddressError, Instance, SERVICE_DIRECTORY, default_socket},
     client::Client,
-    endpoints::{Endpoint, Endpoints, ServiceQuery},
     error::{Error, ErrorKind},
     events::Events,
     filter::{FilterError, MemberFilter},
     follower::Follower,
     http::Response,
     json::{
-        Daemon, DiscoveryErrors, EventMessage, Forgotten, Hook, HookFailure, Hooks, Isolation, Members,
-        NodeUpdate, Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload,
-        Resync, ResyncKind, SecretHolder, Target, Topologies, Topology, UpdatedNode,
+        Daemon, EventMessage, Hook, HookFailure, Hooks, Members, Plugin, PluginIdentity, PluginRejection,
+        PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind, Target, Topologies, Topology,
     },
     status::{Service, Status, StatusCheck, Verdict},
     update::{Message, Update},

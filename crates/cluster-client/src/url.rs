@@ -13,6 +13,13 @@ pub fn encode(text: &str) -> impl fmt::Display {
     utf8_percent_encode(text, ENCODED)
 }
 
+/// Returns the path at which the API serves a service's endpoints.
+pub(crate) fn endpoints_path(query: &cluster_core::ServiceQuery, follow: bool) -> String {
+    let tag = query.tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
+    let peers = if query.peers { "&peers=true" } else { "" };
+    format!("/v1/endpoints/{}?follow={follow}{tag}{peers}", encode(&query.service))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

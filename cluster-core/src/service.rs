@@ -1,12 +1,11 @@
 //! A service's endpoints: the instances that should receive its requests.
 
-use cluster_core::{Attributes, NodeName};
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
-use crate::url::encode;
+use crate::{attributes::Attributes, name::NodeName};
 
 /// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`. Case is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,12 +66,6 @@ impl ServiceQuery {
     #[must_use]
     pub fn with_peers(self) -> Self {
         Self { peers: true, ..self }
-    }
-
-    pub(crate) fn path(&self, follow: bool) -> String {
-        let tag = self.tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
-        let peers = if self.peers { "&peers=true" } else { "" };
-        format!("/v1/endpoints/{}?follow={follow}{tag}{peers}", encode(&self.service))
     }
 }
 
