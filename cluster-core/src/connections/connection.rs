@@ -327,9 +327,11 @@ impl Connection {
 
         let was_unreachable = self.is_unreachable();
         self.sighting = sighting;
+        // A node can restart so quickly that the failure detector never misses it.
+        let has_outlived_node = context.spec.ends_with_node && recovery == Recovery::Started;
         if context.spec.keeps_unreachable {
             self.update_doubt(context);
-        } else if self.is_unreachable() && !was_unreachable {
+        } else if has_outlived_node || (self.is_unreachable() && !was_unreachable) {
             self.handle_outage(context);
         }
 
@@ -453,7 +455,7 @@ impl Connection {
                     Some(ConnectionChange { reason: Some(reason), has_failed, has_handshake: false });
             }
             (Some(OperationKind::Disconnect), State::Disconnecting { .. }, outcome) => match outcome {
-                Outcome::Done if self.is_presumed_dead() => {
+                Outcome::Done if self.is_presumed_dead() && !context.spec.ends_with_node => {
                     self.handle_down(
                         &"it was disconnected because its machine was unreachable".into(),
                         context,
@@ -575,9 +577,14 @@ impl Connection {
 
         match self.state {
             State::Connecting if must_end => self.abort(now),
+            State::Connecting if context.spec.ends_with_node && self.is_unreachable() => self.abort(now),
             // The new address may well work, so don't sit out the old one's backoff.
             State::Down { due } if has_moved => self.state = State::Down { due: due.min(now.instant) },
             State::Up if must_end => {
+                // A node that leaves is removed in the same step, and its connection can't wait for our drain to end.
+                if context.spec.ends_with_node && is_unwanted {
+                    self.doubt = Some(Doubt::new(None, context));
+                }
                 self.state = State::Disconnecting { due: now.instant };
                 self.failures = 0;
             }

@@ -43,6 +43,9 @@ pub struct ConnectorSpec {
     /// Whether a connection stays open when the failure detector can't reach its machine. Erlang needs this, because
     /// `global` reacts to one closed connection by closing others.
     pub keeps_unreachable: bool,
+    /// Whether a connection lasts only while the same incarnation of its node answers the failure detector. That's for
+    /// connectors that may never notice by themselves that a node has exited.
+    pub ends_with_node: bool,
     /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
     /// cluster faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,

@@ -19,12 +19,12 @@ use super::{
 use crate::{
     address::{host_and_port, is_loopback_host},
     attributes::ROLES_ATTRIBUTE,
-    connections::{ConnectorId, Demand, Recovery, Wanted},
+    connections::{ConnectorId, Demand, Recovery, Sighting, Wanted},
     discovery::Status,
     event::{Event, EventKind},
     member::{Member, MemberState},
     name::{NodeName, TopologyName},
-    node::Node,
+    node::{Node, Readiness},
     observation::{Liveness, Observation},
     reason::{Reason, ReasonCode},
     time::Now,
@@ -253,7 +253,27 @@ impl Membership {
                 }
             }
         }
+
+        if self.connectors.get(&connector).is_some_and(|it| it.spec.ends_with_node) {
+            self.tie_to_node(node, &mut demand);
+        }
         Demand { addresses: addresses.into(), ..demand }
+    }
+
+    /// Restricts the demand for a connection that [ends with its node](super::ConnectorSpec::ends_with_node).
+    fn tie_to_node(&self, node: &NodeName, demand: &mut Demand) {
+        let Some(evidence) = self.evidence(node) else { return };
+        let has_left = evidence.description.readiness == Readiness::Left;
+        let has_ended = has_left || matches!(evidence.probe, ProbeStatus::Dead { .. });
+
+        // To such a connection, any kind of end is the same as losing the machine.
+        if has_ended {
+            let incarnation = self.records.get(node).and_then(Record::incarnation);
+            demand.sighting = Some(Sighting::Unreachable(incarnation.unwrap_or_default()));
+        }
+        if has_ended || !matches!(evidence.probe, ProbeStatus::Alive { .. } | ProbeStatus::Disabled) {
+            demand.wanted = demand.wanted.min(Wanted::Keep);
+        }
     }
 
     /// Decides about a node, updates the overview and its removal time, and emits events for whatever has changed.

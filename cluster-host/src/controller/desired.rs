@@ -327,6 +327,7 @@ impl DesiredConnector {
             // A plugin that hasn't described itself may be one for which closing a connection does harm.
             keeps_unreachable: offer.is_none_or(|it| it.keeps_unreachable)
                 || connectors::keeps_unreachable(&self.plugin.name, self.plugin.config.to_value()),
+            ends_with_node: false,
             dials_max: opts.dials_max.get(),
             deadline: opts.deadline.get(),
             retry: opts.retry.into(),

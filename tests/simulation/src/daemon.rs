@@ -112,6 +112,7 @@ impl Daemon {
                 uses_addresses: true,
                 disconnects_dead_nodes: false,
                 keeps_unreachable: false,
+                ends_with_node: false,
                 uses_attributes: Vec::new(),
                 connections_persist: false,
                 dials_max: 3,

@@ -127,6 +127,7 @@ impl Scenario {
                 uses_addresses: self.connect == Connect::Tcp,
                 connections_persist: matches!(self.connect, Connect::Beam | Connect::Exec),
                 keeps_unreachable: self.connect == Connect::Beam,
+                ends_with_node: false,
                 disconnects_dead_nodes: self.connect == Connect::Beam,
                 uses_attributes: Vec::from_iter((self.connect == Connect::Keyed).then(|| "zone".to_owned())),
                 dials_max: 16,

@@ -105,6 +105,7 @@ impl World {
                 connections_persist: id == ERL,
                 disconnects_dead_nodes: false,
                 keeps_unreachable: id == ERL,
+                ends_with_node: false,
                 uses_attributes: Vec::new(),
                 dials_max: DIALS_MAX,
                 deadline: Duration::from_secs(5),
