@@ -1,28 +1,10 @@
-//! Finds the nodes of a cluster, connects them, and reports which nodes join and leave.
+//! The `cluster-host` daemon, which runs next to each node of a cluster and reports which nodes join and leave.
 //!
-//! A [`Host`] loads strategies and connectors from plugins, connects the nodes that they find, and sends every change
-//! in the cluster to its subscribers. The `cluster-host` command is a CLI around this library, which you can also embed
-//! in a Rust service:
+//! To make a Rust program a node itself, use [`libcluster`](https://docs.rs/libcluster), on which the daemon is built. This
+//! crate adds two things for other programs:
 //!
-//! ```no_run
-//! use cluster_host::{Config, Host, PluginRegistry};
-//!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = PluginRegistry::scan("plugins".as_ref());
-//! let environment = |name: &str| std::env::var(name).ok();
-//! let loaded = Config::load("cluster.toml".as_ref(), &environment)?;
-//! let host = Host::builder(loaded.config, registry).start()?;
-//! let mut events = host.subscribe();
-//! while let Some(delivery) = events.next().await {
-//!     println!("{delivery:?}");
-//! }
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! The strategies are separate crates, such as [`strategy-gossip`](https://docs.rs/strategy-gossip). This example
-//! loads them from the `plugins` directory. To link one in instead, use [`PluginRegistry::with_builtin`], as the
-//! embedding [guide] shows.
+//! - [`ApiServer`] serves the daemon's HTTP API for such a node, so that `cluster-host status` works. See the [guide].
+//! - The `cli` module runs the command line, for a program that is the daemon with more plugins linked in.
 //!
 //! To query a daemon that's already running, use [`cluster-client`](https://docs.rs/cluster-client), and to write a
 //! plugin, use [`cluster-sdk`](https://docs.rs/cluster-sdk). If you only want the command, install
@@ -46,52 +28,37 @@
     allow(dead_code, unused_imports, reason = "only the command line uses some parts")
 )]
 
-pub mod api;
+mod api;
+mod check;
 #[cfg(feature = "cli")]
 pub mod cli;
 mod clock;
-pub mod config;
-mod controller;
+mod config;
 #[cfg(feature = "dns")]
 mod dns;
-mod endpoints;
 mod hooks;
 mod host;
 mod io;
 mod net;
 mod platform;
-mod runtime_thread;
+mod reload;
+mod resolved;
 mod shared_call;
-pub mod state;
+mod state;
 mod status;
 mod text;
 
-pub use cluster_client::{
-    Daemon, DiscoveryErrors, Endpoint, Endpoints, Forgotten, Hook, HookFailure, Isolation, NodeUpdate,
-    Preview, SecretHolder, ServiceQuery, Topology, UpdatedNode,
-};
-pub use cluster_core::{
-    Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, CursorError, Delivery, Epoch,
-    Event, EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState,
-    MemberTopology, MissingCause, MissingNode, NameError, NameSet, Node, NodeError, NodeName, Obstacle,
-    PortState, Reach, Readiness, Reason, ReasonCode, ReportDetails, ResyncReason, Snapshot, Start,
-    Subscription, Suspicion, TopologyName, TopologyStatus, Unknown, Witness,
-};
+pub use cluster_plugin::connectors;
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
-pub use cluster_plugin::{
-    DirectoryError, LoadError, LookupError, LookupErrorCause, PluginRegistry, RejectReason, RejectedPlugin,
-    connectors,
-};
-pub use cluster_sdk::{Check, ConfigDuration, ConfigError, ExportKind, LocalNode, Secret, SecretError};
-pub use config::{Config, ConfigErrors};
-pub use controller::{ConfigDiff, ReloadError, Reloaded, StartError, UpdateError};
-#[cfg(all(fuzzing, feature = "dns"))]
-pub use dns::fuzz::query as fuzz_dns_query;
-pub use hooks::HookChanges;
-pub use host::{Host, HostBuilder, HostHandle};
+pub use host::ApiServer;
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
-pub use status::{Counters, NotReady, PluginUse, Ready};
+
+/// Entry points of `make fuzz`.
+#[cfg(all(fuzzing, feature = "dns"))]
+pub mod fuzz {
+    pub use crate::{config::fuzz::config, dns::fuzz::query as dns_query, state::fuzz::state};
+}
 
 /// Guide pages whose Rust examples run as doctests.
 #[cfg(doctest)]

@@ -4,13 +4,9 @@ use std::{
     collections::BTreeSet,
     env, fs,
     io::{self, BufRead, BufReader},
-    os::{
-        fd::{AsFd, OwnedFd},
-        unix::{fs::MetadataExt as _, net::SocketAddr},
-    },
+    os::unix::{fs::MetadataExt as _, net::SocketAddr},
     path::PathBuf,
     process::Command,
-    time::Duration,
 };
 
 use nix::unistd::Gid;
@@ -67,15 +63,6 @@ pub(crate) fn raise_files_limit() -> io::Result<()> {
     let files = getrlimit(Resource::Nofile);
     let current = if IS_LINUX { files.maximum } else { macos_files_limit(files) };
     Ok(setrlimit(Resource::Nofile, Rlimit { current, ..files })?)
-}
-
-/// Returns `wanted`, but at most one in `share` of the files that this process may open.
-///
-/// The shares of all listeners add up to less than the whole, so that clients can't use up the descriptors that health
-/// checks and plugins need.
-pub(crate) fn connection_limit(wanted: usize, share: usize) -> usize {
-    let files_max = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
-    files_max.map_or(wanted, |max| wanted.min(max / share))
 }
 
 /// Returns an ID that changes each time the machine starts.
@@ -138,81 +125,10 @@ pub(crate) fn abstract_address(_name: &[u8]) -> io::Result<SocketAddr> {
     Err(io::Error::new(io::ErrorKind::Unsupported, "abstract sockets need Linux; use the path of a file"))
 }
 
-/// Lets a socket be bound to an address that the machine doesn't have yet (`IP_FREEBIND`). macOS can't do that.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "needs Linux"))]
-pub(crate) fn allow_absent_address(socket: &socket2::Socket, is_ipv6: bool) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    return if is_ipv6 { socket.set_freebind_v6(true) } else { socket.set_freebind_v4(true) };
-    #[cfg(not(target_os = "linux"))]
-    Err(io::ErrorKind::AddrNotAvailable.into())
-}
-
-/// Makes a connection close with a reset, as `HAProxy`'s TCP checks do.
-///
-/// On Linux, the reset replaces the handshake's final packet, so the connection never enters the listen queue. Errors
-/// are ignored, because they only cost this effect.
-pub(crate) fn keep_half_open(socket: &impl AsFd) {
-    let socket = socket2::SockRef::from(socket);
-    drop(socket.set_linger(Some(Duration::ZERO)));
-    #[cfg(target_os = "linux")]
-    drop(socket.set_tcp_quickack(false));
-}
-
-/// ICMP errors that a socket has received. `connect` returns the same error for "port unreachable" as for a reset.
-#[derive(Debug)]
-pub(crate) struct IcmpErrors(
-    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "needs Linux"))] OwnedFd,
-);
-
-#[cfg(target_os = "linux")]
-impl IcmpErrors {
-    /// Starts collecting errors. For TCP, this needs Linux 5.8.
-    pub(crate) fn of(socket: &impl AsFd, is_ipv6: bool) -> Option<Self> {
-        use nix::sys::socket::{setsockopt, sockopt};
-        if is_ipv6 {
-            setsockopt(socket, sockopt::Ipv6RecvErr, &true).ok()?;
-        } else {
-            setsockopt(socket, sockopt::Ipv4RecvErr, &true).ok()?;
-        }
-        socket.as_fd().try_clone_to_owned().ok().map(Self)
-    }
-
-    pub(crate) fn has_any(&self) -> bool {
-        use rustix::net::{RecvFlags, recv};
-        recv(&self.0, &mut [0; 1], RecvFlags::ERRQUEUE | RecvFlags::DONTWAIT).is_ok()
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-impl IcmpErrors {
-    pub(crate) fn of(_socket: &impl AsFd, _is_ipv6: bool) -> Option<Self> {
-        None
-    }
-
-    pub(crate) fn has_any(&self) -> bool {
-        false
-    }
-}
-
 /// Returns the new soft limit. `None` means unlimited.
 fn macos_files_limit(files: Rlimit) -> Option<u64> {
     let allowed = files.maximum.unwrap_or(u64::MAX).min(MACOS_FILES_MAX);
     files.current.map(|current| current.max(allowed))
-}
-
-/// Returns the machine's temporary IPv6 addresses (RFC 8981). On macOS, the list is always empty.
-pub(crate) fn temporary_addresses() -> Vec<std::net::IpAddr> {
-    const IFA_F_TEMPORARY: u32 = 0x01;
-
-    // The columns are the address, interface index, prefix length, scope and flags, all in hex.
-    let table = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
-    let temporary = table.lines().filter_map(|line| {
-        let mut columns = line.split_whitespace();
-        let address = u128::from_str_radix(columns.next()?, 16).ok()?;
-        let flags = u32::from_str_radix(columns.nth(3)?, 16).ok()?;
-        (flags & IFA_F_TEMPORARY != 0).then(|| address.to_be_bytes().into())
-    });
-    temporary.collect()
 }
 
 #[cfg(test)]

@@ -9,49 +9,20 @@ use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
+use libcluster::{UpdateError, engine::EndpointUpdate};
 
 use super::counters::ApiCounters;
 use crate::{
-    controller::{ReloadError, Reloaded, UpdateError},
-    endpoints::EndpointUpdate,
+    reload::{ReloadError, Reloaded},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
 
 /// The future type that a [`Backend`] returns.
-pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub(crate) type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// The API's data source. [`HostHandle`](crate::HostHandle) implements it.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, Host, PluginRegistry, api::Backend, state::StateHealth};
-/// use serde_json::json;
-///
-/// fn summary(backend: &dyn Backend) -> String {
-///     let (_, snapshot) = backend.log().snapshot();
-///     format!("{} members in {} topologies", snapshot.members.len(), backend.topologies().len())
-/// }
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let config = Config::from_json(json!({ "node": { "name": "app@127.0.0.1" } }))?;
-/// let host = Host::builder(config, PluginRegistry::new()).start()?;
-/// host.wait_up(1).await.ok_or("the host has stopped")?;
-/// let backend = host.handle().clone();
-/// assert_eq!(summary(&backend), "1 members in 0 topologies");
-/// assert_eq!(backend.node(), Some("app@127.0.0.1".parse()?));
-/// assert_eq!(backend.state(), StateHealth::Off);
-/// assert!(backend.alive().await);
-/// assert!(backend.explain("app@127.0.0.1".parse()?).await.is_some());
-/// assert!(backend.forget("unknown@127.0.0.1".parse()?).await.is_none());
-/// host.stop().await;
-/// assert!(!backend.alive().await);
-/// # Ok(())
-/// # }
-/// ```
-pub trait Backend: Send + Sync + 'static {
+/// The API's data source. [`HostHandle`](crate::host::HostHandle) implements it.
+pub(crate) trait Backend: Send + Sync + 'static {
     /// Returns the event log with the current snapshot.
     fn log(&self) -> &EventLog;
 

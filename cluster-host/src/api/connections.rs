@@ -31,6 +31,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
+use libcluster::net::connection_limit;
 use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, UnixListener},
@@ -45,7 +46,6 @@ use super::{
 use crate::{
     clock,
     net::{BoxedStream, ListenAddress, Listener, ListeningSocket, Tls},
-    platform,
 };
 
 /// How long to pause after `accept` fails, which usually means that file descriptors have run out.
@@ -62,28 +62,27 @@ pub(super) type Shutdown = watch::Receiver<()>;
 
 /// The API's limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Limits {
+pub(crate) struct Limits {
     /// The maximum number of connections. A further one replaces an idle connection without credentials, or else
     /// receives status 503.
     ///
     /// Event streams may take up 15 of every 16 connections, which leaves room for other requests. Defaults to 4,096,
     /// capped at half the process's open file limit. A port gets at most a quarter.
-    pub connections_max: usize,
+    pub(crate) connections_max: usize,
     /// The timeout for reading request headers, and for idle connections.
-    pub header_read_timeout: Duration,
+    pub(crate) header_read_timeout: Duration,
     /// How often event streams send a keep-alive comment, which lets both sides detect a lost connection.
     ///
     /// The default is below the 5 s timeout of some clients, such as httpx.
-    pub keep_alive_interval: Duration,
+    pub(crate) keep_alive_interval: Duration,
     /// The grace period for in-flight requests when the server stops.
-    pub drain_max: Duration,
+    pub(crate) drain_max: Duration,
 }
 
 impl Default for Limits {
     fn default() -> Self {
         Self {
-            connections_max: platform::connection_limit(CONNECTIONS_MAX, 2),
+            connections_max: connection_limit(CONNECTIONS_MAX, 2),
             header_read_timeout: Duration::from_secs(10),
             keep_alive_interval: Duration::from_secs(3),
             drain_max: Duration::from_secs(1),

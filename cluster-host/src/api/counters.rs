@@ -13,51 +13,16 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
 /// The API's request and subscriber counters.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, Host, PluginRegistry, Listener, api::{Backend as _, Outcome}};
-/// use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpStream};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let listener = Listener::bind(&"127.0.0.1:0".parse()?)?;
-/// let address = listener.address().to_string();
-/// let host = Host::builder(Config::default(), PluginRegistry::new()).listen(listener).start()?;
-/// let mut client = TcpStream::connect(&address).await?;
-/// let request = format!("GET /v1/nothing HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-/// client.write_all(request.as_bytes()).await?;
-/// let mut answer = String::new();
-/// client.read_to_string(&mut answer).await?;
-/// assert!(answer.starts_with("HTTP/1.1 404"));
-///
-/// let counters = host.handle().api_counters();
-/// assert!(counters.requests().contains(&(Outcome::Rejected, 1)));
-/// assert_eq!((counters.subscribers(), counters.lag_max(17)), (0, 0));
-/// host.stop().await;
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Debug, Default)]
-pub struct ApiCounters {
+pub(crate) struct ApiCounters {
     /// Revision of the last event that each subscriber received. The subscriber owns it, so it expires when that ends.
     subscribers: Mutex<Vec<Weak<AtomicU64>>>,
     requests: Mutex<BTreeMap<Outcome, u64>>,
 }
 
 /// The outcome of a request.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::api::Outcome;
-///
-/// assert_eq!(Outcome::ALL.map(Outcome::as_str), ["succeeded", "rejected", "denied", "failed"]);
-/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum Outcome {
+pub(crate) enum Outcome {
     /// The request succeeded.
     Succeeded,
     /// The request was invalid, or referred to something that doesn't exist.
@@ -78,13 +43,14 @@ pub(super) struct SubscriberGuard {
 impl ApiCounters {
     /// Returns the number of event subscribers.
     #[must_use]
-    pub fn subscribers(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn subscribers(&self) -> usize {
         self.subscribers.lock().iter().filter_map(Weak::upgrade).count()
     }
 
     /// Returns how many events the slowest subscriber lags behind `revision`.
     #[must_use]
-    pub fn lag_max(&self, revision: u64) -> u64 {
+    pub(crate) fn lag_max(&self, revision: u64) -> u64 {
         let slowest = self
             .subscribers
             .lock()
@@ -97,7 +63,7 @@ impl ApiCounters {
 
     /// Returns the number of requests by outcome.
     #[must_use]
-    pub fn requests(&self) -> [(Outcome, u64); Outcome::ALL.len()] {
+    pub(crate) fn requests(&self) -> [(Outcome, u64); Outcome::ALL.len()] {
         let requests = self.requests.lock();
         Outcome::ALL.map(|outcome| (outcome, requests.get(&outcome).copied().unwrap_or_default()))
     }
@@ -118,11 +84,11 @@ impl ApiCounters {
 
 impl Outcome {
     /// All outcomes.
-    pub const ALL: [Self; 4] = [Self::Succeeded, Self::Rejected, Self::Denied, Self::Failed];
+    pub(crate) const ALL: [Self; 4] = [Self::Succeeded, Self::Rejected, Self::Denied, Self::Failed];
 
     /// Returns the metric label.
     #[must_use]
-    pub const fn as_str(self) -> &'static str {
+    pub(crate) const fn as_str(self) -> &'static str {
         match self {
             Self::Succeeded => "succeeded",
             Self::Rejected => "rejected",

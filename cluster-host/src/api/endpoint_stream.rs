@@ -6,13 +6,13 @@ use axum::body::{Body, Bytes};
 use cluster_client::Endpoints;
 use cluster_core::Unknown;
 use futures_util::{Stream, StreamExt as _, stream};
+use libcluster::engine::EndpointUpdate;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{MissedTickBehavior, interval},
 };
 
 use super::{connections::Shutdown, problem::Problem, sse::KEEP_ALIVE};
-use crate::endpoints::EndpointUpdate;
 
 /// Sends each update as an `endpoints` or `unknown` event, with keep-alives in between, until the server stops.
 pub(super) fn body(

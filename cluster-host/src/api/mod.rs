@@ -18,7 +18,7 @@ mod counters;
 mod endpoint_stream;
 mod member_list;
 #[cfg(feature = "metrics")]
-pub mod metrics;
+pub(crate) mod metrics;
 mod page;
 mod probes;
 mod problem;
@@ -33,11 +33,10 @@ mod status;
 #[cfg(test)]
 pub(crate) mod tests;
 
-pub use self::{
+pub(crate) use self::{
     backend::{Backend, BoxFuture},
     connections::Limits,
-    counters::{ApiCounters, Outcome},
+    counters::ApiCounters,
     probes::serve_probes,
     server::serve,
 };
-pub use crate::endpoints::EndpointUpdate;

@@ -10,9 +10,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-#[cfg(feature = "metrics")]
 use axum::body::Bytes;
 use axum::{Router, extract::State, http::Uri, response::Response, routing::get};
+#[cfg(feature = "metrics")]
+use libcluster::net::connection_limit;
 
 use super::{
     backend::Backend,
@@ -20,7 +21,7 @@ use super::{
     problem::{Problem, ProblemKind, method_not_allowed},
     response::{TEXT, respond},
 };
-use crate::{clock, net::Listener, platform, shared_call::SharedCall};
+use crate::{clock, net::Listener, shared_call::SharedCall};
 
 /// How long a healthy controller may take to respond.
 const CONTROLLER_RESPONSE_MAX: Duration = Duration::from_secs(2);
@@ -41,44 +42,14 @@ struct Probes {
 /// Serves only the probes and metrics until `shutdown` completes. At the connection limit, a new connection replaces
 /// the longest idle one from the address that has the most.
 ///
-/// # Examples
-///
-/// ```
-/// use std::{future::pending, sync::Arc};
-///
-/// use cluster_host::{Config, Host, PluginRegistry, Listener, api::serve_probes};
-/// use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpStream};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let host = Host::builder(Config::default(), PluginRegistry::new()).start()?;
-/// let listener = Listener::bind_probes(&"127.0.0.1:0".parse()?)?;
-/// let address = listener.address().to_string();
-/// let server = tokio::spawn(serve_probes(listener, Arc::new(host.handle().clone()), pending()));
-///
-/// for (path, status) in [("/healthz", "HTTP/1.1 200"), ("/v1/members", "HTTP/1.1 404")] {
-///     let mut client = TcpStream::connect(&address).await?;
-///     let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-///     client.write_all(request.as_bytes()).await?;
-///     let mut answer = String::new();
-///     client.read_to_string(&mut answer).await?;
-///     assert!(answer.starts_with(status), "{answer}");
-/// }
-/// server.abort();
-/// host.stop().await;
-/// # Ok(())
-/// # }
-/// ```
-///
 /// # Errors
 /// Fails if the listener is unusable.
-pub async fn serve_probes(
+pub(crate) async fn serve_probes(
     listener: Listener,
     backend: Arc<dyn Backend>,
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
-    let limits =
-        Limits { connections_max: platform::connection_limit(CONNECTIONS_MAX, 16), ..Limits::default() };
+    let limits = Limits { connections_max: connection_limit(CONNECTIONS_MAX, 16), ..Limits::default() };
     let router = router(backend).fallback(unknown_path).method_not_allowed_fallback(method_not_allowed);
     serve_router(listener, |_shutdown| router, limits, shutdown).await
 }

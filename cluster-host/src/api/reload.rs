@@ -2,7 +2,7 @@
 
 use cluster_client::Reload;
 
-use crate::controller::Reloaded;
+use crate::reload::Reloaded;
 
 /// Describes what a reload changed, or would change.
 pub(super) fn reload_result(dry_run: bool, reloaded: Reloaded) -> Reload {

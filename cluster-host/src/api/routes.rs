@@ -1,9 +1,6 @@
 //! Handlers for the paths under `/v1`.
 
-use std::{
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -16,6 +13,7 @@ use axum::{
 };
 use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
 use cluster_core::{Cursor, NodeName, Scope, Snapshot};
+use libcluster::{UpdateError, engine::current_endpoints};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -32,13 +30,7 @@ use super::{
     selection::{Selection, matching},
     sse::{End, EventEncoder, EventStream},
 };
-use crate::{
-    clock,
-    controller::{ReloadError, UpdateError},
-    endpoints,
-    status::plugin_list,
-    text::joined,
-};
+use crate::{clock, reload::ReloadError, status::plugin_list, text::joined};
 
 /// The API description, which a test generates from the types.
 const OPENAPI: &str = include_str!("openapi.json");
@@ -259,8 +251,8 @@ async fn update_node(
     let mut updated = state.backend.update_node(update).await.map_err(|error| {
         let kind = match error {
             UpdateError::NoNode => ProblemKind::LocalNode,
-            UpdateError::Invalid(_) => ProblemKind::BadRequest,
             UpdateError::Stopping => ProblemKind::Stopping,
+            _ => ProblemKind::BadRequest,
         };
         Problem::of(kind, error)
     })?;
@@ -389,9 +381,9 @@ async fn service_endpoints(
     let mut query = ServiceQuery::from(service.as_str());
     query.tag = tag;
     query.peers = peers;
-    state.backend.counters().serves_endpoints.store(true, Relaxed);
+    state.backend.counters().engine.endpoints_requested();
     if !follow {
-        return respond_json(&endpoints::current(state.backend.log(), &query)?);
+        return respond_json(&current_endpoints(state.backend.log(), &query)?);
     }
     let (results, permit) = (state.backend.follow(query), subscriber_permit(&state)?);
     let body = endpoint_stream::body(results, state.shutdown.clone(), state.keep_alive_interval, permit);

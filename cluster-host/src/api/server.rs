@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use axum::middleware;
+use libcluster::net::connection_limit;
 use tokio::sync::Semaphore;
 
 use super::{
@@ -14,51 +15,14 @@ use super::{
     routes::{self, AppState},
     sse::EventEncoder,
 };
-use crate::{
-    net::{Listener, ListeningSocket},
-    platform,
-};
+use crate::net::{Listener, ListeningSocket};
 
 /// Serves the API until `shutdown` completes, then closes the listener and the event streams. Other requests get
 /// [`Limits::drain_max`] to finish.
 ///
-/// # Examples
-///
-/// ```
-/// use std::sync::Arc;
-///
-/// use cluster_host::{Config, Host, PluginRegistry, Listener, api::{Limits, serve}};
-/// use tokio::{io::{AsyncReadExt as _, AsyncWriteExt as _}, net::TcpStream, sync::oneshot};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// // `HostBuilder::listen` uses the default limits. This server has its own.
-/// let host = Host::builder(Config::default(), PluginRegistry::new()).start()?;
-/// let listener = Listener::bind(&"127.0.0.1:0".parse()?)?;
-/// let address = listener.address().to_string();
-/// let mut limits = Limits::default();
-/// limits.connections_max = 10;
-/// let (stop, stopped) = oneshot::channel::<()>();
-/// let shutdown = async { drop(stopped.await) };
-/// let server = tokio::spawn(serve(listener, Arc::new(host.handle().clone()), limits, shutdown));
-///
-/// let mut client = TcpStream::connect(&address).await?;
-/// let request = format!("GET /v1/members HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
-/// client.write_all(request.as_bytes()).await?;
-/// let mut answer = String::new();
-/// client.read_to_string(&mut answer).await?;
-/// assert!(answer.starts_with("HTTP/1.1 200") && answer.contains(r#""members":[]"#));
-///
-/// drop(stop);
-/// server.await??;
-/// host.stop().await;
-/// # Ok(())
-/// # }
-/// ```
-///
 /// # Errors
 /// Fails if the listener is unusable. An error on a connection only closes that connection.
-pub async fn serve(
+pub(crate) async fn serve(
     listener: Listener,
     backend: Arc<dyn Backend>,
     mut limits: Limits,
@@ -66,7 +30,7 @@ pub async fn serve(
 ) -> io::Result<()> {
     let guard = match listener.socket {
         ListeningSocket::Tcp(_) => {
-            limits.connections_max = platform::connection_limit(limits.connections_max, 4);
+            limits.connections_max = connection_limit(limits.connections_max, 4);
             let is_loopback = !listener.address().is_open();
             Some(Guard { access: listener.access.clone(), is_loopback })
         }

@@ -10,11 +10,11 @@ use cluster_core::{
     Snapshot, TopologyName,
 };
 use cluster_sdk::{Check, CheckResult};
+use libcluster::engine::{NAME_CONFLICT_HELP, UNWATCHED_HELP};
 
 use super::backend::Backend;
 use crate::{
     clock,
-    controller::{NAME_CONFLICT_HELP, UNWATCHED_HELP},
     status::{by_service, counters::INCOMPLETE_ANSWER_HELP, plugin_list},
     text::{count, few, prefixed},
 };
@@ -46,7 +46,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     checks.add_members(&snapshot);
 
     let services = services(&snapshot);
-    let has_proxies = backend.counters().serves_endpoints.load(Relaxed);
+    let has_proxies = backend.counters().engine.serves_endpoints();
     for service in &services {
         checks.add_service(service, has_proxies);
     }
@@ -133,7 +133,7 @@ impl Checks {
             }
         }
 
-        let conflicts = backend.counters().name_conflicts.lock().clone();
+        let conflicts = backend.counters().engine.name_conflicts();
         for conflict in conflicts {
             self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
         }

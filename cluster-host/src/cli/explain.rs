@@ -13,6 +13,7 @@ use cluster_core::{
     Attempt, ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName,
     Obstacle, Reason, ReportDetails, Suspicion,
 };
+use libcluster::engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -21,7 +22,6 @@ use super::{
 };
 use crate::{
     clock,
-    controller::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP},
     host::HostHandle,
     text::{joined, prefixed},
 };
@@ -82,7 +82,7 @@ pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
         Ok(name) => name,
         Err(error) => return error.to_string(),
     };
-    let (known, now) = (host.explain(name).await, clock::now().wall);
+    let (known, now) = (host.engine.explain(name).await, clock::now().wall);
     let mut text = Vec::new();
     // Writing to memory cannot fail.
     if let Some(known) = &known {

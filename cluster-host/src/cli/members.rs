@@ -5,6 +5,7 @@ use std::{io::Write, time::Duration};
 use clap::Args;
 use cluster_client::{MemberFilter, Members, Topology};
 use cluster_core::{Health, ReasonCode};
+use libcluster::engine::{ISOLATED_HELP, UNWATCHED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -13,10 +14,7 @@ use super::{
     output::{cause, few, plain},
     print_error, print_response,
 };
-use crate::{
-    clock,
-    controller::{ISOLATED_HELP, UNWATCHED_HELP},
-};
+use crate::clock;
 
 /// List the members of the cluster
 #[derive(Debug, Args)]

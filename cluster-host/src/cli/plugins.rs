@@ -31,7 +31,7 @@ use crate::{
 /// List the plugin files, with their strategies and connectors, or the reason if a file is rejected
 #[derive(Debug, Clone, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub struct PluginsArgs {
+pub(crate) struct PluginsArgs {
     #[command(flatten)]
     list: ListArgs,
     #[command(subcommand)]
@@ -71,30 +71,9 @@ enum PluginsCommand {
 
 /// Runs the command.
 ///
-/// # Examples
-///
-/// ```
-/// use clap::Parser as _;
-/// use cluster_host::cli::plugins::{PluginsArgs, plugins};
-///
-/// #[derive(clap::Parser)]
-/// struct Cli {
-///     #[command(flatten)]
-///     plugins: PluginsArgs,
-/// }
-///
-/// let directory = tempfile::tempdir()?;
-/// std::fs::write(directory.path().join("libnotes.so"), "not a library")?;
-/// let arguments = ["plugins".as_ref(), "--plugins".as_ref(), directory.path().as_os_str()];
-/// let mut out = Vec::new();
-/// plugins(&Cli::try_parse_from(arguments)?.plugins, &mut out)?;
-/// assert!(String::from_utf8(out)?.contains("libnotes.so: rejected: not a shared library"));
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-///
 /// # Errors
 /// Fails if the directory or the configuration can't be read, or if writing to a file or to `out` fails.
-pub fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
+pub(crate) fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCode> {
     match &args.command {
         None => list(&args.list, out),
         Some(PluginsCommand::List(args)) => list(args, out),

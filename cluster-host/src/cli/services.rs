@@ -4,6 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use cluster_client::{Endpoints, Service, ServiceQuery};
+use libcluster::engine::ISOLATED_HELP;
 use serde_json::json;
 
 use super::{
@@ -11,7 +12,6 @@ use super::{
     output::{Table, few, pairs},
     print_error,
 };
-use crate::controller::ISOLATED_HELP;
 
 const STALE: &str = "stale: these are the last known endpoints, and the daemon can't confirm that they work";
 

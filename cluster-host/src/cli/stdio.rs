@@ -205,7 +205,7 @@ async fn next_delivery(
 /// time, so that pausing both processes doesn't look like a freeze.
 async fn watch_parent(host: HostHandle, mut keep_alives: watch::Receiver<()>) {
     while keep_alives.changed().await.is_ok() {
-        host.set_frozen(false).await;
+        host.engine.set_frozen(false).await;
         let mut missed = 0;
         while missed < MISSED_KEEP_ALIVES_MAX {
             match timeout(KEEP_ALIVE_INTERVAL, keep_alives.changed()).await {
@@ -214,7 +214,7 @@ async fn watch_parent(host: HostHandle, mut keep_alives: watch::Receiver<()>) {
                 Err(_elapsed) => missed += 1,
             }
         }
-        host.set_frozen(true).await;
+        host.engine.set_frozen(true).await;
     }
 }
 
@@ -232,7 +232,9 @@ fn handle_messages(
             Ok(Message::Result { id, result }) => stdio::handle_result(id, result),
             Ok(Message::ConnectionUp { node }) => stdio::handle_connection(&node, Ok(())),
             Ok(Message::ConnectionDown { node, reason }) => stdio::handle_connection(&node, Err(&reason)),
-            Ok(Message::VisibleNodes { nodes }) => runtime.block_on(host.set_visible_nodes(nodes)),
+            Ok(Message::VisibleNodes { nodes }) => {
+                runtime.block_on(host.engine.set_visible_nodes(nodes.into_iter().collect()));
+            }
             Ok(Message::Explain { node }) => {
                 let text = runtime.block_on(explain(host, &node));
                 drop(send(&json!({ "type": "explanation", "node": node, "text": text })));
@@ -248,7 +250,7 @@ fn handle_messages(
                 drop(send(&json!({ "type": "updated", "error": error })));
             }
             Ok(Message::Ping) => {
-                if runtime.block_on(host.is_alive()) {
+                if runtime.block_on(host.engine.is_alive()) {
                     drop(runtime.block_on(send_status(host, "pong")));
                 }
             }

@@ -19,7 +19,7 @@ use crate::config::IsolationConfig;
 
 /// Lists the strategies and connectors that plugins offer, or describes one of them.
 #[derive(Debug, Clone, clap::Args)]
-pub struct StrategiesArgs {
+pub(crate) struct StrategiesArgs {
     /// Strategy or connector whose options are shown
     name: Option<String>,
     #[command(flatten)]
@@ -31,31 +31,9 @@ pub struct StrategiesArgs {
 
 /// Runs the command.
 ///
-/// # Examples
-///
-/// ```
-/// use clap::Parser as _;
-/// use cluster_host::cli::strategies::{StrategiesArgs, strategies};
-///
-/// #[derive(clap::Parser)]
-/// struct Cli {
-///     #[command(flatten)]
-///     strategies: StrategiesArgs,
-/// }
-///
-/// let directory = tempfile::tempdir()?;
-/// let arguments = ["strategies".as_ref(), "--json".as_ref(), "--plugins".as_ref(), directory.path().as_os_str()];
-/// let mut out = Vec::new();
-/// strategies(&Cli::try_parse_from(arguments)?.strategies, &mut out)?;
-/// let listing: serde_json::Value = serde_json::from_slice(&out)?;
-/// assert_eq!(listing["strategies"], serde_json::json!([]));
-/// assert_eq!(listing["connectors"][0]["name"], "exec", "built-in connectors need no plugin file");
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-///
 /// # Errors
 /// Fails if the directory can't be read, the plugin can't be loaded, or writing to `out` fails.
-pub fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
+pub(crate) fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
     // Only describing a strategy runs its plugin.
     let setup =
         if args.name.is_some() { args.daemon.enter(Inputs::default())? } else { args.daemon.find(None)?.0 };

@@ -1,5 +1,7 @@
 //! Tests of the output of the commands, and of their exit codes.
 
+mod plugins;
+
 use std::{
     ffi::OsString,
     io::{BufRead as _, BufReader},

@@ -5,7 +5,7 @@
 
 use std::{
     fs, io,
-    net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket},
+    net::IpAddr,
     path::{Path, PathBuf},
 };
 
@@ -15,8 +15,7 @@ use serde_json::Value;
 use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};
 use crate::{
     io::atomic_file::atomic_write,
-    net::{InterfaceAddress, host_and_port},
-    platform,
+    net::{InterfaceAddress, choose_address},
 };
 
 /// The systemd service's `StateDirectory`. Additional instances append `@NAME` to it.
@@ -96,36 +95,21 @@ impl AddressHints {
             })
         });
         let saved = saved.as_ref();
-        let candidates = InterfaceAddress::candidates(all, selector);
 
         let saved_ip = saved.map(|saved| saved.address.addr());
         let is_eligible =
             |it: &InterfaceAddress| it.matches(selector) || (selector.is_none() && it.is_routable_ipv6());
         let kept = all.iter().find(|it| is_eligible(it) && Some(it.address.addr()) == saved_ip);
-        let ipv6_seeds =
-            if kept.is_none() && selector.is_none() { self.ipv6_only_seeds(all) } else { Vec::new() };
-        let chosen = match (kept, candidates.as_slice()) {
-            (Some(kept), _) => Some(kept),
-            // Without a route, wait for one. An IPv4 address would be saved, although nobody may be able to reach it.
-            (None, _) if !ipv6_seeds.is_empty() => match stable_ipv6_source(all, &ipv6_seeds) {
-                Some(address) => Some(address),
-                None => return Err(Vec::new()),
-            },
-            // Looking up the seeds would only block while the machine has no network.
-            (None, []) => None,
-            (None, [only]) => Some(*only),
-            (None, _) => self.leading_to_seeds(&candidates).or_else(|| {
-                // The machine has run the daemon before, so refusing to start would be the worst choice.
-                let interface = &saved?.interface;
-                candidates
-                    .iter()
-                    .find(|it| it.interface == *interface)
-                    .or_else(|| candidates.first())
-                    .copied()
-            }),
+        let chosen = match (kept.map_or_else(|| choose_address(all, selector, &self.seeds), Ok), saved) {
+            // The machine has run the daemon before, so refusing to start would be the worst choice.
+            (Err(candidates), Some(saved)) => {
+                let on_same_interface = candidates.iter().find(|it| it.interface == saved.interface);
+                on_same_interface.or_else(|| candidates.first()).copied().ok_or(candidates)
+            }
+            (chosen, _) => chosen,
         };
 
-        let address = chosen.ok_or(candidates)?.clone();
+        let address = chosen?.clone();
         let is_single = |it: &InterfaceAddress| it.address.prefix_len() == it.address.max_prefix_len();
         let is_fallback = kept.is_none()
             && saved.is_some_and(|saved| {
@@ -136,35 +120,6 @@ impl AddressHints {
                     && (saved.interface != address.interface || is_virtual_ip || is_other_family)
             });
         Ok(DerivedAddress { address, is_fallback, file: self.file.clone() })
-    }
-
-    /// Returns the seeds' addresses, or nothing if one of them is IPv4. Loopback says nothing about the network.
-    fn ipv6_only_seeds(&self, all: &[InterfaceAddress]) -> Vec<IpAddr> {
-        // A lookup can block, so machines without IPv6 are spared it.
-        let has_ipv6 = all.iter().any(InterfaceAddress::is_routable_ipv6);
-        let mut addresses = Vec::new();
-        for seed in &self.seeds {
-            let (host, _) = host_and_port(seed);
-            if !has_ipv6 && host.parse::<IpAddr>().is_err() {
-                return Vec::new();
-            }
-
-            addresses.extend(resolve(host).filter(|ip| !ip.is_loopback()));
-            if addresses.iter().any(IpAddr::is_ipv4) {
-                return Vec::new();
-            }
-        }
-        addresses
-    }
-
-    /// Finds the first seed that the kernel has a route to, and returns the candidate that it would send from.
-    fn leading_to_seeds<'a>(&self, candidates: &[&'a InterfaceAddress]) -> Option<&'a InterfaceAddress> {
-        self.seeds.iter().find_map(|seed| {
-            let source = resolve(host_and_port(seed).0)
-                .filter(IpAddr::is_ipv4)
-                .find_map(|ip| source_address(ip).ok())?;
-            candidates.iter().find(|candidate| candidate.address.addr() == source).copied()
-        })
     }
 }
 
@@ -195,35 +150,6 @@ fn service_state(config: &Path, service: Option<&str>) -> Option<PathBuf> {
         instance => format!("{SERVICE_STATE}@{instance}"),
     };
     fs::read_dir(&directory).is_ok().then(|| directory.into())
-}
-
-/// Returns the address that routes to one of the `seeds`. With privacy extensions, the kernel picks one that expires
-/// within days, so this takes its permanent sibling instead.
-fn stable_ipv6_source<'a>(all: &'a [InterfaceAddress], seeds: &[IpAddr]) -> Option<&'a InterfaceAddress> {
-    let temporary = platform::temporary_addresses();
-    let is_stable = |it: &&InterfaceAddress| it.is_routable_ipv6() && !temporary.contains(&it.address.addr());
-
-    seeds.iter().find_map(|seed| {
-        let source = source_address(*seed).ok()?;
-        let mut stable = all.iter().filter(is_stable);
-        let exact = stable.clone().find(|it| it.address.addr() == source);
-        exact.or_else(|| stable.find(|it| it.address.contains(&source)))
-    })
-}
-
-/// Returns a host's addresses, or none if the lookup fails.
-fn resolve(host: &str) -> impl Iterator<Item = IpAddr> {
-    (host, 1).to_socket_addrs().into_iter().flatten().map(|address| address.ip().to_canonical())
-}
-
-/// Asks the routing table for the source address. Connecting a UDP socket sends nothing.
-fn source_address(destination: IpAddr) -> io::Result<IpAddr> {
-    let socket = match destination {
-        IpAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
-        IpAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
-    };
-    socket.connect((destination, 1))?;
-    Ok(socket.local_addr()?.ip())
 }
 
 #[cfg(test)]

@@ -26,31 +26,30 @@ const HEADERS_RESERVED: [HeaderName; 3] =
 /// The application's health check: one of `http`, `tcp` and `exec`. The node is `up` only while it passes.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct CheckConfig {
+pub(crate) struct CheckConfig {
     /// URL to GET, or a path on the announced address, such as `/health`. Status 200 to 399 passes.
     /// Same-origin redirects are followed; others pass with a warning.
-    pub http: Option<String>,
+    pub(crate) http: Option<String>,
     /// Headers for `http`. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. With `https`, the
     /// certificate must match the `host` header, if set.
-    pub headers: BTreeMap<String, Secret>,
+    pub(crate) headers: BTreeMap<String, Secret>,
     /// PEM file of CA certificates for `https`. Default: the system's.
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
     /// Accept any certificate for `https`, as Kubernetes probes do.
-    pub tls_skip_verify: bool,
+    pub(crate) tls_skip_verify: bool,
     /// Address that must accept a connection, such as "127.0.0.1:8080". A frozen process still passes.
-    pub tcp: Option<String>,
+    pub(crate) tcp: Option<String>,
     /// Program and arguments, run without a shell. Exit code 0 passes.
-    pub exec: Option<Vec<String>>,
+    pub(crate) exec: Option<Vec<String>>,
     /// Environment variables to pass to `exec`, besides the usual ones such as `PATH`.
-    pub pass_env: Vec<String>,
+    pub(crate) pass_env: Vec<String>,
     /// How often to run the check.
-    pub interval: ConfigDuration,
+    pub(crate) interval: ConfigDuration,
     /// Time limit for a check. Raise it if the application can be too busy to answer.
-    pub timeout: ConfigDuration,
+    pub(crate) timeout: ConfigDuration,
     /// Consecutive failures before the node is `down`. One success brings it back `up`. Default: two, or one
     /// refused connection.
-    pub failure_threshold: Option<NonZeroU32>,
+    pub(crate) failure_threshold: Option<NonZeroU32>,
 }
 
 impl Default for CheckConfig {

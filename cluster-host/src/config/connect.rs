@@ -11,23 +11,8 @@ use serde::{
 use serde_json::{Map, Value};
 
 /// Connector of a topology.
-///
-/// ```
-/// use cluster_host::{Config, config::ConnectConfig};
-/// use serde_json::json;
-///
-/// let config = Config::from_json(json!({
-///     "topologies": { "shop": { "strategy": "gossip", "connect": { "tcp": { "port": 9000 } } } },
-/// }))?;
-/// let connect = config.topologies.into_values().next().map(|topology| topology.connect).unwrap_or_default();
-/// assert_eq!(connect.name(), "tcp");
-/// assert_eq!(connect.connector().and_then(|tcp| tcp.config.get("port")), Some(&json!(9000)));
-/// assert_eq!(ConnectConfig::default().name(), "erlang");
-/// # Ok::<(), cluster_host::config::ConfigErrors>(())
-/// ```
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub enum ConnectConfig {
+pub(crate) enum ConnectConfig {
     /// `connect = "none"`: nodes are not connected.
     None,
     /// `connect = "erlang"` or `connect = { tcp = { port = 9000 } }`.
@@ -36,34 +21,19 @@ pub enum ConnectConfig {
 
 /// A connector's name and options.
 #[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub struct ConnectorConfig {
+pub(crate) struct ConnectorConfig {
     /// The connector's name.
-    pub name: String,
+    pub(crate) name: String,
     /// The connector's options.
-    pub config: PluginConfig,
+    pub(crate) config: PluginConfig,
     /// Where the connector runs, from the `isolation` key in the same table.
-    pub isolation: IsolationConfig,
+    pub(crate) isolation: IsolationConfig,
 }
 
 /// A strategy's or connector's options. `Debug` hides the values, because they may be secrets.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, config::PluginConfig};
-/// use serde_json::json;
-///
-/// let config: PluginConfig = serde_json::from_value(json!({ "port": 45892, "secret": "wake" }))?;
-/// assert_eq!(config.get("port"), Some(&json!(45892)));
-/// assert_eq!(config.to_value()["secret"], "wake");
-/// // The values are hidden.
-/// assert_eq!(format!("{config:?}"), r#"{"port": "***", "secret": "***"}"#);
-/// # Ok::<(), serde_json::Error>(())
-/// ```
 #[derive(Clone, PartialEq, Default, Deserialize)]
 #[serde(transparent)]
-pub struct PluginConfig(Map<String, Value>);
+pub(crate) struct PluginConfig(Map<String, Value>);
 
 const NONE: &str = "none";
 const EXPECTED: &str = "\"none\", the name of a connector, or a table such as { tcp = { port = 9000 } }";
@@ -71,7 +41,7 @@ const EXPECTED: &str = "\"none\", the name of a connector, or a table such as { 
 impl ConnectConfig {
     /// Returns the connector, or `None` for `"none"`.
     #[must_use]
-    pub const fn connector(&self) -> Option<&ConnectorConfig> {
+    pub(crate) const fn connector(&self) -> Option<&ConnectorConfig> {
         match self {
             Self::None => None,
             Self::Connector(connector) => Some(connector),
@@ -89,7 +59,7 @@ impl ConnectConfig {
 
     /// Returns the connector's name, or `none`.
     #[must_use]
-    pub fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.connector().map_or(NONE, |connector| &connector.name)
     }
 }
@@ -167,7 +137,7 @@ struct ConnectorTable {
 impl PluginConfig {
     /// Returns the value of one key.
     #[must_use]
-    pub fn get(&self, key: &str) -> Option<&Value> {
+    pub(crate) fn get(&self, key: &str) -> Option<&Value> {
         self.0.get(key)
     }
 
@@ -177,7 +147,7 @@ impl PluginConfig {
 
     /// Returns all options, including secrets.
     #[must_use]
-    pub fn to_value(&self) -> Value {
+    pub(crate) fn to_value(&self) -> Value {
         Value::Object(self.0.clone())
     }
 }

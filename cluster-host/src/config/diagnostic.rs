@@ -15,44 +15,29 @@ use super::address::DerivedAddress;
 use crate::text::{joined, prefixed};
 
 /// An error or a warning about a configuration. It prints as `FILE:LINE: key: message; help`.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, config::Severity};
-///
-/// let text = "[topologies.office]\nstratgy = 'gossip'\nconnect = 'none'\n";
-/// let errors = Config::parse("cluster.toml".as_ref(), text, &|_| None).unwrap_err();
-/// let misspelled = errors.iter().find(|error| error.line == Some(2)).ok_or("no error")?;
-/// assert_eq!((misspelled.path.as_str(), misspelled.severity), ("topologies.office.stratgy", Severity::Error));
-/// let line = misspelled.to_string();
-/// assert!(line.starts_with("cluster.toml:2: topologies.office.stratgy: unknown key; did you mean `strategy`?"));
-/// # Ok::<(), &'static str>(())
-/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Diagnostic {
+pub(crate) struct Diagnostic {
     /// Whether the configuration can be used.
-    pub severity: Severity,
+    pub(crate) severity: Severity,
     /// Whether the cause is in the configuration or in a plugin.
-    pub origin: DiagnosticOrigin,
+    pub(crate) origin: DiagnosticOrigin,
     /// The file's path, as it was given. Empty for [`Config::from_json`].
-    pub file: PathBuf,
+    pub(crate) file: PathBuf,
     /// The 1-based line number, or `None` if this is about the whole file.
-    pub line: Option<usize>,
+    pub(crate) line: Option<usize>,
     /// The key, such as `topologies.office.config.hosts[1]`. Empty if this is about the whole file.
-    pub path: String,
+    pub(crate) path: String,
     /// What is wrong.
-    pub message: String,
+    pub(crate) message: String,
     /// Suggested fix.
-    pub help: Option<String>,
+    pub(crate) help: Option<String>,
     /// The key's byte offset in the file.
     pub(crate) offset: Option<usize>,
 }
 
 /// How serious a [`Diagnostic`] is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
+pub(crate) enum Severity {
     /// The configuration is rejected.
     Error,
     /// The configuration is accepted, but probably doesn't do what was intended.
@@ -61,8 +46,7 @@ pub enum Severity {
 
 /// Where the cause of a [`Diagnostic`] lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum DiagnosticOrigin {
+pub(crate) enum DiagnosticOrigin {
     /// An option has an invalid value.
     Config,
     /// A plugin is missing or rejected.
@@ -72,38 +56,15 @@ pub enum DiagnosticOrigin {
 }
 
 /// The errors in a configuration. It prints one per line, and dereferences to their [`Diagnostic`]s.
-///
-/// ```
-/// use cluster_host::Config;
-///
-/// let errors = Config::from_json(serde_json::json!({ "cluster": 1, "on_event": [{}] })).unwrap_err();
-/// assert_eq!(errors.len(), 2);
-/// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", joined(.0, "\n"))]
-pub struct ConfigErrors(pub(crate) Vec<Diagnostic>);
+pub(crate) struct ConfigErrors(pub(crate) Vec<Diagnostic>);
 
 /// A configuration, along with the line number of each key.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, config::ConfigErrors};
-///
-/// let text = "[topologies.office]\nstrategy = 'gossip'\nconfig = { port = 45892 }\n";
-/// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None)?;
-/// assert_eq!(loaded.config.topologies.len(), 1);
-/// assert_eq!(loaded.line_of("topologies.office.config.port"), Some(3));
-/// // A key that isn't in the file falls back to its table's line.
-/// assert_eq!(loaded.line_of("topologies.office.opts"), Some(1));
-/// let error = loaded.error("topologies.office.config.port", "is in use");
-/// assert_eq!(error.to_string(), "cluster.toml:3: topologies.office.config.port: is in use");
-/// # Ok::<(), ConfigErrors>(())
-/// ```
 #[derive(Debug, Clone)]
-pub struct LoadedConfig {
+pub(crate) struct LoadedConfig {
     /// The configuration.
-    pub config: Config,
+    pub(crate) config: Config,
     /// The warnings that only come to light once the plugins are checked, such as a replaced plugin file.
     pub(crate) plugin_warnings: Vec<Diagnostic>,
     /// The node's address, if it was derived from a network interface.
@@ -183,13 +144,13 @@ impl LoadedConfig {
 
     /// Returns the file's path, as it was given.
     #[must_use]
-    pub fn file(&self) -> &Path {
+    pub(crate) fn file(&self) -> &Path {
         &self.file
     }
 
     /// Returns a key's line number, or that of its table if the key isn't in the file.
     #[must_use]
-    pub fn line_of(&self, path: &str) -> Option<usize> {
+    pub(crate) fn line_of(&self, path: &str) -> Option<usize> {
         self.position_of(path).map(|(line, _)| line)
     }
 
@@ -213,7 +174,7 @@ impl LoadedConfig {
 
     /// Creates an error about a key.
     #[must_use]
-    pub fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
+    pub(crate) fn error(&self, path: &str, message: impl Into<String>) -> Diagnostic {
         let path = self.in_file(path);
         // An error about a missing table points at the first line. JSON from a parent process has no lines.
         let line = (!self.spans.is_empty()).then(|| self.line_of(&path).unwrap_or(1));

@@ -14,20 +14,19 @@ const LABEL_CHARS_MAX: usize = 63;
 /// `[dns]`: a DNS server that returns the endpoints of services, for proxies and other clients.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct DnsConfig {
+pub(crate) struct DnsConfig {
     /// UDP and TCP address, such as "127.0.0.1:8600". Clients are not authenticated.
     #[serde(deserialize_with = "listen")]
     #[schemars(with = "String")]
-    pub listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     /// Domain for all names, as in `web.service.cluster.internal`. Use "consul" to keep your proxies' Consul
     /// names.
     #[serde(default = "domain_default")]
-    pub domain: String,
+    pub(crate) domain: String,
     /// Largest UDP answer to another machine, 512 to 16384 bytes. Raise it for a remote `HAProxy` with over
     /// 20 instances. Larger values amplify forged queries more.
     #[serde(default = "udp_bytes_default")]
-    pub udp_bytes_max: u16,
+    pub(crate) udp_bytes_max: u16,
 }
 
 impl DnsConfig {

@@ -21,7 +21,7 @@ use serde_json::Value;
 use super::{node::is_word, options::Retry, problems::Problems};
 
 /// The maximum number of hooks.
-pub const HOOKS_MAX: usize = 64;
+pub(crate) const HOOKS_MAX: usize = 64;
 /// The maximum length of a hook's name, which becomes part of a file name.
 const NAME_BYTES_MAX: usize = 64;
 /// The maximum number of entries in `topologies` and in `nodes`.
@@ -40,61 +40,58 @@ const COMMAND_LINE_VARIABLES: &str = "CLUSTER_HOST_";
 /// until they succeed.
 #[derive(Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct HookConfig {
+pub(crate) struct HookConfig {
     /// Unique name, under which the hook's position is saved.
     #[serde(deserialize_with = "name")]
     #[schemars(description = "unique name, under which the hook's position is saved")]
-    pub name: String,
+    pub(crate) name: String,
     /// Program and arguments. The event arrives as JSON on standard input. Exit code 0 means success.
-    pub command: Option<Vec<String>>,
+    pub(crate) command: Option<Vec<String>>,
     /// URL to POST each event to. Any 2xx status means success.
-    pub post: Option<Url>,
+    pub(crate) post: Option<Url>,
     /// Event kinds to deliver. Default: all.
-    pub events: Option<Vec<EventName>>,
+    pub(crate) events: Option<Vec<EventName>>,
     /// Only deliver events about these topologies and their members.
-    pub topologies: Option<Vec<String>>,
+    pub(crate) topologies: Option<Vec<String>>,
     /// Only deliver events about nodes that match one of these patterns, with the wildcards `*` and `?`.
-    pub nodes: Option<Vec<String>>,
+    pub(crate) nodes: Option<Vec<String>>,
     /// Run once with all members after events have been quiet this long, such as "200ms", and also at
     /// startup. Use it for hooks that rewrite a file. Default: run for each event.
-    pub debounce: Option<ConfigDuration>,
+    pub(crate) debounce: Option<ConfigDuration>,
     /// Time limit per attempt. A command that exceeds it is killed along with its children.
     #[serde(default = "timeout_default")]
-    pub timeout: ConfigDuration,
+    pub(crate) timeout: ConfigDuration,
     /// Backoff between attempts.
     #[serde(default)]
-    pub retry: Retry,
+    pub(crate) retry: Retry,
     /// Skip an event that has been failing for this long, then count and log it. Default: retry forever,
     /// while later events wait.
-    pub give_up_after: Option<ConfigDuration>,
+    pub(crate) give_up_after: Option<ConfigDuration>,
     /// Environment variables for `command`, on top of the daemon's `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`,
     /// `TMPDIR`, `SSL_CERT_FILE`, `SSL_CERT_DIR`, `HTTP_PROXY`, `HTTPS_PROXY` and `NO_PROXY`.
     #[serde(default)]
-    pub env: Variables,
+    pub(crate) env: Variables,
     /// More of the daemon's variables to pass to `command`, such as `TOKEN` or `AWS_*`.
     #[serde(default)]
-    pub pass_env: Vec<String>,
+    pub(crate) pass_env: Vec<String>,
     /// Headers for `post`. Each value is a string, `{ file = PATH }` or `{ env = NAME }`. Files are re-read
     /// for each request.
     #[serde(default)]
-    pub headers: BTreeMap<String, Secret>,
+    pub(crate) headers: BTreeMap<String, Secret>,
     /// Bearer token for `post`.
-    pub bearer: Option<Secret>,
+    pub(crate) bearer: Option<Secret>,
     /// PEM file of CA certificates for `post`. Default: the system's.
-    pub ca_file: Option<PathBuf>,
+    pub(crate) ca_file: Option<PathBuf>,
     /// PEM client certificate for `post`.
-    pub client_cert: Option<PathBuf>,
+    pub(crate) client_cert: Option<PathBuf>,
     /// PEM private key for `client_cert`.
-    pub client_key: Option<PathBuf>,
+    pub(crate) client_key: Option<PathBuf>,
 }
 
 /// Kind of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[expect(missing_docs, reason = "EventKind documents them")]
-#[non_exhaustive]
-pub enum EventName {
+pub(crate) enum EventName {
     NodeDiscovered,
     NodeUp,
     NodeDown,
@@ -251,15 +248,6 @@ impl fmt::Debug for HookConfig {
 }
 
 /// # Examples
-///
-/// ```
-/// use cluster_core::EventKind;
-/// use cluster_host::config::EventName;
-///
-/// let name: EventName = serde_json::from_value("node_down".into())?;
-/// assert_eq!(EventKind::from(name), EventKind::NodeDown);
-/// # Ok::<(), serde_json::Error>(())
-/// ```
 impl From<EventName> for EventKind {
     fn from(name: EventName) -> Self {
         match name {

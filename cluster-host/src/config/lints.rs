@@ -5,30 +5,15 @@ use cluster_plugin::CONNECTOR_DEFAULT;
 use cluster_sdk::ConfigError;
 
 use super::{
-    Config, ConnectConfig, Diagnostic, LoadedConfig, TopologyConfig,
-    installation::warn_about_installation,
-    node::{ROLE_HELP, role_like_tag},
-    problems::Problems,
-    secrets::warn_about_secrets,
+    Config, ConnectConfig, Diagnostic, LoadedConfig, ROLE_HELP, TopologyConfig,
+    installation::warn_about_installation, problems::Problems, role_like_tag, secrets::warn_about_secrets,
     topology,
 };
 use crate::net::{ListenAddress, host_and_port, is_absent};
 
 /// Returns a configuration's warnings. They don't keep the daemon from using it.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, config::{ConfigErrors, warnings}};
-///
-/// let loaded = Config::parse("cluster.toml".as_ref(), "cluster = 'shop'", &|_| None)?;
-/// let warnings = warnings(&loaded);
-/// let lines: Vec<_> = warnings.iter().map(ToString::to_string).collect();
-/// assert_eq!(lines, ["cluster.toml:1: warning: topologies: without a topology, no node is discovered"]);
-/// # Ok::<(), ConfigErrors>(())
-/// ```
 #[must_use]
-pub fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
+pub(crate) fn warnings(loaded: &LoadedConfig) -> Vec<Diagnostic> {
     let mut warnings = Problems::default();
     if loaded.config.topologies.is_empty() {
         warnings.add("topologies", "without a topology, no node is discovered");
@@ -232,5 +217,5 @@ fn shares_heartbeats(topology: &TopologyConfig, other: &TopologyConfig) -> bool 
 fn needs_second_connector(topology: &TopologyConfig, other: &TopologyConfig) -> bool {
     topology.connect != ConnectConfig::None
         && topology.connect == other.connect
-        && !topology.shares_connector(other)
+        && topology.connector_identity() != other.connector_identity()
 }

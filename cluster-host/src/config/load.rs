@@ -13,6 +13,7 @@ use std::{
 use cluster_core::TopologyName;
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::config::{ConfigError, key_path};
+use libcluster::limits::SECRETS_MAX;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -23,7 +24,6 @@ use super::{
     address::AddressHints,
     diagnostic::contains,
     document::Document,
-    failure_detector::SECRETS_MAX,
     hooks,
     problems::Problems,
     short_form::{self, Expansion},
@@ -32,7 +32,7 @@ use super::{
 use crate::io::handover::Handover;
 
 /// The maximum size of a config file.
-pub const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
+pub(crate) const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Parses the parts of a configuration, and collects their errors.
 #[derive(Debug, Default)]
@@ -47,21 +47,12 @@ struct ConfigParser {
 impl Config {
     /// Loads a config file. `env` looks up environment variables.
     ///
-    /// ```
-    /// use cluster_host::Config;
-    ///
-    /// let directory = tempfile::tempdir()?;
-    /// let file = directory.path().join("cluster.toml");
-    /// std::fs::write(&file, "[node]\nname = \"app@${POD_IP}\"\n")?;
-    /// let environment = |name: &str| (name == "POD_IP").then(|| "10.0.0.7".to_owned());
-    /// let loaded = Config::load(&file, &environment)?;
-    /// assert_eq!(loaded.config.node.unwrap().name.as_str(), "app@10.0.0.7");
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
     /// # Errors
     /// Returns the errors in the file, sorted by line.
-    pub fn load(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Result<LoadedConfig, ConfigErrors> {
+    pub(crate) fn load(
+        path: &Path,
+        env: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<LoadedConfig, ConfigErrors> {
         load_service(path, None, env, None).map_err(ConfigErrors)
     }
 
@@ -70,7 +61,8 @@ impl Config {
     ///
     /// # Errors
     /// Returns the errors in the text, sorted by line.
-    pub fn parse(
+    #[cfg(any(test, fuzzing))]
+    pub(crate) fn parse(
         path: &Path,
         text: &str,
         env: &dyn Fn(&str) -> Option<String>,
@@ -78,74 +70,10 @@ impl Config {
         let document = parse_document(path, text, None, env).map_err(ConfigErrors)?;
         load(path, document, env, None).map_err(ConfigErrors)
     }
-
-    /// Creates a configuration from JSON that has the same keys as the config file.
-    ///
-    /// Environment variables aren't expanded, and relative paths are resolved against the working directory. Plugins
-    /// check their options when they start.
-    ///
-    /// ```
-    /// use cluster_host::Config;
-    /// use serde_json::json;
-    ///
-    /// let config = Config::from_json(json!({
-    ///     "node": { "name": "app@127.0.0.1" },
-    ///     "topologies": { "office": { "strategy": "gossip", "connect": "none" } },
-    /// }))?;
-    /// assert_eq!(config.topologies.len(), 1);
-    ///
-    /// let errors = Config::from_json(json!({ "topologys": {} })).unwrap_err();
-    /// assert!(errors.to_string().contains("topologys: unknown key; did you mean `topologies`?"));
-    /// # Ok::<(), cluster_host::config::ConfigErrors>(())
-    /// ```
-    ///
-    /// # Errors
-    /// Returns the errors in the configuration.
-    pub fn from_json(value: Value) -> Result<Self, ConfigErrors> {
-        let mut parser = ConfigParser::default();
-        match parser.config(value) {
-            Some(config) if parser.errors.0.is_empty() => Ok(config),
-            _ => {
-                let without_file = |ConfigError { path, message, help, .. }| Diagnostic {
-                    path,
-                    help,
-                    ..Diagnostic::about_file(Path::new(""), None, message)
-                };
-                Err(ConfigErrors(parser.distinct_errors().into_iter().map(without_file).collect()))
-            }
-        }
-    }
 }
 
-/// Loads a config file, and also checks its strategies' and connectors' options.
-///
-/// The file's `[plugins]` are applied to the registry. If they have errors, no plugin is loaded.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{PluginRegistry, config};
-/// let directory = tempfile::tempdir()?;
-/// let file = directory.path().join("cluster.toml");
-/// std::fs::write(&file, "[api]\nallow_writes = true\n[topologies.office]\nstrategy = 'gosip'\nconnect = 'none'\n")?;
-/// // Errors in the file and errors from plugins are reported together.
-/// let errors = config::check(&file, &|_| None, &mut PluginRegistry::new()).unwrap_err();
-/// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(2), Some(4)]);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
-///
-/// # Errors
-/// Returns the errors, sorted by line.
-pub fn check(
-    path: &Path,
-    env: &dyn Fn(&str) -> Option<String>,
-    registry: &mut PluginRegistry,
-) -> Result<LoadedConfig, ConfigErrors> {
-    load_service(path, None, env, Some(registry)).map_err(ConfigErrors)
-}
-
-/// Loads a file for the daemon of `[services.SERVICE]`, or else for the unnamed one. With a registry, this works like
-/// [`check`].
+/// Loads a file for the daemon of `[services.SERVICE]`, or else for the unnamed one. With a registry, this also checks
+/// the plugins' options, after applying the file's `[plugins]` to it. If those have errors, no plugin is loaded.
 pub(crate) fn load_service(
     path: &Path,
     service: Option<&str>,
@@ -193,7 +121,7 @@ pub(crate) fn load_plugin_settings(
     Ok(loaded)
 }
 
-/// Checks a JSON configuration, as [`check`] does for a file. See [`Config::from_json`].
+/// Checks a JSON configuration, as [`load_service`] does for a file. Variables aren't expanded.
 pub(crate) fn check_json(
     value: Value,
     registry: &mut PluginRegistry,

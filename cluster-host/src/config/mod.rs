@@ -36,6 +36,8 @@ mod dns;
 mod document;
 mod expand;
 mod failure_detector;
+#[cfg(fuzzing)]
+pub(crate) mod fuzz;
 mod hooks;
 mod inline;
 pub(crate) mod installation;
@@ -56,32 +58,29 @@ mod validate;
 #[cfg(test)]
 mod tests;
 
-pub use cluster_plugin::{ContentHash, IsolationConfig, PluginPin, PluginsConfig, ProcessConfig, Variables};
+pub(crate) use cluster_plugin::{IsolationConfig, PluginsConfig};
+pub(crate) use libcluster::limits::{ROLE_HELP, role_like_tag};
 
-pub use self::{
+pub(crate) use self::{
     check::CheckConfig,
     connect::{ConnectConfig, ConnectorConfig, PluginConfig},
     diagnostic::{ConfigErrors, Diagnostic, DiagnosticOrigin, LoadedConfig, Severity},
     dns::DnsConfig,
     failure_detector::FailureDetectorConfig,
-    hooks::{EventName, HOOKS_MAX, HookConfig},
+    hooks::HookConfig,
     lints::warnings,
-    load::{CONFIG_BYTES_MAX, check},
     node::NodeConfig,
-    options::{ConnectRetry, Options, Prune, Restart, Retry},
     ready::ReadyConfig,
-    settings::{ApiConfig, Config, ReloadConfig},
+    settings::{ApiConfig, Config},
     state::StateConfig,
-    topology::{SeedsConfig, TopologyConfig},
+    topology::TopologyConfig,
     validate::validate,
 };
 pub(crate) use self::{
-    failure_detector::advertised_address,
     inline::{inline, parse_inline},
     load::{
         check_json, load_plugin_settings, load_service, pin_and_validate, read, read_text, unset_variables,
     },
-    node::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
     services::{check_all, file_nodes, is_table_removed, service_of, system_file},
     settings::SYSTEM_DIRECTORY,
     state::state_home,
@@ -90,4 +89,4 @@ pub(crate) use self::{
 };
 
 /// The cluster name to use if the configuration doesn't set one.
-pub const CLUSTER_DEFAULT: &str = "default";
+pub(crate) const CLUSTER_DEFAULT: &str = "default";

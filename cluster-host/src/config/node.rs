@@ -1,44 +1,33 @@
 //! `[node]`: the local node.
 
-use std::{collections::BTreeMap, net::IpAddr, num::NonZeroU16};
+use std::{collections::BTreeMap, num::NonZeroU16};
 
-use cluster_core::{MAINTENANCE_ATTRIBUTE, NodeName, ROLES_ATTRIBUTE};
-use cluster_sdk::{LocalNode, config::key_path};
+use cluster_core::NodeName;
+use cluster_sdk::config::key_path;
+use libcluster::limits::{
+    ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, address_error, attribute_error,
+    is_cluster_name, is_service_name,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{CheckConfig, problems::Problems};
 use crate::net::{ListenAddress, host_and_port, is_loopback_host};
 
-/// Suggested fix for a [`role_like_tag`].
-pub(crate) const ROLE_HELP: &str =
-    "a tag stays after a failover, so two nodes can have it; set a check in `roles` of [node] instead";
-/// The maximum length of a DNS label (RFC 1035).
-const SERVICE_BYTES_MAX: usize = 63;
-/// The maximum length of a cluster name, which is sent in every heartbeat.
-const CLUSTER_BYTES_MAX: usize = 255;
-/// The maximum number of attributes.
-pub(crate) const ATTRIBUTES_MAX: usize = 64;
-/// The maximum length of an attribute's key, and of its value.
-const ATTRIBUTE_BYTES_MAX: usize = 1024;
-/// The maximum number of addresses.
-const ADDRESSES_MAX: usize = 16;
-
 /// `[node]`: the node next to the daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct NodeConfig {
+pub(crate) struct NodeConfig {
     /// Service that this node provides, such as "web". It becomes the `service` attribute and the DNS name,
     /// and makes `connect` default to "none".
     #[serde(default, deserialize_with = "service")]
-    pub service: Option<String>,
+    pub(crate) service: Option<String>,
     /// The application's port, announced with this machine's address.
-    pub port: Option<NonZeroU16>,
+    pub(crate) port: Option<NonZeroU16>,
     /// Interface or subnet to take that address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet.
     /// Default: `$POD_IP`, then the last start's address, then the one that routes to the seeds.
     /// Loopback and container bridges are skipped.
-    pub interface: Option<String>,
+    pub(crate) interface: Option<String>,
     /// Name of the node.
     #[serde(deserialize_with = "node_name")]
     #[schemars(
@@ -46,22 +35,22 @@ pub struct NodeConfig {
         description = "Node name, as name@host. Without `@`, this machine's host name is added. Default: SERVICE@ADDRESS, so \
                        it is required without `service`."
     )]
-    pub name: NodeName,
+    pub(crate) name: NodeName,
     /// Attributes to share with the other nodes.
     #[serde(default)]
-    pub attributes: BTreeMap<String, String>,
+    pub(crate) attributes: BTreeMap<String, String>,
     /// The node's addresses (`ip:port`, `host:port` or a host), preferred one first. Set this behind NAT.
     /// Default: this machine's address, if `port` is set.
     #[serde(default)]
-    pub addresses: Vec<String>,
+    pub(crate) addresses: Vec<String>,
     /// The application's health check. The node is `up` only while it passes.
-    pub check: Option<CheckConfig>,
+    pub(crate) check: Option<CheckConfig>,
     /// Roles that the node holds while their checks pass, such as
     /// `roles.primary = "http://127.0.0.1:8008/primary"`. Each is a URL or a table like `check`. In DNS, a
     /// role looks like a tag, but is never stale.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, String>")]
-    pub roles: BTreeMap<String, CheckConfig>,
+    pub(crate) roles: BTreeMap<String, CheckConfig>,
 }
 
 impl NodeConfig {
@@ -104,68 +93,10 @@ impl NodeConfig {
     }
 }
 
-pub(super) fn is_service_name(name: &str) -> bool {
-    is_word(name, SERVICE_BYTES_MAX)
-}
-
 /// Whether `text` consists of 1 to `bytes_max` letters, digits, `-` and `_`.
 pub(super) fn is_word(text: &str, bytes_max: usize) -> bool {
     (1..=bytes_max).contains(&text.len())
         && text.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
-}
-
-/// Returns why clients couldn't connect to an address, if there is a reason.
-pub(super) fn address_error(address: &str) -> Option<&'static str> {
-    let (host, port) = host_and_port(address);
-    let (is_listen_address, is_host) = match host.parse::<IpAddr>() {
-        Ok(ip) => (ip.is_unspecified(), !ip.is_multicast()),
-        Err(_) => (port.is_some() && matches!(host, "" | "*"), is_host_name(host)),
-    };
-
-    if address.contains('/') {
-        Some("is a URL or a subnet; write ip:port, host:port or a host")
-    } else if is_listen_address {
-        Some(
-            "is a listen address, which others can't connect to; replace `addresses` with `port`, which uses this machine's address",
-        )
-    } else if !is_host || port == Some(0) {
-        Some("is not a valid address; write ip:port, host:port or a host")
-    } else {
-        None
-    }
-}
-
-fn is_host_name(host: &str) -> bool {
-    host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it)) && host.contains(char::is_alphabetic)
-}
-
-/// Returns why an attribute is invalid, if it is.
-pub(crate) fn attribute_error(key: &str, value: &str) -> Option<String> {
-    if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
-        Some("an attribute key must not be empty, start with a dot, or exceed 1024 bytes".to_owned())
-    } else if key == ROLES_ATTRIBUTE {
-        Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
-    } else if key == MAINTENANCE_ATTRIBUTE {
-        Some(
-            "the daemon sets this attribute; use 'cluster-host drain --hold' and 'drain --cancel'".to_owned(),
-        )
-    } else {
-        (value.len() > ATTRIBUTE_BYTES_MAX)
-            .then(|| format!("{} bytes, but the limit is {ATTRIBUTE_BYTES_MAX}", value.len()))
-    }
-}
-
-/// Returns a tag that only one node should have at a time, and that should therefore be a role.
-pub(crate) fn role_like_tag(tags: &str) -> Option<&str> {
-    tags.split(',')
-        .map(str::trim)
-        .find(|tag| ["primary", "master"].iter().any(|it| tag.eq_ignore_ascii_case(it)))
-}
-
-/// Returns the encoded size of a node's name, addresses and attributes.
-pub(crate) fn description_bytes(local: &LocalNode) -> usize {
-    let node = local.clone().with_leaving(false).with_failure(None).description();
-    node.map_or(0, |node| node.name().as_str().len() + node.entry_bytes().len())
 }
 
 pub(super) fn cluster_default() -> String {
@@ -174,11 +105,10 @@ pub(super) fn cluster_default() -> String {
 
 pub(super) fn cluster<'de, D: Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
     let name = String::deserialize(deserializer)?;
-    let is_fit = !name.is_empty() && name.len() <= CLUSTER_BYTES_MAX && !name.contains(char::is_control);
     let reason = format_args!(
         "a cluster name must be 1 to {CLUSTER_BYTES_MAX} bytes long, without control characters"
     );
-    if is_fit { Ok(name) } else { Err(D::Error::custom(reason)) }
+    if is_cluster_name(&name) { Ok(name) } else { Err(D::Error::custom(reason)) }
 }
 
 pub(super) fn listen<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<ListenAddress>, D::Error> {

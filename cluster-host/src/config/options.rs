@@ -9,51 +9,48 @@ use std::{
 use cluster_core::{Backoff, membership::PrunePolicy};
 use cluster_plugin::IsolationConfig;
 use cluster_sdk::ConfigDuration;
+use libcluster::engine::{self, DesiredConnector, RestartPolicy};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{
     Deserialize, Deserializer,
     de::{self, Error},
 };
 
-/// The longest delay between a strategy's restarts.
-const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
-
 /// `opts`. `restart`, `max_restarts` and `max_seconds` have the defaults of an OTP supervisor.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct Options {
+pub(crate) struct Options {
     /// When to restart a strategy that has exited.
-    pub restart: Restart,
+    pub(crate) restart: Restart,
     /// Give up on the topology after this many restarts within `max_seconds`. The default `restart_delay`
     /// stays below this limit, so restarts go on forever.
-    pub max_restarts: u32,
+    pub(crate) max_restarts: u32,
     /// Window for `max_restarts`, in seconds.
-    pub max_seconds: NonZeroU32,
+    pub(crate) max_seconds: NonZeroU32,
     /// Delay before the first restart, doubling with each failure up to 30 s. If you shorten it, raise
     /// `max_restarts`.
     #[serde(deserialize_with = "positive")]
-    pub restart_delay: ConfigDuration,
+    pub(crate) restart_delay: ConfigDuration,
     /// Where the strategy runs. Default: in the daemon for bundled plugins, and in a separate process for
     /// third-party ones.
-    pub isolation: IsolationConfig,
+    pub(crate) isolation: IsolationConfig,
     /// Backoff between connection attempts.
-    pub retry: ConnectRetry,
+    pub(crate) retry: ConnectRetry,
     /// Connection attempts that may start per quarter second. Slow attempts don't hold up other nodes.
-    pub dials_max: NonZeroUsize,
+    pub(crate) dials_max: NonZeroUsize,
     /// Time limit for connecting or disconnecting.
     #[serde(deserialize_with = "positive")]
-    pub deadline: ConfigDuration,
+    pub(crate) deadline: ConfigDuration,
     /// How often to list a connector's connections, at least 1 s. This catches connections that were lost
     /// silently, as with `exec`.
     #[serde(deserialize_with = "positive")]
-    pub list_interval: ConfigDuration,
+    pub(crate) list_interval: ConfigDuration,
 }
 
 /// When to restart a strategy that has exited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub enum Restart {
+pub(crate) enum Restart {
     /// Always.
     #[default]
     Permanent,
@@ -66,49 +63,30 @@ pub enum Restart {
 /// Backoff between attempts. The delay doubles with each failure, with jitter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct Retry {
+pub(crate) struct Retry {
     /// Delay after the first failure.
     #[serde(deserialize_with = "positive")]
-    pub first: ConfigDuration,
+    pub(crate) first: ConfigDuration,
     /// Longest delay.
     #[serde(deserialize_with = "positive")]
-    pub cap: ConfigDuration,
+    pub(crate) cap: ConfigDuration,
 }
 
 /// [`Retry`] with the defaults for connections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct ConnectRetry {
+pub(crate) struct ConnectRetry {
     /// Delay after the first failure, doubling with each further one.
     #[serde(deserialize_with = "positive")]
-    pub first: ConfigDuration,
+    pub(crate) first: ConfigDuration,
     /// Longest delay. Raising it means slower healing, but fewer logs on nodes that refuse.
     #[serde(deserialize_with = "positive")]
-    pub cap: ConfigDuration,
+    pub(crate) cap: ConfigDuration,
 }
 
 /// `prune`: when to remove nodes that the strategy no longer reports. Either `"never"` or a table.
-///
-/// # Examples
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use cluster_host::config::Prune;
-/// use serde_json::json;
-///
-/// // Missing keys have their defaults.
-/// let prune: Prune = serde_json::from_value(json!({ "after": "30s" }))?;
-/// assert_eq!(prune.policy().after, Duration::from_secs(30));
-/// assert_eq!(prune.policy().hold, Prune::default().policy().hold);
-/// let never: Prune = serde_json::from_value(json!("never"))?;
-/// assert_ne!(never, Prune::default());
-/// # Ok::<(), serde_json::Error>(())
-/// ```
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Prune {
+pub(crate) struct Prune {
     policy: PrunePolicy,
     pub(super) is_leaving: Option<bool>,
 }
@@ -133,10 +111,19 @@ impl Options {
         (self.retry, self.dials_max, self.deadline, self.list_interval)
     }
 
-    /// Returns the backoff between a strategy's restarts.
-    pub(crate) fn restart_backoff(&self) -> Backoff {
+    /// Returns the rules for restarting the strategy.
+    pub(crate) fn restart_policy(&self) -> RestartPolicy {
         let first = self.restart_delay.get();
-        Backoff { first, cap: RESTART_DELAY_MAX.max(first) }
+        RestartPolicy {
+            restart: match self.restart {
+                Restart::Permanent => engine::Restart::Permanent,
+                Restart::Transient => engine::Restart::Transient,
+                Restart::Temporary => engine::Restart::Temporary,
+            },
+            max_restarts: self.max_restarts,
+            max_seconds: Duration::from_secs(self.max_seconds.get().into()),
+            backoff: Backoff { first, cap: RestartPolicy::ALWAYS.backoff.cap.max(first) },
+        }
     }
 }
 
@@ -147,12 +134,12 @@ impl Default for Options {
             max_restarts: 3,
             max_seconds: NonZeroU32::MIN.saturating_add(4),
             // Even with jitter, a strategy that always fails stays below 3 restarts in 5 s.
-            restart_delay: ConfigDuration::from_secs(2),
+            restart_delay: RestartPolicy::ALWAYS.backoff.first.into(),
             isolation: IsolationConfig::default(),
             retry: ConnectRetry::default(),
-            dials_max: NonZeroUsize::MIN.saturating_add(15),
-            deadline: ConfigDuration::from_secs(5),
-            list_interval: ConfigDuration::from_secs(30),
+            dials_max: DesiredConnector::DIALS_MAX_DEFAULT,
+            deadline: DesiredConnector::DEADLINE_DEFAULT.into(),
+            list_interval: DesiredConnector::LIST_INTERVAL_DEFAULT.into(),
         }
     }
 }
@@ -165,18 +152,6 @@ impl Default for Retry {
 }
 
 /// # Examples
-///
-/// ```
-/// use std::time::Duration;
-///
-/// use cluster_core::Backoff;
-/// use cluster_host::config::Retry;
-/// use serde_json::json;
-///
-/// let retry: Retry = serde_json::from_value(json!({ "first": "1m", "cap": "10s" }))?;
-/// assert_eq!(Backoff::from(retry).first, Duration::from_secs(10));
-/// # Ok::<(), serde_json::Error>(())
-/// ```
 impl From<Retry> for Backoff {
     /// Clamps `first` to `cap`.
     fn from(retry: Retry) -> Self {
@@ -199,7 +174,7 @@ impl From<ConnectRetry> for Backoff {
 impl Prune {
     /// Returns the policy that the membership applies.
     #[must_use]
-    pub const fn policy(self) -> PrunePolicy {
+    pub(crate) const fn policy(self) -> PrunePolicy {
         self.policy
     }
 }

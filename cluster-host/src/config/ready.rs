@@ -12,23 +12,22 @@ use super::problems::Problems;
 /// and must not be draining.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct ReadyConfig {
+pub(crate) struct ReadyConfig {
     /// Members that must be up, including the local node.
-    pub min_members: u32,
+    pub(crate) min_members: u32,
     /// Topologies that must have answered, even with an empty list. Default: all, but only for the first ten
     /// seconds, unless a source denies access. `[]` waits for none.
     #[schemars(with = "Option<Vec<String>>")]
-    pub topologies: Option<Vec<TopologyName>>,
+    pub(crate) topologies: Option<Vec<TopologyName>>,
     /// Stay unready at startup until the node has joined its cluster, so a wrong secret or blocked port stops
     /// a rollout. Every topology must have answered. If one lists serving instances of this node's service,
     /// the node must have reached one; otherwise, Kubernetes must at least list the node itself. With a fixed
     /// list of seeds, it must also have reached the cluster, unless it's a seed itself.
-    pub require_peer: bool,
+    pub(crate) require_peer: bool,
     /// Apply these conditions only at startup, then stay ready while the local node is up. If `false`, the
     /// daemon is unready whenever fewer than `min_members` are up, so losing one node can take all others out
     /// of service.
-    pub once: bool,
+    pub(crate) once: bool,
 }
 
 impl Default for ReadyConfig {

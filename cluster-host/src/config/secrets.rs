@@ -6,13 +6,12 @@ use cluster_sdk::{
     Secret,
     config::{key_path, one_or_many},
 };
+use libcluster::limits::SECRET_BYTES_MIN;
 
 use super::{
     LoadedConfig, failure_detector::default_cookie, problems::Problems, settings::SYSTEM_DIRECTORY, topology,
 };
 
-/// 128 bits. A single captured datagram is enough to guess a shorter secret offline.
-const SECRET_BYTES_MIN: usize = 16;
 /// The placeholder used in earlier versions of the guide.
 const PUBLISHED: &str = "a long random string";
 /// Strategy options that hold a credential issued by another system.

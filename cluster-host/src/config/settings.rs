@@ -13,6 +13,7 @@ use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},
 };
+use libcluster::limits::{description_bytes, is_service_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -28,23 +29,22 @@ pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/cluster-host";
 /// A valid configuration. [`validate`](super::validate) checks the options of its strategies and connectors.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct Config {
+pub(crate) struct Config {
     /// Cluster name. Daemons with different names ignore each other, so give each environment its own. Required
     /// with seeds.
     #[serde(default = "node::cluster_default", deserialize_with = "node::cluster")]
-    pub cluster: String,
+    pub(crate) cluster: String,
     /// Cluster secret from `cluster-host keygen`, such as { file = "/etc/cluster-host/secret" }. Enables the
     /// failure detector, and is the default secret for it and `authenticated_gossip`. To rotate it, use a
     /// list: the first is used for sending, and all are accepted.
     #[serde(default, deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
-    pub secret: Vec<Secret>,
+    pub(crate) secret: Vec<Secret>,
     /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One running seed is enough. Short for
     /// `seeds` in `[topologies.default]`.
-    pub seeds: Option<Vec<String>>,
+    pub(crate) seeds: Option<Vec<String>>,
     /// The node that runs next to this daemon. Without one, the daemon only watches the members.
-    pub node: Option<NodeConfig>,
+    pub(crate) node: Option<NodeConfig>,
     /// More services on this machine. Each table `[services.NAME]` has the options of `[node]`, and is run by the daemon
     /// with `--instance NAME`.
     #[serde(default, deserialize_with = "node::services")]
@@ -56,74 +56,72 @@ pub struct Config {
     /// The topologies by name.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]
-    pub topologies: BTreeMap<TopologyName, TopologyConfig>,
+    pub(crate) topologies: BTreeMap<TopologyName, TopologyConfig>,
     /// Failure detection between daemons. Enabled by this table or by `secret`.
-    pub failure_detector: Option<FailureDetectorConfig>,
+    pub(crate) failure_detector: Option<FailureDetectorConfig>,
     /// The HTTP API.
     #[serde(default)]
-    pub api: ApiConfig,
+    pub(crate) api: ApiConfig,
     /// The DNS interface. Enabled by this table.
-    pub dns: Option<DnsConfig>,
+    pub(crate) dns: Option<DnsConfig>,
     /// Pins a plugin to one version. NAME is its strategy or connector. Other plugins are unaffected.
     #[serde(default)]
-    pub plugins: PluginsConfig,
+    pub(crate) plugins: PluginsConfig,
     /// Readiness conditions.
     #[serde(default)]
-    pub ready: ReadyConfig,
+    pub(crate) ready: ReadyConfig,
     /// Automatic reloading.
     #[serde(default)]
-    pub reload: ReloadConfig,
+    pub(crate) reload: ReloadConfig,
     /// State that survives restarts.
     #[serde(default)]
-    pub state: StateConfig,
+    pub(crate) state: StateConfig,
     /// Hooks that run a command or send a POST request for each event.
     #[serde(default)]
-    pub on_event: Vec<HookConfig>,
+    pub(crate) on_event: Vec<HookConfig>,
 }
 
 /// `[reload]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct ReloadConfig {
+pub(crate) struct ReloadConfig {
     /// Reload when the config file or a plugin file changes. If `false`, use `cluster-host reload`, SIGHUP or
     /// `POST /v1/reload`.
-    pub watch: bool,
+    pub(crate) watch: bool,
 }
 
 /// `[api]`.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct ApiConfig {
+pub(crate) struct ApiConfig {
     /// `unix:PATH` or `ADDR:PORT`. A port is served alongside the default socket. If other machines can reach
     /// it, you need `tls` plus `token_file` or `client_ca`. `--listen` overrides this.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
-    pub listen: Option<ListenAddress>,
+    pub(crate) listen: Option<ListenAddress>,
     /// Extra address that serves only `/healthz`, `/ready` and `/metrics`, such as `[::]:4445` or
     /// `unix:PATH`. It needs no token, since it reveals no node names or addresses. `--probe-listen`
     /// overrides this.
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
-    pub probe_listen: Option<ListenAddress>,
+    pub(crate) probe_listen: Option<ListenAddress>,
     /// File of client tokens for a port, one per line. Only its owner and group may read it (mode 0440).
     /// Changes apply immediately.
-    pub token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// TLS for a port.
-    pub tls: Option<TlsConfig>,
+    pub(crate) tls: Option<TlsConfig>,
     /// Let authenticated clients use `reload`, `forget`, `drain` and `attributes` over a port.
     #[serde(default)]
-    pub allow_writes: bool,
+    pub(crate) allow_writes: bool,
     /// Accept tokens without TLS, for example behind a proxy that terminates it.
     #[serde(default)]
-    pub allow_plaintext: bool,
+    pub(crate) allow_plaintext: bool,
 }
 
 impl Config {
     /// Returns the local node as strategies and connectors see it.
     #[must_use]
-    pub fn local_node(&self, incarnation: u64) -> LocalNode {
+    pub(crate) fn local_node(&self, incarnation: u64) -> LocalNode {
         let mut local = LocalNode::default().with_cluster(self.cluster.clone()).with_incarnation(incarnation);
         if let Some(node) = &self.node {
             local.name = Some(node.name.clone());
@@ -179,7 +177,7 @@ impl Config {
         for (role, check) in &own.roles {
             let path = key_path("node.roles", role);
             errors.within(&path, |errors| check.validate(errors));
-            if !node::is_service_name(role) {
+            if !is_service_name(role) {
                 errors.add(path, "is not a valid DNS label; write letters, digits, `-` or `_`");
             } else if self.failure_detector.is_none() {
                 errors.add_with_help(path, "needs the failure detector", "set `secret`");
@@ -187,7 +185,7 @@ impl Config {
             largest.attributes.entry(ROLES_ATTRIBUTE.to_owned()).or_default().extend([role, ","]);
         }
 
-        let bytes = node::description_bytes(&largest);
+        let bytes = description_bytes(&largest);
         if self.failure_detector.is_some() && bytes > DESCRIPTION_BYTES_MAX {
             let message = format!(
                 "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
@@ -219,19 +217,8 @@ impl Config {
 
 impl ApiConfig {
     /// Returns the settings that control access to a port.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use cluster_host::Config;
-    ///
-    /// let config = Config::from_json(serde_json::json!({ "api": { "token_file": "tokens", "allow_writes": true } }))?;
-    /// let access = config.api.access();
-    /// assert!(access.needs_credentials() && access.allow_writes);
-    /// # Ok::<(), cluster_host::config::ConfigErrors>(())
-    /// ```
     #[must_use]
-    pub fn access(&self) -> AccessConfig {
+    pub(crate) fn access(&self) -> AccessConfig {
         let Self { token_file, tls, allow_writes, allow_plaintext, .. } = self.clone();
         AccessConfig { token_file, tls, allow_writes, allow_plaintext }
     }

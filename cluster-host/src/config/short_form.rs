@@ -5,12 +5,12 @@ use std::net::IpAddr;
 
 use cluster_core::SERVICE_ATTRIBUTE;
 use cluster_sdk::config::key_path;
+use libcluster::limits::{address_error, is_service_name};
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
 use super::{
     address::{AddressHints, DerivedAddress},
-    node::{address_error, is_service_name},
     problems::Problems,
 };
 use crate::{

@@ -8,15 +8,14 @@ use serde::Deserialize;
 /// `[state]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
-#[non_exhaustive]
-pub struct StateConfig {
+pub(crate) struct StateConfig {
     /// Save the members and each hook's position, and restore them after a restart.
-    pub enabled: bool,
+    pub(crate) enabled: bool,
     /// Where to save the state, relative to the config file. Each daemon needs its own directory, and creates
     /// it with mode 0700. Default: `CLUSTER-NODE` in systemd's `$STATE_DIRECTORY` or in
     /// `~/.local/state/cluster-host`. Without `[node]`, `NODE` is `watcher-` plus a hash of the config file's
     /// path.
-    pub directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
 }
 
 impl Default for StateConfig {

@@ -1,5 +1,6 @@
 mod hooks;
 mod seeds;
+mod third_parties;
 
 use std::{collections::HashMap, path::Path};
 
@@ -568,7 +569,7 @@ fn a_list_is_not_read_as_a_table() {
     for text in
         ["ready = [3]", "reload = [false]", "dns = ['127.0.0.1:53']", "[[dns]]\nlisten = '127.0.0.1:53'"]
     {
-        let errors = Config::from_json(toml::from_str(text).unwrap()).unwrap_err().to_string();
+        let errors = Config::parse("cluster.toml".as_ref(), text, &|_| None).unwrap_err().to_string();
         assert!(errors.contains(": expected a table, found a list"), "{text}: {errors}");
     }
 }
@@ -579,7 +580,7 @@ fn a_command_that_is_written_as_a_string_is_not_printed() {
         "on_event = [{ name = 'a', command = 'curl -u me:hunter2' }]",
         "node = { name = 'a@h', check.exec = 'ping -phunter2' }",
     ] {
-        let errors = Config::from_json(toml::from_str(text).unwrap()).unwrap_err().to_string();
+        let errors = Config::parse("cluster.toml".as_ref(), text, &|_| None).unwrap_err().to_string();
         assert!(
             errors.contains("expected a list, found a string") && !errors.contains("hunter2"),
             "{errors}"

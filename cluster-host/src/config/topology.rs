@@ -5,13 +5,16 @@ use std::num::NonZeroUsize;
 use cluster_core::{Allow, TopologyName};
 use cluster_plugin::{IsolationConfig, PluginHandle, PluginRegistry, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
+use libcluster::{
+    engine::{DesiredTopology, Identity},
+    limits::address_error,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
     connect::{ConnectConfig, ConnectorConfig, PluginConfig},
-    node::address_error,
     options::{Options, Prune},
     problems::Problems,
 };
@@ -23,42 +26,41 @@ const GOSSIP_PORT: u16 = 45_892;
 /// `[topologies.NAME]`.
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-pub struct TopologyConfig {
+pub(crate) struct TopologyConfig {
     /// Name of a strategy in any plugin. You can leave it out if `seeds` is a list.
-    pub strategy: Option<String>,
+    pub(crate) strategy: Option<String>,
     /// The strategy's options.
     #[serde(default)]
     #[schemars(with = "serde_json::Map<String, Value>")]
-    pub config: PluginConfig,
+    pub(crate) config: PluginConfig,
     /// The connector, with its options. Default: `"erlang"`, as in libcluster.
     #[serde(default)]
     #[schemars(
         description = "Connector. Default: \"erlang\" from libstrategy_epmd.so, or \"none\" (no connections) if [node] has \
                        a `service`, or if there is no [node]."
     )]
-    pub connect: ConnectConfig,
+    pub(crate) connect: ConnectConfig,
     /// Let the failure detector, if any, watch these nodes. A listed node without a connector is then `up`
     /// only while it answers. Set `false` for machines without a daemon.
     #[serde(default = "failure_detector_default")]
-    pub failure_detector: bool,
+    pub(crate) failure_detector: bool,
     /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. The list stands alone, or next to a
     /// strategy whose nodes announce themselves. `true` treats any strategy's nodes as seeds instead. Needs
     /// `cluster`, the failure detector, and the same topology name on all daemons.
     #[serde(default)]
-    pub seeds: SeedsConfig,
+    pub(crate) seeds: SeedsConfig,
     /// Accept only nodes whose host is an IP address in these networks, such as ["10.0.0.0/8"], and drop their
     /// other addresses. Default: all nodes.
-    pub allow: Option<Vec<String>>,
+    pub(crate) allow: Option<Vec<String>>,
     /// Restart, connection and isolation options.
     #[serde(default)]
-    pub opts: Options,
+    pub(crate) opts: Options,
     /// When to remove nodes that the strategy no longer reports.
     #[serde(default)]
-    pub prune: Prune,
+    pub(crate) prune: Prune,
     /// Most nodes that the strategy may report. Further ones are ignored.
     #[serde(default = "members_max_default")]
-    pub members_max: NonZeroUsize,
+    pub(crate) members_max: NonZeroUsize,
     /// What the strategy says about its source. Until its plugin is asked, these are the defaults.
     #[serde(skip)]
     pub(crate) properties: StrategyProperties,
@@ -67,8 +69,7 @@ pub struct TopologyConfig {
 /// `seeds`: where a topology gets the addresses of the daemons that it joins through.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "expected `true`, or a list of addresses such as [\"10.0.0.5\"]")]
-#[non_exhaustive]
-pub enum SeedsConfig {
+pub(crate) enum SeedsConfig {
     /// Whether the strategy's nodes are seeds rather than members.
     FromStrategy(bool),
     /// IP addresses or DNS names, each with an optional port.
@@ -102,7 +103,7 @@ const fn failure_detector_default() -> bool {
 }
 
 fn members_max_default() -> NonZeroUsize {
-    NonZeroUsize::MIN.saturating_add(99_999)
+    DesiredTopology::MEMBERS_MAX_DEFAULT
 }
 
 impl TopologyConfig {
@@ -233,8 +234,8 @@ impl TopologyConfig {
         open_plugin(registry, source, strategy.isolation, &self.config.to_value()).ok()
     }
 
-    /// Returns whether two topologies share a connector, which takes the same `connect` and connection options.
-    pub(crate) fn shares_connector(&self, other: &Self) -> bool {
-        self.connect == other.connect && self.opts.connection_options() == other.opts.connection_options()
+    /// Returns what two topologies must have in common to share a connector: `connect` and the connection options.
+    pub(crate) fn connector_identity(&self) -> Identity {
+        Identity::new((self.connect.clone(), self.opts.connection_options()))
     }
 }

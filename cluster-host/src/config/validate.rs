@@ -17,21 +17,8 @@ use super::{
 ///
 /// No strategy or connector is started. The configuration's `[plugins]` must already have been applied with
 /// [`PluginRegistry::apply_config`].
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, PluginRegistry, config::{ConfigErrors, validate}, connectors};
-///
-/// let text = "[topologies.office]\nstrategy = 'epmd'\nconfig = { hosts = ['a'] }\nconnect = { tcp = {} }\n";
-/// let loaded = Config::parse("cluster.toml".as_ref(), text, &|_| None)?;
-/// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?.with_builtin(strategy_epmd::plugin())?;
-/// let errors = validate(&loaded, &registry);
-/// assert_eq!(errors.iter().map(|error| error.line).collect::<Vec<_>>(), [Some(3), Some(4)]);
-/// # Ok::<(), Box<dyn std::error::Error>>(())
-/// ```
 #[must_use]
-pub fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
+pub(crate) fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
     if registry.config() != &loaded.config.plugins {
         return vec![
             loaded.error("plugins", "bug: [plugins] is not applied; call PluginRegistry::apply_config first"),

@@ -35,7 +35,7 @@ pub fn query(input: &[u8]) {
         query,
         Transport::LocalUdp,
         directory,
-        &crate::status::Counters::new(directory.now.wall, ""),
+        &crate::status::Counters::new(directory.now.wall, "", Default::default()),
     );
     if let Some(response) = response {
         assert!(response.len() <= Message::from_vec(query).map_or(512, |query| query.max_payload()).into());

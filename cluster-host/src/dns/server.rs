@@ -1,13 +1,9 @@
 //! The DNS interface's sockets. `docs/internals/decisions.md` explains why they don't come from `hickory-server`.
 
-use std::{
-    collections::VecDeque,
-    io, net,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::VecDeque, io, net, sync::Arc, time::Duration};
 
 use cluster_core::EventLog;
+use libcluster::net::connection_limit;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream, UdpSocket},
@@ -25,7 +21,6 @@ use crate::{
     clock,
     config::DnsConfig,
     net::bind_udp_and_tcp,
-    platform,
     status::{Counters, counters::QueryResult},
 };
 
@@ -88,7 +83,7 @@ impl DnsServer {
 
 impl ServerState {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        self.counters.serves_endpoints.store(true, Relaxed);
+        self.counters.engine.endpoints_requested();
         let (_, snapshot) = self.log.snapshot();
         let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now() };
         let (result, response) = self.responder.respond(query, transport, directory, &self.counters);
@@ -123,7 +118,7 @@ async fn serve_tcp(listener: TcpListener, shared: Arc<ServerState>) {
             continue;
         };
         connections.retain(|task| !task.is_finished());
-        if connections.len() >= platform::connection_limit(CONNECTIONS_MAX, 16)
+        if connections.len() >= connection_limit(CONNECTIONS_MAX, 16)
             && let Some(oldest) = connections.pop_front()
         {
             oldest.abort();

@@ -43,7 +43,7 @@ impl Default for Zone {
             members: BTreeMap::new(),
             hosts: Hosts::default(),
             responder: Responder::new("Consul.", 1_232).unwrap(),
-            counters: Counters::new(std::time::UNIX_EPOCH, ""),
+            counters: Counters::new(std::time::UNIX_EPOCH, "", Default::default()),
             asked_at: Cell::new(crate::clock::now().instant),
         }
     }

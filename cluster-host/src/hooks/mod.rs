@@ -17,6 +17,7 @@ mod checkpoint;
 mod cloud_event;
 mod delivery;
 mod filter;
+mod runner;
 mod worker;
 
 #[cfg(test)]
@@ -30,19 +31,20 @@ use std::{
 };
 
 use cluster_client::Address;
-use cluster_core::EventLog;
+use cluster_core::{Cursor, EventLog};
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},
 };
 use tracing::warn;
 
+pub(crate) use self::runner::HookRunner;
 use self::worker::{HookContext, HookControl, HookSpec, StopRequest, Worker};
 use crate::{
     clock,
     config::{Config, HookConfig},
     state::Crashes,
-    status::HostStatus,
+    status::HookStatuses,
 };
 
 /// The grace period for a hook that is stopped or removed. Any remaining events are delivered after a restart.
@@ -51,26 +53,14 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 const SAVE_MAX: Duration = Duration::from_secs(1);
 
 /// The names of the hooks that a new configuration changes.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::HookChanges;
-///
-/// let mut changes = HookChanges::default();
-/// assert!(changes.is_empty());
-/// changes.removed.push("pager".to_owned());
-/// assert!(!changes.is_empty());
-/// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct HookChanges {
+pub(crate) struct HookChanges {
     /// New hooks.
-    pub added: Vec<String>,
+    pub(crate) added: Vec<String>,
     /// Hooks whose options have changed. They keep their position.
-    pub changed: Vec<String>,
+    pub(crate) changed: Vec<String>,
     /// Removed hooks.
-    pub removed: Vec<String>,
+    pub(crate) removed: Vec<String>,
 }
 
 /// A host's hooks.
@@ -81,6 +71,8 @@ pub(crate) struct Hooks {
     crashes: Crashes,
     /// The API address to pass to commands.
     api: Option<Address>,
+    /// Where the log was before the engine's first events. The first configuration's new hooks begin there.
+    first_cursor: Option<Cursor>,
     running: BTreeMap<String, RunningHook>,
     /// Removed hooks that may still be delivering an event.
     stopping: BTreeMap<String, JoinHandle<()>>,
@@ -100,14 +92,18 @@ impl Hooks {
         Self { state: state.map(Path::to_owned), crashes, api, ..Self::default() }
     }
 
+    pub(crate) fn with_first_cursor(self, cursor: Cursor) -> Self {
+        Self { first_cursor: Some(cursor), ..self }
+    }
+
     /// Starts, updates and removes hooks to match the configuration. Unchanged hooks keep running.
-    pub(crate) fn apply(&mut self, config: &Config, log: &EventLog, status: &Arc<HostStatus>) {
+    pub(crate) fn apply(&mut self, config: &Config, log: &EventLog, status: &Arc<HookStatuses>) {
         self.stopping.retain(|_, task| !task.is_finished());
         let is_removed =
             |name: &String, _: &mut RunningHook| !config.on_event.iter().any(|hook| hook.name == *name);
         for (name, hook) in self.running.extract_if(.., is_removed) {
             hook.request_stop(StopRequest::Abort(clock::now().instant + STOP_MAX));
-            status.hooks.remove(&name);
+            status.remove(&name);
             self.stopping.insert(name, hook.task);
         }
         let cluster: Arc<str> = config.cluster.as_str().into();
@@ -127,12 +123,13 @@ impl Hooks {
             self.running.insert(hook.name.clone(), running);
         }
         self.has_started = true;
+        self.first_cursor = None;
     }
 
     fn start(&mut self, hook: &HookConfig, ctx: HookContext) -> RunningHook {
         let spec = Arc::new(HookSpec::new(hook));
-        let start = ctx.log.cursor();
-        ctx.status.hooks.add(&hook.name, spec.action.to_string(), start);
+        let start = self.first_cursor.unwrap_or_else(|| ctx.log.cursor());
+        ctx.status.add(&hook.name, spec.action.to_string(), start);
 
         let (control, controlled) = watch::channel(HookControl { spec, stop: None });
         let (name, state) = (hook.name.clone(), self.state.clone());
@@ -207,11 +204,5 @@ impl HookChanges {
     pub(crate) fn lists(&self) -> [(&'static str, &[String]); 3] {
         let Self { added, changed, removed } = self;
         [("added", added), ("changed", changed), ("removed", removed)]
-    }
-
-    /// Returns whether no hook has changed.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.lists().iter().all(|(_, names)| names.is_empty())
     }
 }

@@ -21,7 +21,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 /// The hooks of an event log.
 struct Rig {
     log: EventLog,
-    status: Arc<HostStatus>,
+    status: Arc<HookStatuses>,
     hooks: Hooks,
     scratch: TempDir,
     members: Vec<Member>,
@@ -90,7 +90,7 @@ impl Rig {
     }
 
     fn find(&self, name: &str) -> Option<cluster_client::Hook> {
-        self.status.hooks.all(&self.log).into_iter().find(|info| info.name == name)
+        self.status.all(&self.log).into_iter().find(|info| info.name == name)
     }
 
     fn info(&self, name: &str) -> cluster_client::Hook {
@@ -103,7 +103,7 @@ impl Rig {
         let deadline = clock::now().instant + DEADLINE;
         async move {
             while !until(self) {
-                let infos = self.status.hooks.all(&self.log);
+                let infos = self.status.all(&self.log);
                 assert!(clock::now().instant < deadline, "waiting for {what}: {infos:#?}");
                 sleep(Duration::from_millis(5)).await;
             }

@@ -7,7 +7,9 @@ use std::{
 };
 
 use cluster_client::{Address, Hook, HookFailure};
-use cluster_core::{Backoff, Cursor, Delivery, Epoch, Event, EventLog, Snapshot, Start, Subscription};
+use cluster_core::{
+    Backoff, Cursor, Delivery, Epoch, Event, EventLog, NodeName, Snapshot, Start, Subscription,
+};
 use tokio::{
     sync::watch,
     time::{sleep, timeout_at},
@@ -24,7 +26,7 @@ use crate::{
     clock,
     config::HookConfig,
     state::{Crashes, is_resync_due},
-    status::HostStatus,
+    status::HookStatuses,
 };
 
 /// How many `debounce` periods may pass before the hook runs even though events keep arriving.
@@ -55,7 +57,7 @@ pub(super) struct Worker {
 pub(super) struct HookContext {
     pub(super) log: EventLog,
     pub(super) crashes: Crashes,
-    pub(super) status: Arc<HostStatus>,
+    pub(super) status: Arc<HookStatuses>,
     pub(super) cluster: Arc<str>,
     pub(super) api: Option<Address>,
 }
@@ -160,7 +162,7 @@ impl Worker {
         let name = self.name.clone();
         let status = Arc::clone(&self.ctx.status);
         let report = move |checkpoint: &Checkpoint, result| {
-            status.hooks.with(&name, |info| note_saved(info, checkpoint, result));
+            status.with(&name, |info| note_saved(info, checkpoint, result));
         };
 
         // The two run side by side, so that no delivery waits for the disk.
@@ -228,7 +230,7 @@ impl Worker {
                 self.subscription = self.ctx.log.subscribe(Start::After(cursor));
                 let reason =
                     if self.started.is_some() { "the hook has started" } else { "the members have changed" };
-                let node = self.ctx.status.node();
+                let node = self.local_node();
                 let origin = EventOrigin { cluster: &self.ctx.cluster, node: node.as_ref() };
                 let resync = CloudEvent::resync(cursor, &snapshot, reason, origin, now.wall);
                 return resync.inspect_err(|error| error!(hook = self.name, err = %error, "bug: cannot write the members as JSON")).ok();
@@ -275,7 +277,7 @@ impl Worker {
 
     /// After a crash, returns the next matching event that was saved before it. The event keeps its original ID.
     fn next_saved_event(&self) -> Option<CloudEvent> {
-        let HookContext { log, crashes, status, cluster, .. } = &self.ctx;
+        let HookContext { log, crashes, cluster, .. } = &self.ctx;
         let revision = crashes.resume_after(self.position())?;
         let mut saved = log.subscribe(Start::After(Cursor { epoch: log.epoch(), revision }));
 
@@ -283,7 +285,7 @@ impl Worker {
             for (revision, event) in batch.iter() {
                 let cursor = Cursor { epoch: crashes.epoch_of(revision)?, revision };
                 if self.spec.filter.matches(event) {
-                    let node = status.node();
+                    let node = self.local_node();
                     // If the event can't be encoded, the resync replaces it.
                     return CloudEvent::new(cursor, event, EventOrigin { cluster, node: node.as_ref() }).ok();
                 }
@@ -305,7 +307,7 @@ impl Worker {
     /// keep the batch in memory.
     fn take_first(&mut self, delivery: Delivery<Event, Snapshot>) -> Option<CloudEvent> {
         let end = self.subscription.cursor();
-        let node = self.ctx.status.node();
+        let node = self.local_node();
         let cluster = Arc::clone(&self.ctx.cluster);
         let origin = EventOrigin { cluster: &cluster, node: node.as_ref() };
         let (cursor, event) = match delivery {
@@ -411,8 +413,13 @@ impl Worker {
         });
     }
 
+    fn local_node(&self) -> Option<NodeName> {
+        let (_, snapshot) = self.ctx.log.snapshot();
+        Some(snapshot.local()?.name.clone())
+    }
+
     fn update_info(&self, change: impl FnOnce(&mut Hook)) {
-        self.ctx.status.hooks.with(&self.name, change);
+        self.ctx.status.with(&self.name, change);
     }
 
     fn stop_request(&self) -> Option<StopRequest> {

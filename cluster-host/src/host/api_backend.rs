@@ -9,20 +9,20 @@ use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_plugin::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
+use libcluster::{UpdateError, engine::EndpointUpdate};
 
 use super::HostHandle;
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
     clock,
-    controller::{Command, ReloadError, Reloaded, UpdateError},
-    endpoints::EndpointUpdate,
+    reload::{ReloadError, Reloaded},
     state::StateHealth,
     status::{Counters, NotReady, PluginUse, Ready},
 };
 
 impl Backend for HostHandle {
     fn log(&self) -> &EventLog {
-        self.log()
+        self.engine.log()
     }
 
     fn wait_complete(&self) -> BoxFuture<'_, ()> {
@@ -30,7 +30,7 @@ impl Backend for HostHandle {
     }
 
     fn follow(&self, query: ServiceQuery) -> BoxStream<'static, Arc<EndpointUpdate>> {
-        Box::pin(self.followers.follow(query))
+        self.engine.follow(query)
     }
 
     fn api_counters(&self) -> &Arc<ApiCounters> {
@@ -56,7 +56,7 @@ impl Backend for HostHandle {
     fn daemon(&self) -> BoxFuture<'_, Daemon> {
         let absolute = |path: &Path| Some(std::path::absolute(path).ok()?.to_str()?.to_owned());
         Box::pin(async move {
-            let mut member_versions = self.request(Command::Versions).await.unwrap_or_default();
+            let mut member_versions = self.engine.versions().await;
             let members = self.members().members;
             member_versions.retain(|name, _| members.contains_key(name));
             Daemon::builder()
@@ -82,11 +82,11 @@ impl Backend for HostHandle {
     }
 
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {
-        Box::pin(self.explain(name))
+        Box::pin(self.engine.explain(name))
     }
 
     fn forget(&self, name: NodeName) -> BoxFuture<'_, Option<Forgotten>> {
-        Box::pin(self.forget(name))
+        Box::pin(self.engine.forget(name))
     }
 
     fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
@@ -99,7 +99,7 @@ impl Backend for HostHandle {
                 Some(reloader) => reloader.registry().await,
                 None => Arc::clone(&self.registry),
             };
-            let uses = self.status.entries().into_iter().flat_map(|(topology, stats)| {
+            let uses = self.engine.topologies().into_iter().flat_map(|(topology, stats)| {
                 let parts =
                     [(ExportKind::Strategy, stats.strategy), (ExportKind::Connector, stats.connector)];
                 parts.map(|(kind, name)| PluginUse { topology: topology.clone(), kind, name })
@@ -113,7 +113,7 @@ impl Backend for HostHandle {
     }
 
     fn alive(&self) -> BoxFuture<'_, bool> {
-        Box::pin(self.is_alive())
+        Box::pin(self.engine.is_alive())
     }
 
     fn ready(&self) -> Result<Ready, NotReady> {

@@ -4,60 +4,35 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use cluster_client::NodeUpdate;
-use cluster_core::{
-    Epoch, EventLog, LogOptions, Member, MemberState, Membership, Snapshot, membership::MembershipOptions,
-};
+use cluster_core::{Epoch, Member, Reason, Snapshot};
+use cluster_detector::PORTS;
 use cluster_plugin::PluginRegistry;
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinHandle,
-};
+use libcluster::engine::{EngineBuilder, Restored, RuntimeThread};
+use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, warn};
 
 use super::{Host, HostHandle, parts::Parts};
 use crate::{
     api::{self, Limits},
-    clock,
     config::Config,
-    controller::{
-        ConfigReloader, Context, Controller, DesiredState, FailureDetector, LocalNodeTracker, Mailbox,
-        StartError, Stop, incarnation_at,
-    },
+    hooks::{HookRunner, Hooks},
     net::{ListenAddress, Listener},
     platform,
-    runtime_thread::RuntimeThread,
-    shared_call::SharedCall,
-    state::{EventWriter, RETENTION_EVENTS_MIN, RestoredState, StoreKey},
-    status::{Counters, HostStatus, ReadinessCheck},
+    reload::{ConfigReloader, ReloadTargets},
+    resolved::{ResolvedConfig, StartError},
+    state::{History, PeersFile, RestoredState, StateError, StoreKey},
 };
 
-/// How many commands can queue up for the controller.
-const COMMANDS_MAX: usize = 64;
+/// How long a stopping daemon gives the disk to record a clean stop.
+const CLOSE_MAX: Duration = Duration::from_secs(2);
 
 /// Configures and starts a [`Host`].
-///
-/// ```
-/// use cluster_host::{Config, Host, ListenAddress, Listener, PluginRegistry};
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let directory = tempfile::tempdir()?;
-/// let file = directory.path().join("cluster.toml");
-/// std::fs::write(&file, "cluster = \"shop\"\n")?;
-/// let loaded = Config::load(&file, &|_| None)?;
-/// let address = ListenAddress::parse(&format!("unix:{}/api.sock", directory.path().display()))?;
-/// let builder = Host::builder(loaded.config, PluginRegistry::new());
-/// let host = builder.listen(Listener::bind(&address)?).reload_from(&file).start()?;
-/// assert!(host.handle().reload().await?.changes.is_empty());
-/// host.stop().await;
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Debug, Default)]
-pub struct HostBuilder {
+pub(crate) struct HostBuilder {
     config: Config,
     registry: PluginRegistry,
     api: Vec<Listener>,
@@ -77,21 +52,21 @@ impl HostBuilder {
 
     /// Serves the HTTP API.
     #[must_use]
-    pub fn listen(mut self, listener: Listener) -> Self {
+    pub(crate) fn listen(mut self, listener: Listener) -> Self {
         self.api.push(listener);
         self
     }
 
     /// Serves only `/healthz`, `/ready` and `/metrics`. See [`api::serve_probes`].
     #[must_use]
-    pub fn probes(mut self, listener: Listener) -> Self {
+    pub(crate) fn probes(mut self, listener: Listener) -> Self {
         self.probes = Some(listener);
         self
     }
 
     /// Sets the config file to read on reload.
     #[must_use]
-    pub fn reload_from(mut self, file: &Path) -> Self {
+    pub(crate) fn reload_from(mut self, file: &Path) -> Self {
         self.file = Some(file.to_owned());
         self
     }
@@ -101,7 +76,7 @@ impl HostBuilder {
     /// `incarnation` is the one that the node started with, and `members` are the previous host's last members. If
     /// there is a state directory, the members are read from there instead.
     #[must_use]
-    pub fn resume(mut self, incarnation: u64, members: Vec<Member>) -> Self {
+    pub(crate) fn resume(mut self, incarnation: u64, members: Vec<Member>) -> Self {
         (self.incarnation, self.members) = (Some(incarnation), members);
         self
     }
@@ -124,104 +99,109 @@ impl HostBuilder {
     /// Sets the state directory to use if the configuration names none. If it is unusable, the host logs why and saves
     /// no state.
     #[must_use]
-    pub fn default_state_directory(mut self, directory: &Path) -> Self {
+    pub(crate) fn default_state_directory(mut self, directory: &Path) -> Self {
         self.default_state_directory = Some(directory.to_owned());
         self
     }
 
-    /// Starts the host. It runs on threads of its own, so your tasks can't delay its failure detector.
+    /// Starts the host.
     ///
     /// # Errors
     /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if
     /// the configured state directory is unusable. If a strategy fails later, that shows up as its topology's `reason`.
-    pub fn start(self) -> Result<Host, StartError> {
+    pub(crate) fn start(self) -> Result<Host, StartError> {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
-        let (now, mut random) = (clock::now(), fastrand::Rng::new());
-        let counters = Arc::new(Counters::new(now.wall, &config.cluster));
         for listener in &api {
             if let ListenAddress::Unix(path) = listener.address() {
                 registry.protect_socket(path);
             }
         }
         let servers = Servers::bind(&config, api, probes)?;
-        let desired = DesiredState::new(config, &mut registry)?;
-        counters.plugins(&registry);
-        let new_epoch = Epoch(random.u64(..));
-        let state = open_state(&desired.config, self.default_state_directory.as_deref())?;
-        let members = members.into_iter().map(Arc::new).collect();
-        let saved = SavedState { state, snapshot: Snapshot::builder().members(members).build(), new_epoch };
-        let local_node = saved.local_node(&desired, self.incarnation, self.is_sidecar, self.update);
-        let ctx = Context {
-            mailbox: Arc::new(Mailbox::default()),
-            status: Arc::new(HostStatus::default()),
-            local_node,
-            readiness: Arc::new(ReadinessCheck::default()),
-            meters: Arc::clone(&counters),
-            api: servers.api.first().map(Listener::client_address),
+        let resolved = ResolvedConfig::new(config, &mut registry)?;
+        let state = open_state(&resolved.config, self.default_state_directory.as_deref())?;
+        let engine = bind_engine(&resolved)?;
+
+        // Continuing the journal uses up its mark of a clean stop, so that comes after the likely errors.
+        let (history, restored) = restore(state, members, &resolved)?;
+        let History { events, crashes, crashed_after, directory, status } = history;
+
+        let first_cursor = events.log().cursor();
+        let engine = engine
+            .with_restored(restored)
+            .with_incarnation(self.incarnation)
+            .with_update(self.update)
+            .with_sidecar(self.is_sidecar)
+            .start(events);
+
+        let api_address = servers.api.first().map(Listener::client_address);
+        let hooks = Hooks::new(directory.as_deref(), crashes, api_address).with_first_cursor(first_cursor);
+        let hooks = Arc::new(HookRunner::new(hooks));
+        hooks.apply(&resolved.config, engine.handle().log());
+
+        let mut handle = HostHandle {
+            hooks: Arc::clone(&hooks.statuses),
+            state: status,
+            crashed_after,
+            state_directory: directory.map(Arc::from),
+            registry: Arc::new(registry),
+            ..HostHandle::new(engine.handle().clone())
         };
-        let thread = RuntimeThread::start("controller").map_err(StartError::Thread)?;
-        let on_thread = thread.enter();
-        let start_detector =
-            |config| FailureDetector::start(config, &desired.config.cluster, Arc::clone(&counters));
-        let detector = desired
-            .config
-            .failure_detector
-            .as_ref()
-            .map(start_detector)
-            .transpose()
-            .map_err(StartError::FailureDetector)?;
-        let saved_sources = match &saved.state {
-            Some(state) => Some(state.content.sources.clone()),
-            None if saved.snapshot.members.is_empty() => None,
-            None => Some(desired.sources()),
-        };
-        let membership = Membership::new(saved.membership_options(random.u64(..)), now);
-        let events = saved.into_event_writer()?;
-        let (commands, requests) = mpsc::channel(COMMANDS_MAX);
-        let registry = Arc::new(registry);
-        let reloader = file.map(|file| {
-            Arc::new(ConfigReloader::new(
+        handle.counters.plugins(&handle.registry);
+        handle.readiness.configure(&resolved.config, resolved.desired.attaches());
+        if let Some(file) = file {
+            let targets = ReloadTargets {
+                engine: engine.handle().clone(),
+                hooks: Arc::clone(&hooks),
+                readiness: Arc::clone(&handle.readiness),
+            };
+            let reloader = ConfigReloader::new(
                 &file,
-                &desired.config,
-                Arc::clone(&registry),
-                Arc::clone(&counters),
-            ))
-        });
-        let handle = HostHandle {
-            log: events.log().clone(),
-            followers: Arc::clone(&events.followers),
-            status: Arc::clone(&ctx.status),
-            commands,
-            reloader,
-            state: events.save_status(),
-            crashed_after: events.crashed_after,
-            state_directory: events.directory().map(Arc::from),
-            readiness: Arc::clone(&ctx.readiness),
-            started_at: now.instant,
-            counters,
-            registry,
-            api_counters: Arc::default(),
-            restart_risks: Arc::default(),
-            survey: SharedCall::default(),
-            change_turn: Arc::default(),
-            dry_run_turn: Arc::default(),
-        };
-
-        let mut controller = Controller::new(membership, events, ctx, detector, random);
-        let _all_topologies_are_new = controller.apply(&desired);
-        if let Some(sources) = saved_sources {
-            controller.restore(&desired, &sources);
+                resolved,
+                targets,
+                Arc::clone(&handle.registry),
+                Arc::clone(&handle.counters),
+            );
+            handle.reloader = Some(Arc::new(reloader));
         }
-        controller.flush_outputs();
-        drop(on_thread);
 
-        let (stop, stopping) = watch::channel(None);
+        let (serving, stopping) = watch::channel(());
         let parts = Parts::default();
-        let controller =
-            parts.run("controller", thread, controller.run(requests, stop_reason(stopping.clone())));
         let servers = servers.start(&parts, &handle, &stopping).map_err(StartError::Thread)?;
-        Ok(Host { handle, stop, controller, servers, parts })
+        Ok(Host { handle, engine, hooks, serving, servers, parts })
     }
+}
+
+/// Opens the failure detector's port, and explains a failure in terms of the config file.
+fn bind_engine(resolved: &ResolvedConfig) -> Result<EngineBuilder, StartError> {
+    EngineBuilder::bind(resolved.desired.clone()).map_err(|error| match error {
+        libcluster::StartError::Bind { port, error } => {
+            let last_port = port.saturating_add(PORTS - 1);
+            let reason =
+                Reason::new(format!("cannot listen at any port from {port} to {last_port}: {error}"));
+            StartError::FailureDetector(reason.with_help("set `port` or `bind` in [failure_detector]"))
+        }
+        error => StartError::Engine(error),
+    })
+}
+
+/// Continues from the state directory or, without one, from the `members` that the parent process has kept.
+fn restore(
+    state: Option<RestoredState>,
+    members: Vec<Member>,
+    resolved: &ResolvedConfig,
+) -> Result<(History, Option<Restored>), StateError> {
+    let Some(state) = state else {
+        let has_members = !members.is_empty();
+        let restored = Restored { sources: resolved.desired.sources(), is_same_boot: true, peers: None };
+        let snapshot = Snapshot::builder().members(members.into_iter().map(Arc::new).collect()).build();
+        return Ok((History::without_disk(snapshot), has_members.then_some(restored)));
+    };
+
+    let sources = state.content.sources.clone();
+    let is_same_boot = state.content.is_same_boot;
+    let history = History::with_disk(state, Epoch(fastrand::u64(..)), CLOSE_MAX)?;
+    let peers = history.directory.as_deref().map(|directory| Box::new(PeersFile::open(directory)) as _);
+    Ok((history, Some(Restored { sources, is_same_boot, peers })))
 }
 
 /// A host's listening sockets.
@@ -255,7 +235,7 @@ impl Servers {
         self,
         parts: &Parts,
         handle: &HostHandle,
-        stopping: &watch::Receiver<Option<Stop>>,
+        stopping: &watch::Receiver<()>,
     ) -> io::Result<Vec<JoinHandle<()>>> {
         let (backend, stopped) = (|| Arc::new(handle.clone()), || stopped(stopping.clone()));
         let mut servers = Vec::new();
@@ -274,7 +254,7 @@ impl Servers {
             servers.push(start_server(
                 parts,
                 "dns",
-                dns.serve(handle.log.clone(), Arc::clone(&handle.counters), stopped()),
+                dns.serve(handle.engine.log().clone(), Arc::clone(&handle.counters), stopped()),
             )?);
         }
         Ok(servers)
@@ -291,16 +271,6 @@ fn start_server(
             error!(server = name, err = %error, "server failed");
         }
     }))
-}
-
-/// Members and events from before the restart.
-struct SavedState {
-    /// What was restored from the state directory, if there is one.
-    state: Option<RestoredState>,
-    /// The fallback if there is no state directory.
-    snapshot: Snapshot,
-    /// The event log's epoch, unless the saved one continues.
-    new_epoch: Epoch,
 }
 
 /// Opens the configured state directory, or else the default one if it is usable.
@@ -326,90 +296,7 @@ fn open_state(config: &Config, default: Option<&Path>) -> Result<Option<Restored
     }
 }
 
-impl SavedState {
-    fn snapshot(&self) -> &Snapshot {
-        self.state.as_ref().map_or(&self.snapshot, |state| &state.content.snapshot)
-    }
-
-    /// Returns the local node's saved member. A machine that was cloned or has a new address counts as a different
-    /// node.
-    fn saved_node(&self, config: &Config) -> Option<&Member> {
-        let member = self.snapshot().local()?;
-        config.node.as_ref().is_none_or(|node| node.name == member.name).then_some(member)
-    }
-
-    /// Returns the local node's initial state. An application that has outlived its sidecar keeps its incarnation, so
-    /// that other nodes don't report a restart.
-    fn local_node(
-        &self,
-        desired: &DesiredState,
-        incarnation: Option<u64>,
-        is_sidecar: bool,
-        update: NodeUpdate,
-    ) -> LocalNodeTracker {
-        let node = desired.config.node.as_ref();
-        let is_checked = node.is_some_and(|node| node.check.is_some());
-        let is_same_boot = self.state.as_ref().is_none_or(|state| state.content.is_same_boot);
-        let saved = self.saved_node(&desired.config);
-        let continued = if is_same_boot { saved } else { None };
-        let running = continued.filter(|it| matches!(it.state, MemberState::Up | MemberState::Leaving));
-        let outlasting = if desired.attaches() {
-            // The connector will report the incarnation, and the node has restarted only if that differs.
-            continued
-        } else if is_checked || node.is_some_and(|node| !node.roles.is_empty()) {
-            running
-        } else {
-            None
-        };
-        let incarnation =
-            if is_sidecar { incarnation.or_else(|| outlasting?.incarnation) } else { incarnation };
-        let mut tracker = LocalNodeTracker::new(
-            desired.config.local_node(incarnation.unwrap_or_else(|| incarnation_at(clock::now().wall))),
-        );
-        if is_sidecar {
-            tracker.set_sidecar();
-            if let Some(saved) = saved {
-                tracker.restore(saved, is_same_boot);
-            }
-        }
-        if is_checked {
-            tracker.await_check(running.is_some());
-        }
-        if update != NodeUpdate::default()
-            && let Err(error) = tracker.update(update)
-        {
-            warn!(err = %error, "earlier changes of the local node are ignored");
-        }
-        tracker
-    }
-
-    fn membership_options(&self, seed: u64) -> MembershipOptions {
-        let snapshot = self.snapshot();
-        MembershipOptions {
-            revision: snapshot.revision,
-            members: snapshot.members.clone(),
-            is_isolated: snapshot.is_isolated,
-            seed,
-            local: None,
-        }
-    }
-
-    fn into_event_writer(self) -> Result<EventWriter, StartError> {
-        if let Some(state) = self.state {
-            return Ok(EventWriter::with_disk(state, self.new_epoch)?);
-        }
-        let options =
-            LogOptions { epoch: self.new_epoch, revision: 0, retention_events_max: RETENTION_EVENTS_MIN };
-        Ok(EventWriter::without_disk(EventLog::new(options, self.snapshot)))
-    }
-}
-
 /// Waits until the host stops or is dropped.
-async fn stopped(stopping: watch::Receiver<Option<Stop>>) {
-    stop_reason(stopping).await;
-}
-
-/// Like [`stopped`], but returns the reason.
-async fn stop_reason(mut stopping: watch::Receiver<Option<Stop>>) -> Stop {
-    stopping.wait_for(Option::is_some).await.ok().and_then(|reason| *reason).unwrap_or(Stop::Daemon)
+async fn stopped(mut stopping: watch::Receiver<()>) {
+    let _closed = stopping.changed().await;
 }

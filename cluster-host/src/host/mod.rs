@@ -1,42 +1,32 @@
-//! [`Host`]: an in-process `cluster-host`, built from a configuration and plugins.
+//! [`Host`]: the engine, together with the servers, hooks and files that make it a daemon.
 
 mod api_backend;
+mod api_server;
 mod builder;
 mod handle;
 mod parts;
 mod restart_risks;
 pub(crate) mod systemd;
 
-use cluster_core::{Event, Snapshot, Subscription};
+use std::sync::Arc;
+
 use cluster_plugin::PluginRegistry;
+use libcluster::engine::{Engine, Stop};
 use tokio::{sync::watch, task::JoinHandle};
 
+pub use self::api_server::ApiServer;
 use self::parts::Parts;
-pub use self::{builder::HostBuilder, handle::HostHandle};
-use crate::{config::Config, controller::Stop};
+pub(crate) use self::{builder::HostBuilder, handle::HostHandle};
+use crate::{config::Config, hooks::HookRunner};
 
 /// A running host. To stop it, call [`Host::stop`] or drop it.
-///
-/// ```
-/// use cluster_host::{Config, Host, PluginRegistry};
-/// use serde_json::json;
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let config = Config::from_json(json!({ "node": { "name": "app@127.0.0.1" } }))?;
-/// let host = Host::builder(config, PluginRegistry::new()).start()?;
-/// let members = host.wait_up(1).await.ok_or("the host has stopped")?;
-/// assert_eq!(members.up().map(|member| member.name.as_str()).collect::<Vec<_>>(), ["app@127.0.0.1"]);
-/// assert_eq!(host.members().members.len(), 1);
-/// host.stop().await;
-/// # Ok(())
-/// # }
-/// ```
 #[derive(Debug)]
-pub struct Host {
+pub(crate) struct Host {
     handle: HostHandle,
-    stop: watch::Sender<Option<Stop>>,
-    controller: JoinHandle<()>,
+    engine: Engine,
+    hooks: Arc<HookRunner>,
+    /// The servers stop when this is dropped.
+    serving: watch::Sender<()>,
     servers: Vec<JoinHandle<()>>,
     parts: Parts,
 }
@@ -44,65 +34,52 @@ pub struct Host {
 impl Host {
     /// Creates a builder for a host.
     #[must_use]
-    pub fn builder(config: Config, registry: PluginRegistry) -> HostBuilder {
+    pub(crate) fn builder(config: Config, registry: PluginRegistry) -> HostBuilder {
         HostBuilder::new(config, registry)
     }
 
     /// Returns a handle that you can clone and pass to other tasks.
     #[must_use]
-    pub fn handle(&self) -> &HostHandle {
+    pub(crate) fn handle(&self) -> &HostHandle {
         &self.handle
-    }
-
-    /// Returns the current members. Same as [`HostHandle::members`].
-    #[must_use]
-    pub fn members(&self) -> Snapshot {
-        self.handle.members()
-    }
-
-    /// Subscribes to events. Same as [`HostHandle::subscribe`].
-    #[must_use]
-    pub fn subscribe(&self) -> Subscription<Event, Snapshot> {
-        self.handle.subscribe()
-    }
-
-    /// Waits until at least this many members are up. Same as [`HostHandle::wait_up`].
-    pub async fn wait_up(&self, members: usize) -> Option<Snapshot> {
-        self.handle.wait_up(members).await
     }
 
     /// Waits until the controller or a server has died, and returns its name. In a healthy host, that never happens.
     ///
     /// The remaining parts would keep serving members that no longer change, so stop the host and start a new one.
-    pub async fn wait_failed(&self) -> &'static str {
-        self.parts.wait_ended().await
+    pub(crate) async fn wait_failed(&self) -> &'static str {
+        tokio::select! {
+            () = self.engine.wait_ended() => "controller",
+            part = self.parts.wait_ended() => part,
+        }
     }
 
     /// Stops the API, then the strategies, connectors and hooks. Each part gets two seconds to finish.
     ///
     /// The strategies announce that the node is leaving, unless it is a separate process that keeps running: one that
     /// passes a final health check and is neither draining nor terminating.
-    pub async fn stop(self) {
-        self.stop_for(Stop::Daemon).await;
+    pub(crate) async fn stop(self) {
+        self.stop_for(Stop::Automatic).await;
     }
 
     /// Like [`Host::stop`], but always announces that the node is leaving.
-    pub async fn leave(self) {
+    pub(crate) async fn leave(self) {
         self.stop_for(Stop::Leave).await;
     }
 
     /// Like [`Host::stop`], but announces nothing, because the node may be back soon.
-    pub async fn stop_for_restart(self) {
+    pub(crate) async fn stop_for_restart(self) {
         self.stop_for(Stop::Restart).await;
     }
 
     async fn stop_for(self, reason: Stop) {
-        let Self { stop, controller, servers, .. } = self;
-        let _stopped_already = stop.send(Some(reason));
+        let Self { engine, hooks, serving, servers, .. } = self;
+        drop(serving);
+        engine.stop(reason).await;
+        hooks.stop().await;
         for server in servers {
             let _result = server.await;
         }
-        let _result = controller.await;
     }
 }
 
@@ -110,6 +87,7 @@ impl Host {
 mod tests {
     use std::fs;
 
+    use cluster_core::Snapshot;
     use futures_util::FutureExt as _;
     use test_support::DEADLINE;
     use tokio::time::timeout;
@@ -121,12 +99,20 @@ mod tests {
     async fn the_death_of_the_controller_or_a_server_is_reported() {
         for part in ["controller", "api"] {
             let listener = Listener::bind(&"127.0.0.1:0".parse().unwrap()).unwrap();
-            let host =
-                Host::builder(Config::default(), PluginRegistry::new()).listen(listener).start().unwrap();
+            let host = Host::builder(
+                Config { cluster: "shop".to_owned(), ..Config::default() },
+                PluginRegistry::new(),
+            )
+            .listen(listener)
+            .start()
+            .unwrap();
             assert_eq!(host.wait_failed().now_or_never(), None);
 
-            let task = if part == "api" { &host.servers[0] } else { &host.controller };
-            task.abort();
+            if part == "api" {
+                host.servers[0].abort();
+            } else {
+                host.engine.stop(Stop::Restart).await;
+            }
 
             assert_eq!(timeout(DEADLINE, host.wait_failed()).await, Ok(part));
             timeout(DEADLINE, host.stop_for_restart()).await.unwrap();
@@ -145,6 +131,6 @@ mod tests {
         assert!(host.handle().reload().now_or_never().is_none());
 
         let has_zone = |snapshot: &Snapshot| snapshot.up().any(|it| it.attributes.get("zone").is_some());
-        timeout(DEADLINE, host.handle().wait_until(has_zone)).await.unwrap().unwrap();
+        timeout(DEADLINE, host.handle().engine.wait_until(has_zone)).await.unwrap().unwrap();
     }
 }

@@ -1,8 +1,7 @@
 //! Notices when a task that the host can't do without has ended.
 
+use libcluster::engine::RuntimeThread;
 use tokio::{sync::watch, task::JoinHandle};
-
-use crate::runtime_thread::RuntimeThread;
 
 /// Holds the name of the first part that has ended.
 #[derive(Debug, Clone, Default)]

@@ -12,8 +12,8 @@ use tokio::task::spawn_blocking;
 
 use crate::{
     config::{self, Config, ConfigErrors, TopologyConfig, address::DerivedAddress},
-    controller::ConfigReloader,
     platform,
+    reload::ConfigReloader,
     state::StateHealth,
 };
 

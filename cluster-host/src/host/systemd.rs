@@ -58,7 +58,7 @@ impl SystemdNotifier {
 
     /// Reports that the daemon is ready, provided that the controller responds. Call it after startup and each reload.
     pub(crate) async fn ready(&self, host: &HostHandle) {
-        if self.socket.is_some() && host.is_alive().await {
+        if self.socket.is_some() && host.engine.is_alive().await {
             self.send(&[NotifyState::Ready, NotifyState::Status(&Self::status(host))]).await;
         }
     }
@@ -91,7 +91,7 @@ impl SystemdNotifier {
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             due.tick().await;
-            if !host.is_alive().await {
+            if !host.engine.is_alive().await {
                 break;
             }
             self.send(&[NotifyState::Watchdog]).await;
@@ -102,7 +102,7 @@ impl SystemdNotifier {
         let mut refused = host.reload_refused();
         loop {
             // Subscribe before reading the status, so that no change is missed.
-            let mut changes = host.log().subscribe(Start::Now);
+            let mut changes = host.engine.log().subscribe(Start::Now);
             self.send(&[NotifyState::Status(&Self::status(host))]).await;
             let is_running = tokio::select! {
                 change = changes.next() => change.is_some(),

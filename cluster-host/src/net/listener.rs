@@ -13,13 +13,11 @@ use std::{
     str::FromStr,
 };
 
+use libcluster::net::{BACKLOG, bind_socket};
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, Socket, Type};
 
-use super::{
-    Access, AccessConfig, CredentialFileError,
-    socket::{BACKLOG, bind_socket},
-};
+use super::{Access, AccessConfig, CredentialFileError};
 use crate::io::retry::retry_while_busy;
 
 /// Where the API listens: `unix:PATH` or `ADDR:PORT`. A port that other machines can reach needs an [`AccessConfig`].

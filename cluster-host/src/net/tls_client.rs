@@ -8,7 +8,7 @@ use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use tokio::{net::TcpStream, task::spawn_blocking};
 use tokio_rustls::TlsConnector;
 
-use super::socket::BoxedStream;
+use super::stream::BoxedStream;
 
 #[derive(Debug)]
 pub(crate) struct TlsClient {

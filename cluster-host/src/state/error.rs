@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 /// Why the state directory cannot be used. Its content is unchanged.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StateError {
+pub(crate) enum StateError {
     /// The directory cannot be created or read.
     #[error("cannot use the state directory {}: {error}; choose a directory that cluster-host can read and write", path.display())]
     Unusable {

@@ -5,20 +5,8 @@ use std::{fmt, sync::Arc};
 use crate::text::prefixed;
 
 /// Whether events are written to the state directory.
-///
-/// # Examples
-///
-/// ```
-/// use cluster_host::state::StateHealth;
-///
-/// let failing = StateHealth::Failing("no space left on device".into());
-/// assert_eq!((failing.as_str(), failing.reason()), ("failing", Some("no space left on device")));
-/// assert_eq!(failing.to_string(), "failing: no space left on device");
-/// assert_eq!(StateHealth::default().as_str(), "off");
-/// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-#[non_exhaustive]
-pub enum StateHealth {
+pub(crate) enum StateHealth {
     /// No state directory is configured.
     #[default]
     Off,
@@ -33,7 +21,7 @@ pub enum StateHealth {
 impl StateHealth {
     /// Returns `off`, `saved`, `slow` or `failing`.
     #[must_use]
-    pub const fn as_str(&self) -> &'static str {
+    pub(crate) const fn as_str(&self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::Saved => "saved",
@@ -44,7 +32,7 @@ impl StateHealth {
 
     /// Returns why writes are failing.
     #[must_use]
-    pub fn reason(&self) -> Option<&str> {
+    pub(crate) fn reason(&self) -> Option<&str> {
         match self {
             Self::Off | Self::Saved | Self::Slow => None,
             Self::Failing(reason) => Some(reason),

@@ -7,13 +7,13 @@ use std::{
 };
 
 use cluster_core::{Batch, Cursor, Event, EventLog, Snapshot};
+use libcluster::engine::LogSettings;
 
 use super::{
     Sources,
     crashes::Crashes,
     directory::{FILE_MODE, StateDirectory},
     record::{self, Entry, FORMAT, Header, StoreKey},
-    retention::Retention,
 };
 use crate::io::atomic_file::atomic_write_with;
 
@@ -37,13 +37,6 @@ pub(super) struct OpenJournal {
     pub(super) sources: Sources,
 }
 
-/// What is saved besides the log.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Settings {
-    pub(super) sources: Sources,
-    pub(super) retention: Retention,
-}
-
 impl Journal {
     /// Removes the mark of a clean stop, and returns the file once that would survive a power cut.
     pub(super) fn clear_mark(&self, offset: u64) -> io::Result<File> {
@@ -54,7 +47,12 @@ impl Journal {
     }
 
     /// Saves all of the log's events, and returns the last one's revision. If the daemon `has_stopped`, the mark follows.
-    pub(super) fn save(&mut self, log: &EventLog, settings: Settings, has_stopped: bool) -> io::Result<u64> {
+    pub(super) fn save(
+        &mut self,
+        log: &EventLog,
+        settings: LogSettings,
+        has_stopped: bool,
+    ) -> io::Result<u64> {
         let (cursor, snapshot, batches) = log.retained();
         let retained: usize = batches.iter().map(Batch::len).sum();
 
@@ -91,7 +89,7 @@ impl Journal {
         Ok(cursor.revision)
     }
 
-    fn header(&self, cursor: Cursor, snapshot: &Snapshot, settings: Settings) -> Header {
+    fn header(&self, cursor: Cursor, snapshot: &Snapshot, settings: LogSettings) -> Header {
         let StoreKey { cluster, node, boot_id } = self.key.clone();
         Header {
             format: FORMAT,

@@ -12,6 +12,7 @@ use std::{
 };
 
 use cluster_core::{Epoch, Event, Snapshot};
+use libcluster::engine::Retention;
 use serde::Deserialize;
 use tracing::warn;
 
@@ -21,7 +22,6 @@ use super::{
     directory::StateDirectory,
     record::{self, Entry, FORMAT, Header, StoreKey},
     restore::Interner,
-    retention::Retention,
 };
 
 /// How much of the file is read.

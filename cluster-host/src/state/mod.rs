@@ -17,33 +17,27 @@ mod crashes;
 mod directory;
 mod error;
 #[cfg(fuzzing)]
-pub mod fuzz;
+pub(crate) mod fuzz;
 mod health;
+mod history;
 mod journal;
 mod load;
 mod peers;
 mod record;
 mod restore;
-mod retention;
 mod saver;
-mod writer;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
-use cluster_core::TopologyName;
+pub(crate) use libcluster::engine::Sources;
 
 pub(crate) use self::{
     crashes::{Crashes, is_resync_due},
+    history::History,
     load::RestoredState,
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,
-    writer::EventWriter,
 };
-pub use self::{error::StateError, health::StateHealth, retention::RETENTION_EVENTS_MIN};
-
-/// A fingerprint of each topology's source: its strategy and that strategy's config.
-pub(crate) type Sources = BTreeMap<TopologyName, String>;
+pub(crate) use self::{error::StateError, health::StateHealth};

@@ -13,6 +13,8 @@ use std::{
 
 use cluster_core::TopologyName;
 use cluster_detector::SavedPeers;
+use futures_util::future::BoxFuture;
+use libcluster::engine::PeerStore;
 use tokio::task::JoinSet;
 use tracing::warn;
 
@@ -74,5 +76,19 @@ impl PeersFile {
             warn!(file = %self.path.display(), err = %error, "cannot save the peers");
         }
         self.has_failed = result.is_err();
+    }
+}
+
+impl PeerStore for PeersFile {
+    fn saved(&self) -> BTreeMap<TopologyName, SavedPeers> {
+        self.content.clone()
+    }
+
+    fn save(&mut self, peers: BTreeMap<TopologyName, SavedPeers>) {
+        self.write(peers);
+    }
+
+    fn save_last(self: Box<Self>, peers: BTreeMap<TopologyName, SavedPeers>) -> BoxFuture<'static, ()> {
+        Box::pin(self.close(peers))
     }
 }

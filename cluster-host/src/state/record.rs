@@ -13,9 +13,10 @@ use std::{
 };
 
 use cluster_core::{Epoch, Event, Member, NodeName};
+use libcluster::engine::Retention;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{Sources, crashes::Crashes, retention::Retention};
+use super::{Sources, crashes::Crashes};
 
 /// The format that is written, and the newest one that can be read.
 ///

@@ -9,6 +9,7 @@ use std::{
 };
 
 use cluster_core::EventLog;
+use libcluster::engine::LogSettings;
 use parking_lot::{Condvar, Mutex};
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};
@@ -16,7 +17,7 @@ use tracing::{info, warn};
 use super::{
     StateHealth,
     crashes::Crashes,
-    journal::{Journal, OpenJournal, Settings},
+    journal::{Journal, OpenJournal},
 };
 use crate::clock;
 
@@ -59,7 +60,7 @@ struct SharedOrders {
 struct Orders {
     assignment: Option<Assignment>,
     /// Set while there is something new to save.
-    unsaved: Option<Settings>,
+    unsaved: Option<LogSettings>,
     end: Option<End>,
 }
 
@@ -117,7 +118,7 @@ impl Saver {
     }
 
     /// Has the thread catch up with the log.
-    pub(super) fn save(&self, settings: Settings) {
+    pub(super) fn save(&self, settings: LogSettings) {
         self.orders.change(|orders| orders.unsaved = Some(settings));
     }
 
@@ -126,7 +127,7 @@ impl Saver {
     }
 
     /// Saves the rest of a closed log, marks the clean stop, and waits for the thread to exit.
-    pub(super) async fn close(mut self, settings: Settings) {
+    pub(super) async fn close(mut self, settings: LogSettings) {
         self.orders.change(|orders| {
             orders.unsaved = Some(settings);
             orders.end = Some(End::CleanStop);
@@ -175,14 +176,14 @@ impl SharedOrders {
     }
 
     /// Waits until there is something to save, and returns whether it's the last time. Returns `None` at the end.
-    fn next(&self) -> Option<(Settings, bool)> {
+    fn next(&self) -> Option<(LogSettings, bool)> {
         let mut orders = self.orders.lock();
         self.changed.wait_while(&mut orders, |it| it.unsaved.is_none() && it.end.is_none());
         Some((orders.unsaved.take()?, orders.end == Some(End::CleanStop)))
     }
 
     /// Orders another attempt after a pause, unless the daemon stops first.
-    fn retry(&self, settings: Settings) {
+    fn retry(&self, settings: LogSettings) {
         let mut orders = self.orders.lock();
         self.changed.wait_while_for(&mut orders, |it| it.end.is_none(), RETRY_INTERVAL);
         if orders.end.is_none() {

@@ -5,6 +5,7 @@ mod damage;
 mod failing;
 mod peers;
 mod restart;
+mod retention;
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +19,7 @@ use cluster_core::{
     NodeName, Snapshot, Subscription,
 };
 
-use super::{EventWriter, RestoredState, StateError, StoreKey};
+use super::{History, RestoredState, StateError, StoreKey};
 
 /// The epoch of [`write_history`], and the one that a later start begins if it has to.
 const FIRST: Epoch = Epoch(1);
@@ -128,17 +129,17 @@ fn open(directory: &Path) -> RestoredState {
     try_open(directory).unwrap()
 }
 
-fn writer(restored: RestoredState) -> EventWriter {
-    EventWriter::with_disk(restored, FRESH).unwrap()
+fn writer(restored: RestoredState) -> History {
+    History::with_disk(restored, FRESH, DEADLINE).unwrap()
 }
 
 /// Publishes the events of these revisions one by one.
-fn publish(writer: &mut EventWriter, revisions: std::ops::RangeInclusive<u64>) {
+fn publish(writer: &mut History, revisions: std::ops::RangeInclusive<u64>) {
     let mut members = snapshot(revisions.start() - 1);
     for revision in revisions {
         let event = event(revision);
         members.apply(&event);
-        writer.publish(vec![event], members.clone());
+        writer.events.publish(vec![event], members.clone());
     }
 }
 
@@ -157,15 +158,15 @@ fn wait_until(is_done: impl Fn() -> bool) {
     });
 }
 
-fn close(writer: EventWriter) {
-    block_on(writer.close(DEADLINE));
+fn close(writer: History) {
+    block_on(writer.events.close());
 }
 
 #[track_caller]
-fn wait_saved(writer: &EventWriter) {
-    let status = writer.save_status();
+fn wait_saved(writer: &History) {
+    let status = writer.status.clone();
     block_on(async {
-        while status.wait_saved(writer.log().revision()).await.is_err() {
+        while status.wait_saved(writer.events.log().revision()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     });
@@ -173,8 +174,8 @@ fn wait_saved(writer: &EventWriter) {
 
 /// Writes the history up to a revision, of which the second half is appended, and stops cleanly.
 fn write_history(directory: &Path, revision: u64) {
-    let mut writer = EventWriter::with_disk(open(directory), FIRST).unwrap();
-    writer.set_sources(&sources("one"));
+    let mut writer = History::with_disk(open(directory), FIRST, DEADLINE).unwrap();
+    writer.events.set_sources(&sources("one"));
     publish(&mut writer, 1..=revision / 2);
     wait_saved(&writer);
     publish(&mut writer, revision / 2 + 1..=revision);

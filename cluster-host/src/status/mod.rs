@@ -5,9 +5,8 @@ mod hooks;
 mod plugins;
 mod readiness;
 mod services;
-mod topologies;
 
-pub use self::{
+pub(crate) use self::{
     counters::Counters,
     plugins::PluginUse,
     readiness::{NotReady, Ready},
@@ -17,5 +16,4 @@ pub(crate) use self::{
     plugins::plugin_list,
     readiness::{ReadinessCheck, ReadinessInputs},
     services::by_service,
-    topologies::{HostStatus, TopologyStats},
 };

@@ -7,14 +7,13 @@ use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct PluginUse {
+pub(crate) struct PluginUse {
     /// The topology's name.
-    pub topology: TopologyName,
+    pub(crate) topology: TopologyName,
     /// Whether the topology uses a strategy or a connector.
-    pub kind: ExportKind,
+    pub(crate) kind: ExportKind,
     /// The strategy's or connector's name.
-    pub name: String,
+    pub(crate) name: String,
 }
 
 /// Lists all plugins. If `uses` is given, each entry also names the topologies that use the plugin.

@@ -52,21 +52,19 @@ pub(crate) struct ReadinessInputs<'a> {
 
 /// The host is ready.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Ready {
+pub(crate) struct Ready {
     /// How many members are up.
-    pub members_up: usize,
+    pub(crate) members_up: usize,
     /// Whether every topology has answered. If not, members may be missing.
-    pub is_complete: bool,
+    pub(crate) is_complete: bool,
 }
 
 /// The host is not ready yet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("not ready: {}", reasons.join("; "))]
-#[non_exhaustive]
-pub struct NotReady {
+pub(crate) struct NotReady {
     /// The conditions that aren't met. They contain no node names or addresses.
-    pub reasons: Vec<String>,
+    pub(crate) reasons: Vec<String>,
 }
 
 impl fmt::Display for Ready {

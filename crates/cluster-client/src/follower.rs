@@ -41,7 +41,7 @@ struct Connection {
 impl Follower {
     pub(crate) fn new(http: HttpClient, query: &ServiceQuery) -> Self {
         let connection =
-            Connection { http, path: endpoints_path(&query, true), stream: None, wait: Duration::ZERO };
+            Connection { http, path: endpoints_path(query, true), stream: None, wait: Duration::ZERO };
         let lists = stream::unfold(Some(connection), |connection| async {
             let mut connection = connection?;
             let result = connection.next().await;

@@ -1,9 +1,8 @@
-//! Endpoints in the API, in DNS and in the library, with real daemons. Their rules have unit tests.
+//! Endpoints in the API and in DNS, with real daemons. Their rules have unit tests.
 
 use std::process::Command;
 
 use cluster_client::{Client, Endpoints, ServiceQuery};
-use cluster_host::{Config, NodeUpdate, PluginRegistry};
 use futures_util::{Stream, StreamExt as _};
 use serde_json::{Value, json};
 use test_support::{DEADLINE, write_file};
@@ -56,34 +55,6 @@ async fn a_follower_receives_only_complete_lists_also_across_a_restart() {
     assert_eq!(next_list(&mut primary).await, [""; 0]);
     let refused: Vec<_> = client.follow(ServiceQuery::from("db").with_tag("a,b")).collect().await;
     assert!(matches!(&*refused, [Err(error)] if error.status() == Some(400)));
-}
-
-#[tokio::test]
-async fn an_embedded_host_has_the_same_endpoints() {
-    let config =
-        Config::from_json(json!({ "node": { "name": "me@h", "service": "db", "addresses": ["me:1"] } }));
-    let host = cluster_host::Host::builder(config.unwrap(), PluginRegistry::new()).start().unwrap();
-    let mut follower = host.handle().follow("db");
-    assert_eq!(next_list(&mut follower).await, ["me:1"]);
-    host.handle().update_node(NodeUpdate::draining(true)).await.unwrap();
-    assert_eq!(next_list(&mut follower).await, [""; 0]);
-    assert_eq!(host.handle().endpoints("db").unwrap().endpoints, []);
-    host.stop().await;
-    assert_eq!(follower.next().await, None);
-}
-
-/// The test's runtime has one thread, which blocks until the response has arrived.
-#[tokio::test]
-async fn an_embedded_host_answers_while_its_application_blocks() {
-    let port = test_support::free_port();
-    let listener = cluster_host::Listener::bind(&format!("127.0.0.1:{port}").parse().unwrap()).unwrap();
-    let host = cluster_host::Host::builder(Config::default(), PluginRegistry::new())
-        .listen(listener)
-        .start()
-        .unwrap();
-    let probe = std::thread::spawn(move || test_support::http::Client::port(port).get("/healthz"));
-    assert_eq!(probe.join().unwrap().unwrap().status(), 200);
-    host.stop().await;
 }
 
 /// Starts a watcher on the machine 1, and two instances with two addresses each. The port shows the address.

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_host::fuzz_dns_query, input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_host::fuzz::dns_query, input));

@@ -26,11 +26,11 @@ use crate::{
 };
 
 /// The content type of [`exposition`]'s output.
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// How many topologies get metrics at most. The same limit applies to services.
-pub const TOPOLOGIES_MAX: usize = 256;
+pub(crate) const TOPOLOGIES_MAX: usize = 256;
 /// The maximum length of a plugin counter's name. Counters with longer names are omitted.
-pub const COUNTER_NAME_BYTES_MAX: usize = 64;
+pub(crate) const COUNTER_NAME_BYTES_MAX: usize = 64;
 
 /// The prefix of the `gossip` strategy's counters for received datagrams.
 const DATAGRAMS: &str = "datagrams_";
@@ -39,29 +39,9 @@ const HEALTHS: [Health; 5] =
 
 /// Returns all metrics as text.
 ///
-/// # Examples
-///
-/// ```
-/// use cluster_host::{Config, Host, PluginRegistry, api::metrics};
-/// use serde_json::json;
-///
-/// # #[tokio::main(flavor = "current_thread")]
-/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let config = Config::from_json(json!({ "cluster": "shop", "node": { "name": "app@127.0.0.1" } }))?;
-/// let host = Host::builder(config, PluginRegistry::new()).start()?;
-/// host.wait_up(1).await.ok_or("the host has stopped")?;
-/// let page = metrics::exposition(host.handle())?;
-/// assert!(page.lines().any(|line| line == "cluster_ready 1"));
-/// assert!(page.contains(r#"cluster="shop""#));
-/// assert!(!page.contains("127.0.0.1"), "metrics contain no names and addresses of nodes");
-/// host.stop().await;
-/// # Ok(())
-/// # }
-/// ```
-///
 /// # Errors
 /// Fails if a name is invalid, which would be a bug.
-pub fn exposition(backend: &dyn Backend) -> Result<String, prometheus::Error> {
+pub(crate) fn exposition(backend: &dyn Backend) -> Result<String, prometheus::Error> {
     let (_, snapshot) = backend.log().snapshot();
     let mut topologies = backend.topologies();
     topologies.truncate(TOPOLOGIES_MAX);
@@ -103,13 +83,13 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
         "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate, unknown_session, \
          unknown_message or unsupported_version.",
         "result",
-        counters.datagrams.counts(),
+        counters.engine.datagrams.counts(),
     );
     metrics.counter_by(
         "cluster_failure_detector_suspicions_total",
         "Suspicions of the failure detector: raised, refuted or confirmed.",
         "event",
-        counters.suspicions.counts(),
+        counters.engine.suspicions.counts(),
     );
     metrics.counter_by(
         "cluster_dns_queries_total",
@@ -299,12 +279,12 @@ fn add_counters(metrics: &mut Exposition, topologies: &[Topology]) {
 
 fn add_events(metrics: &mut Exposition, backend: &dyn Backend) {
     let counters = backend.counters();
-    metrics.counter_by("cluster_events_total", "Events, by type.", "type", counters.events.counts());
+    metrics.counter_by("cluster_events_total", "Events, by type.", "type", counters.engine.events.counts());
     metrics.counter_by(
         "cluster_connect_attempts_total",
         "Attempts to connect to a node, by result.",
         "result",
-        counters.dials(),
+        counters.engine.dials(),
     );
     metrics.single_gauge(
         "cluster_subscribers",
@@ -328,7 +308,7 @@ fn add_events(metrics: &mut Exposition, backend: &dyn Backend) {
 
 fn add_plugins(metrics: &mut Exposition, backend: &dyn Backend, topologies: &[Topology]) {
     let counters = backend.counters();
-    let connectors = counters.connector_restarts.lock().clone();
+    let connectors = counters.engine.connector_restarts();
     let strategies = topologies.iter().map(|topology| {
         ([("kind", "strategy"), ("name", topology.name.as_str())], u64::from(topology.restarts))
     });

@@ -1,12 +1,12 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use cluster_core::{MemberState, membership::Dials};
+use cluster_plugin::PluginRegistry;
 use expect_test::expect_file;
 
 use super::*;
-use crate::{
-    PluginRegistry,
-    api::tests::fake_host::{FakeHost, bare_member, event, member, reported_member, snapshot, topology},
+use crate::api::tests::fake_host::{
+    FakeHost, bare_member, event, member, reported_member, snapshot, topology,
 };
 
 /// Returns a host with a value for each metric.
@@ -22,13 +22,13 @@ fn full() -> FakeHost {
     office.status.seeds_answer = Some(false);
     office.counters.insert("N1 up".to_owned(), 1);
     fake.topologies.push(office);
-    fake.counters.published(&[
+    fake.counters.engine.published(&[
         event(8, cluster_core::EventKind::NodeUp, None),
         event(9, cluster_core::EventKind::NodeUp, None),
         event(10, cluster_core::EventKind::NodeLeft, None),
     ]);
-    fake.counters.dialled(Dials { connected: 5, failed: 6 });
-    fake.counters.connector_restarted("tcp");
+    fake.counters.engine.dialled(Dials { connected: 5, failed: 6 });
+    fake.counters.engine.connector_restarted("tcp");
     fake.counters.reloaded(true);
     fake.counters.reloaded(false);
     let directory = tempfile::tempdir().unwrap();

@@ -9,17 +9,20 @@ use cluster_client::{DiscoveryErrors, Forgotten, Hook, HookFailure, Preview, Top
 use cluster_core::{
     Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, Epoch, Event, EventKind, EventLog,
     Explanation, Health, LogOptions, Member, MemberState, MemberTopology, MissingCause, MissingNode, Node,
-    NodeName, ReportDetails, Snapshot, TopologyStatus,
+    NodeName, NodeUpdate, ReportDetails, Snapshot, TopologyStatus, UpdatedNode,
 };
+use cluster_plugin::PluginRegistry;
 use cluster_sdk::ExportKind;
+use libcluster::UpdateError;
 use tempfile::TempDir;
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use crate::{
-    ConfigDiff, HookChanges, PluginRegistry, ReloadError, Reloaded,
     api::{ApiCounters, Backend, BoxFuture, Limits, serve},
     connectors,
+    hooks::HookChanges,
     net::{AccessConfig, ListenAddress, Listener},
+    reload::{ConfigDiff, ReloadError, Reloaded},
     status::{Counters, NotReady, PluginUse, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -256,7 +259,7 @@ impl FakeHost {
             node: "a@h".parse().unwrap(),
             topologies: vec![topology()],
             readiness: ReadinessCheck::default(),
-            counters: Counters::new(at(0), "shop"),
+            counters: Counters::new(at(0), "shop", Default::default()),
             alive: Some(true),
         }
     }
@@ -283,11 +286,8 @@ impl Backend for FakeHost {
         vec![hook()]
     }
 
-    fn update_node(
-        &self,
-        _: crate::NodeUpdate,
-    ) -> BoxFuture<'_, Result<crate::UpdatedNode, crate::UpdateError>> {
-        Box::pin(async { Err(crate::UpdateError::NoNode) })
+    fn update_node(&self, _: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
+        Box::pin(async { Err(UpdateError::NoNode) })
     }
 
     /// Explains the members.

@@ -6,6 +6,7 @@ use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_detector::{Paths, Transport};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
+use libcluster::engine::{UNSUPPORTED_HELP, advertised_address, test_paths};
 
 use super::{
     report::{Phase, Report},
@@ -13,8 +14,7 @@ use super::{
 };
 use crate::{
     cli::output::few,
-    config::{Config, FailureDetectorConfig, advertised_address},
-    controller::{UNSUPPORTED_HELP, test_paths},
+    config::{Config, FailureDetectorConfig},
     net::host_and_port,
     text::prefixed,
 };
@@ -73,7 +73,7 @@ pub(super) async fn check(
         Some((known.name.clone(), known.failure_detector_address.map(|used| advertised.unwrap_or(used))?))
     };
     let peers: BTreeMap<NodeName, SocketAddr> = explanations.values().filter_map(address).collect();
-    let results = match test_paths((config, cluster), local, &peers).await {
+    let results = match test_paths(&config.options(), cluster, local, &peers).await {
         Ok(results) => results,
         Err(reason) => {
             let help = reason.help().unwrap_or("run the command as the user of the daemon");
@@ -153,7 +153,7 @@ pub(super) async fn check_seeds(config: &Config, seeds: &[String], report: &mut 
     }
 
     // The config check has already reported a secret that can't be read.
-    let results = test_paths((detector, &config.cluster), None, &peers).await.unwrap_or_default();
+    let results = test_paths(&detector.options(), &config.cluster, None, &peers).await.unwrap_or_default();
     let mut answering = Vec::new();
     for (name, (paths, port)) in &results {
         match cause(paths, *port, None) {

@@ -15,7 +15,6 @@ use super::{
 };
 use crate::{
     config::{ConnectConfig, LoadedConfig},
-    net::ip_address,
     text::joined,
 };
 
@@ -129,4 +128,10 @@ fn interfaces() -> BTreeMap<String, Interface> {
         interface.addresses.extend(found.address.and_then(ip_address));
     }
     interfaces
+}
+
+/// Returns the IP address in an entry of `getifaddrs`, unless it has another kind, such as a hardware address.
+fn ip_address(address: nix::sys::socket::SockaddrStorage) -> Option<IpAddr> {
+    let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+    v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
 }

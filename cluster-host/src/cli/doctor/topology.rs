@@ -9,6 +9,7 @@ use cluster_core::{Node, NodeName, Reason, TopologyName};
 use cluster_plugin::{DryRun, PluginHandle, PluginRegistry, open_plugin};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
+use libcluster::engine::seed_addresses;
 
 use super::{
     DoctorArgs,
@@ -22,7 +23,6 @@ use super::{
 use crate::{
     clock,
     config::{ConnectorConfig, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig, load_reason},
-    controller::seed_addresses,
     text::{few, joined},
 };
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::{NESTING_MAX, OptionRow, OptionTable, only_table, rows};
 use crate::{
     config::{Config, IsolationConfig},
-    controller::RESTART_KEYS,
+    reload::RESTART_KEYS,
 };
 
 const HEAD: &str = r#"# Configuration

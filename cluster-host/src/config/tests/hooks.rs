@@ -1,7 +1,8 @@
 use cluster_sdk::ConfigDuration;
 use expect_test::expect;
 
-use super::{super::*, check, check_warnings, lines, parse};
+use super::{check, check_warnings, lines, parse};
+use crate::config::hooks::HOOKS_MAX;
 
 #[test]
 fn reads_hooks_and_hides_their_values_in_debug_output() {

@@ -96,7 +96,7 @@ fn a_new_hook_starts_with_the_next_event() {
         rig.wait_done("lines").await;
         assert_eq!(revisions(&rig.lines("lines")), [6, 7]);
         rig.apply("");
-        assert!(rig.status.hooks.all(&rig.log).is_empty());
+        assert!(rig.status.all(&rig.log).is_empty());
         rig.publish(2);
         rig.apply(LINES);
         rig.wait_done("lines").await;

@@ -51,7 +51,7 @@ fn a_hook_that_is_added_again_waits_for_its_previous_delivery() {
         rig.publish(2);
         rig.wait("the first", |rig| rig.lines("lines").len() == 1).await;
         rig.apply("");
-        assert!(rig.status.hooks.all(&rig.log).is_empty());
+        assert!(rig.status.all(&rig.log).is_empty());
         rig.apply(&slow);
         rig.wait("the second", |rig| rig.lines("lines").len() == 4).await;
         let first = "0000000000000007:1";
@@ -97,5 +97,5 @@ fn lists_the_changes_of_a_reload() {
         (changes.added, changes.changed, changes.removed),
         (vec!["d".into()], vec!["b".into()], vec!["c".into()])
     );
-    assert!(HookChanges::between(&old, &old).is_empty());
+    assert_eq!(HookChanges::between(&old, &old), HookChanges::default());
 }

@@ -1,16 +1,25 @@
 //! Tests of the messages to systemd. They read the messages from the socket that systemd would listen on.
 
-use std::{fs, path::Path, sync::Arc};
+use std::{
+    fs,
+    path::Path,
+    sync::{Arc, Barrier, Once},
+};
 
 use cluster_core::{MemberState, TopologyName, TopologyStatus};
+use cluster_plugin::PluginRegistry;
+use futures_util::{FutureExt as _, future::BoxFuture};
+use libcluster::engine::{
+    DesiredNode, DesiredState, EngineBuilder, EventWriter, Identity, RoleCheck, RoleResult,
+};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::mpsc;
 
 use super::*;
 use crate::{
-    Config, Host, PluginRegistry,
     api::tests::fake_host::{at, bare_member, snapshot},
-    controller::Command,
+    config::Config,
+    host::Host,
 };
 
 /// Longest time to wait for a message, on a busy machine.
@@ -132,20 +141,61 @@ async fn reports_start_reloads_and_nothing_after_the_stop() {
     assert!(manager.is_empty(), "a stopped host must not report that it is ready");
 }
 
+/// Blocks the controller's thread between two meetings at the barrier.
+#[derive(Debug)]
+struct Blockade(Arc<Barrier>, Once);
+
+impl RoleCheck for Blockade {
+    fn identity(&self) -> Identity {
+        Identity::new(())
+    }
+
+    fn run(&self, _: String, _: bool, _: mpsc::Sender<RoleResult>) -> BoxFuture<'static, ()> {
+        // The engine restarts its role checks after a long pause, and only the first one may block.
+        let mut barrier = None;
+        self.1.call_once(|| barrier = Some(Arc::clone(&self.0)));
+        async move {
+            if let Some(barrier) = barrier {
+                barrier.wait();
+                barrier.wait();
+            }
+        }
+        .boxed()
+    }
+}
+
 #[tokio::test]
 async fn sends_watchdog_messages_only_while_the_controller_responds() {
     let directory = tempfile::tempdir().unwrap();
     let manager = Manager::new(directory.path());
-    let (commands, mut requests) = mpsc::channel(1);
-    let handle = HostHandle::with_commands(commands);
+    let barrier = Arc::new(Barrier::new(2));
+    let node = DesiredNode {
+        name: "a@h".parse().unwrap(),
+        addresses: Vec::new(),
+        attributes: [].into(),
+        interface: None,
+        check: None,
+        roles: [("primary".to_owned(), Arc::new(Blockade(Arc::clone(&barrier), Once::new())) as _)].into(),
+    };
+    let desired = DesiredState {
+        cluster: "shop".to_owned(),
+        node: Some(node),
+        detector: None,
+        topologies: [].into(),
+        connectors: Vec::new(),
+    };
+    let engine = EngineBuilder::bind(desired).unwrap().start(EventWriter::starting_with(Snapshot::default()));
+    barrier.wait();
+
+    let handle = HostHandle::new(engine.handle().clone());
     let notifier = SystemdNotifier::new(Some(manager.address.clone()), Some(Duration::from_millis(20)));
     let following = tokio::spawn(async move { notifier.follow(&handle).await });
-    assert_eq!(manager.message().await, "STATUS=0 of 0 members up");
+    assert_eq!(manager.message().await, "STATUS=1 of 1 members up");
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert!(manager.is_empty(), "the controller has not responded yet");
+
+    barrier.wait();
     for _ in 0..3 {
-        let Some(Command::Ping(answer)) = requests.recv().await else { panic!("expected only pings") };
-        tokio::task::yield_now().await;
-        assert!(manager.is_empty(), "the controller has not responded yet");
-        answer.send(()).unwrap();
         assert_eq!(manager.message().await, "WATCHDOG=1");
     }
     following.abort();
@@ -170,9 +220,9 @@ async fn the_status_shows_a_refused_reload() {
 async fn the_status_changes_with_the_members() {
     let directory = tempfile::tempdir().unwrap();
     let manager = Manager::new(directory.path());
-    let (commands, _requests) = mpsc::channel(1);
-    let handle = HostHandle::with_commands(commands);
-    let (notifier, log) = (manager.notifier(), handle.log().clone());
+    let host = host(&directory.path().join("cluster.toml"));
+    let handle = host.handle().clone();
+    let (notifier, log) = (manager.notifier(), handle.engine.log().clone());
     let following = tokio::spawn(async move { notifier.follow(&handle).await });
     assert_eq!(manager.message().await, "STATUS=0 of 0 members up");
     let member = bare_member("a@h", MemberState::Up);

@@ -15,8 +15,8 @@ fn a_failing_disk_costs_subscribers_nothing_and_catches_up_after_its_repair() {
     let obstacle = directory.path().join("journal.new");
     fs::create_dir(&obstacle).unwrap();
     let mut writer = writer(open(directory.path()));
-    let status = writer.save_status();
-    let mut subscription = writer.log().subscribe(Start::Now);
+    let status = writer.status.clone();
+    let mut subscription = writer.events.log().subscribe(Start::Now);
 
     publish(&mut writer, 1..=1);
     wait_until(|| status.health().reason().is_some());
@@ -41,8 +41,8 @@ fn a_disk_that_hangs_at_the_start_ends_the_epoch_and_delays_no_event() {
     assert!(Command::new("mkfifo").arg(&file).status().unwrap().success());
 
     let mut writer = writer(restored);
-    assert_eq!(writer.log().epoch(), FRESH);
-    let mut subscription = writer.log().subscribe(Start::Now);
+    assert_eq!(writer.events.log().epoch(), FRESH);
+    let mut subscription = writer.events.log().subscribe(Start::Now);
     publish(&mut writer, 11..=12);
     assert_eq!(drain(&mut subscription), ["11", "12"]);
 

@@ -18,7 +18,8 @@ fn subscribers_resume_after_each_clean_stop() {
 
         let mut writer = writer(restored);
         publish(&mut writer, revision + 1..=revision + 1);
-        let mut subscription = writer.log().subscribe(Start::After(Cursor { epoch: FIRST, revision: 5 }));
+        let mut subscription =
+            writer.events.log().subscribe(Start::After(Cursor { epoch: FIRST, revision: 5 }));
         assert_eq!(drain(&mut subscription), Vec::from_iter((6..=revision + 1).map(|it| it.to_string())));
         close(writer);
     }
@@ -34,7 +35,7 @@ fn a_crash_keeps_the_members_and_gives_subscribers_a_resync() {
     let mut writer = writer(open(directory.path()));
     publish(&mut writer, 11..=12);
     let unsaved = Cursor { epoch: FIRST, revision: 11 };
-    assert_eq!(drain(&mut writer.log().subscribe(Start::After(unsaved))), ["resync 12"]);
+    assert_eq!(drain(&mut writer.events.log().subscribe(Start::After(unsaved))), ["resync 12"]);
     close(writer);
 
     let restored = open(directory.path());
@@ -101,8 +102,8 @@ fn writes_nothing_when_only_topologies_change() {
     let (before, mut writer) = (size(), writer(open(directory.path())));
     let mut shown = snapshot(5);
     Arc::make_mut(&mut shown.topologies).insert("t".parse().unwrap(), Arc::new(status()));
-    writer.publish(Vec::new(), shown.clone());
-    assert_eq!(writer.log().latest(), (Cursor { epoch: FIRST, revision: 5 }, shown));
+    writer.events.publish(Vec::new(), shown.clone());
+    assert_eq!(writer.events.log().latest(), (Cursor { epoch: FIRST, revision: 5 }, shown));
     close(writer);
     assert_eq!(size(), before);
 }

@@ -219,7 +219,7 @@ impl host::Plugin for LoadedPlugin {
 
     fn properties(&self, name: &str, config: &Value, local: &LocalNode) -> StrategyProperties {
         Self::properties(self, name, config, local)
-            .unwrap_or_else(|error| crate::host::fallback_properties(name, &error))
+            .unwrap_or_else(|error| host::fallback_properties(name, &error))
     }
 
     fn start(

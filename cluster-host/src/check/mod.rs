@@ -1,0 +1,230 @@
+//! Runs the local application's health check, and detects when the application restarts.
+//!
+//! Restarts matter because of *draining*: an operator or a stop hook marks the node as leaving, and the node
+//! should get traffic again once the application has restarted. See "How a restart is detected" in
+//! `docs/reference/node.md`.
+
+mod http;
+mod keep_alive;
+mod once;
+mod roles;
+
+use std::{
+    collections::BTreeSet,
+    io::{self, ErrorKind},
+    time::Duration,
+};
+
+use anyhow::anyhow;
+use cluster_core::{Reason, ReasonCode};
+use futures_util::{FutureExt as _, future::BoxFuture};
+use libcluster::engine::{Application, CheckEvent, CheckResult, HealthCheck, Identity};
+use tokio::{
+    sync::{mpsc, watch},
+    task::spawn_blocking,
+    time::{Instant, MissedTickBehavior, interval, sleep, timeout},
+};
+
+pub(crate) use self::roles::Role;
+use self::{
+    http::{HttpCheck, StatusError},
+    keep_alive::KeepAlive,
+    once::check_once,
+};
+use crate::{
+    config::{CheckConfig, NodeConfig},
+    platform,
+};
+
+/// How many checks in a row must fail by default.
+const THRESHOLD_DEFAULT: u32 = 2;
+/// The shortest time between two changes of the failure reason. Each change causes an event on every node,
+/// and a command may print something different each time.
+const REASON_INTERVAL: Duration = Duration::from_secs(10);
+/// The delay before the final check. An application that is signaled together with the daemon needs a moment
+/// to close its port.
+const LAST_CHECK_DELAY: Duration = Duration::from_millis(200);
+/// Caps the final check, so that a long `timeout` doesn't hold up the shutdown.
+const LAST_CHECK_MAX: Duration = Duration::from_secs(2);
+
+/// `[node.check]`, as the engine runs it.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ApplicationCheck {
+    /// An empty check always passes. It still notices when a draining application restarts.
+    config: CheckConfig,
+    /// While the node drains, the check also watches the sockets that listen on this port.
+    port: Option<u16>,
+}
+
+/// Why a single attempt failed.
+struct Failure {
+    reason: Reason,
+    is_refused: bool,
+}
+
+impl ApplicationCheck {
+    /// Returns a node's check, unless there is nothing to watch.
+    pub(crate) fn of(node: &NodeConfig) -> Option<Self> {
+        let port = node.application_port();
+        let config = node.check.clone().unwrap_or_default();
+        (node.check.is_some() || port.is_some()).then_some(Self { config, port })
+    }
+}
+
+impl HealthCheck for ApplicationCheck {
+    fn identity(&self) -> Identity {
+        Identity::new(self.clone())
+    }
+
+    fn decides_health(&self) -> bool {
+        self.config != CheckConfig::default()
+    }
+
+    fn run(
+        &self,
+        application: watch::Receiver<Application>,
+        events: mpsc::Sender<CheckEvent>,
+    ) -> BoxFuture<'static, ()> {
+        repeat(self.config.clone(), self.port, application, events).map(drop).boxed()
+    }
+
+    fn passes_last_check(&self) -> BoxFuture<'_, bool> {
+        passes_last_check(&self.config).boxed()
+    }
+
+    fn listening_sockets(&self) -> Option<BTreeSet<u64>> {
+        self.port.map(platform::listening_sockets)
+    }
+}
+
+/// Checks one last time while the daemon shuts down, and returns whether the application passes.
+async fn passes_last_check(config: &CheckConfig) -> bool {
+    sleep(LAST_CHECK_DELAY).await;
+    let mut http = HttpCheck::new(config);
+    let check = check_once(config, http.as_mut());
+    matches!(timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await, Ok(Ok(())))
+}
+
+/// Checks at every interval until the receiver of `events` is dropped.
+async fn repeat(
+    config: CheckConfig,
+    port: Option<u16>,
+    mut application: watch::Receiver<Application>,
+    events: mpsc::Sender<CheckEvent>,
+) -> Option<()> {
+    let mut ticks = interval(config.interval.get());
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    // A refused connection fails the check at once, unless the user explicitly asked for several failures.
+    let threshold = config.failure_threshold.map_or(THRESHOLD_DEFAULT, Into::into);
+    let is_refusal_final = config.failure_threshold.is_none() || threshold == 1;
+    let mut keep_alive =
+        HttpCheck::new(&config).map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
+
+    let Application { has_passed, draining: mut current, mut sockets } =
+        application.borrow_and_update().clone();
+    let mut failures = if has_passed { 0 } else { threshold };
+    let mut reported: Option<(CheckResult, Instant)> = None;
+    let mut is_running = None;
+    let mut is_extra = false;
+
+    loop {
+        // Losing the idle connection triggers an extra check, but at most one between two regular ones.
+        is_extra = tokio::select! {
+            Ok(()) = application.changed() => false,
+            _ = ticks.tick() => false,
+            Some(()) = async { keep_alive.as_mut()?.closed().await }, if !is_extra => true,
+        };
+        let now = Instant::now();
+        let requested = application.borrow_and_update().clone();
+        let mut previous = std::mem::replace(&mut current, requested.draining);
+        if current != previous {
+            sockets = requested.sockets;
+        }
+
+        // A draining application often restarts between two checks, and only its new sockets give that away.
+        match (current, port) {
+            (Some(_), Some(port)) => {
+                let found =
+                    spawn_blocking(move || platform::listening_sockets(port)).await.unwrap_or_default();
+                if !found.is_empty() && !sockets.is_empty() && found.is_disjoint(&sockets) {
+                    events.send(CheckEvent::Ended).await.ok()?;
+                    // These sockets are newer than the latest request.
+                    (is_running, previous) = (Some(false), current);
+                }
+                if !found.is_empty() && found != sockets {
+                    sockets.clone_from(&found);
+                    events.send(CheckEvent::Sockets(found)).await.ok()?;
+                }
+            }
+            _ => sockets.clear(),
+        }
+
+        let result = attempt(&config, keep_alive.as_mut()).await;
+        let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
+        failures = match &result {
+            Ok(()) => 0,
+            Err(_) if is_refused && is_refusal_final => threshold,
+            // A server that is replacing its workers may fail for a moment, so extra checks don't count.
+            Err(_) => failures.saturating_add((!is_extra).into()),
+        };
+
+        // Only a refusal or a failing command suggests that the process is gone. A timeout or an error status
+        // says nothing about restarts.
+        let has_ended = is_refused || (config.exec.is_some() && failures >= threshold);
+        if (has_ended || result.is_ok()) && is_running != Some(result.is_ok()) {
+            is_running = Some(result.is_ok());
+            let event = if has_ended { CheckEvent::Ended } else { CheckEvent::Started { ends: previous } };
+            events.send(event).await.ok()?;
+        }
+
+        let result = result.map_err(|failure| failure.reason);
+
+        // A flip between passing and failing is reported at once. A new reason for the same failure is
+        // rate-limited.
+        let is_change = reported.as_ref().is_none_or(|(last, at)| {
+            last.is_ok() != result.is_ok() || (*last != result && now >= *at + REASON_INTERVAL)
+        });
+        if is_change && (result.is_ok() || failures >= threshold) {
+            events.send(CheckEvent::Result(result.clone())).await.ok()?;
+            reported = Some((result, now));
+        }
+
+        match &mut keep_alive {
+            Some(keep_alive) if is_refused => keep_alive.reset(),
+            Some(keep_alive) => keep_alive.verify().await,
+            None => {}
+        }
+    }
+}
+
+/// Runs the check once, and adds a suggested fix to a failure.
+async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), Failure> {
+    let result = match keep_alive {
+        Some(keep_alive) => keep_alive.check().await,
+        None => timeout(config.timeout.get(), check_once(config, None)).await,
+    };
+    let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));
+
+    result.map_err(|error| {
+        let is_refused =
+            error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused);
+        let help = match error.downcast_ref::<StatusError>().map(|it| it.0.as_u16()) {
+            Some(404 | 405 | 410) => "set `check.http` to a path that the application serves",
+            Some(400..500) => {
+                "set the `check.headers` that the application requires, such as host or authorization"
+            }
+            None if is_refused => {
+                "start the application; it must listen at the address of the check, not only on loopback"
+            }
+            // systemd sets this variable for its services.
+            None if config.exec.is_some() && platform::variable("STATE_DIRECTORY").is_some() => {
+                "if the command works by hand, the unit's sandbox hides other processes, /tmp or ping from it; \
+                 `systemctl is-active UNIT` works there"
+            }
+            _ => "check the application's log, or fix [node.check]",
+        };
+        let reason = ReasonCode::CheckFailed.because(format!("its check fails: {error}")).with_help(help);
+        Failure { reason, is_refused }
+    })
+}

@@ -1,0 +1,86 @@
+//! Runs the checks that give the local node its roles.
+//!
+//! A *role*, such as `primary`, marks the node that clients should use for something that fails over. A node
+//! holds it while the role's check passes: see "Roles" in `docs/reference/node.md`.
+//!
+//! During a failover, the old and the new holder shouldn't both be listed. So a node loses a role at the
+//! first failed check, but needs two passes in a row to gain it. As long as two nodes never pass at the same
+//! time, the old holder gives the role up before the new one claims it.
+
+use futures_util::{FutureExt as _, future::BoxFuture};
+use libcluster::engine::{Identity, RoleCheck, RoleResult};
+use tokio::{
+    sync::mpsc,
+    time::{MissedTickBehavior, interval, timeout},
+};
+use tracing::info;
+
+use super::{http::HttpCheck, once::check_once};
+use crate::config::CheckConfig;
+
+/// How many checks in a row must pass before the node gains a role.
+const PASSES_MIN: u32 = 2;
+/// How many timeouts in a row make it lose one. A single timeout only shows that the application is busy.
+const TIMEOUTS_MAX: u32 = 2;
+
+/// An entry of `roles` in `[node]`, as the engine runs it.
+#[derive(Debug)]
+pub(crate) struct Role(pub(crate) CheckConfig);
+
+impl RoleCheck for Role {
+    fn identity(&self) -> Identity {
+        Identity::new(self.0.clone())
+    }
+
+    fn run(&self, role: String, has_held: bool, results: mpsc::Sender<RoleResult>) -> BoxFuture<'static, ()> {
+        repeat(role, self.0.clone(), has_held, results).map(drop).boxed()
+    }
+}
+
+/// Checks one role at every interval until the receiver of `results` is dropped.
+async fn repeat(
+    role: String,
+    config: CheckConfig,
+    has_held: bool,
+    results: mpsc::Sender<RoleResult>,
+) -> Option<()> {
+    let mut ticks = interval(config.interval.get());
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut http = HttpCheck::new(&config);
+    let mut passes = if has_held { PASSES_MIN } else { 0 };
+    let mut failures = 0_u32;
+    let mut reported = None;
+
+    loop {
+        ticks.tick().await;
+        let result = timeout(config.timeout.get(), check_once(&config, http.as_mut())).await;
+        let is_held = if let Ok(Ok(())) = result {
+            passes = passes.saturating_add(1);
+            failures = 0;
+            passes >= PASSES_MIN
+        } else {
+            let threshold_default = if result.is_err() { TIMEOUTS_MAX } else { 1 };
+            failures = failures.saturating_add(1);
+
+            // The threshold only lets a holder keep its role. A node that doesn't hold it yet starts counting
+            // its passes again after any failure.
+            let stays = reported == Some(true)
+                && failures < config.failure_threshold.map_or(threshold_default, Into::into);
+            if !stays {
+                passes = 0;
+            }
+            stays
+        };
+
+        if reported != Some(is_held) {
+            reported = Some(is_held);
+            match result.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                Err(error) => info!(role, err = %error, "node does not have the role"),
+                Ok(()) if is_held => info!(role, "node has the role"),
+                // The first pass, which isn't enough yet.
+                Ok(()) => {}
+            }
+            results.send(RoleResult { role: role.clone(), is_held }).await.ok()?;
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Compares a new configuration with the active one.
+
+use cluster_core::{NodeName, TopologyName};
+use libcluster::engine::TopologyChange;
+
+use crate::{
+    config::{Config, FailureDetectorConfig, NodeConfig},
+    hooks::HookChanges,
+    resolved::ResolvedConfig,
+};
+
+/// How two configurations differ, by the names of their topologies, hooks and tables.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ConfigDiff {
+    /// New topologies.
+    pub(crate) added: Vec<TopologyName>,
+    /// Topologies whose source has changed: the strategy, its config, `seeds = true` or `allow`.
+    pub(crate) changed: Vec<TopologyName>,
+    /// Topologies whose strategy restarts with the same config, because its plugin file, its isolation or the
+    /// node's interface changed.
+    pub(crate) restarted: Vec<TopologyName>,
+    /// Topologies whose options, list of seeds or connector changed. Their strategy keeps running.
+    pub(crate) adjusted: Vec<TopologyName>,
+    /// Removed topologies.
+    pub(crate) removed: Vec<TopologyName>,
+    /// Unchanged topologies.
+    pub(crate) unchanged: Vec<TopologyName>,
+    /// Added, changed and removed hooks.
+    pub(crate) hooks: HookChanges,
+    /// Other tables that differ: `node`, `failure_detector`, `plugins` or `ready`.
+    pub(crate) tables: Vec<&'static str>,
+}
+
+/// The label for unchanged topologies.
+pub(crate) const UNCHANGED: &str = "unchanged";
+
+/// Keys that changed, but that a reload can't apply.
+pub(crate) type RestartRequired = Vec<&'static str>;
+
+/// The keys that need a daemon restart, each with a test for whether it changed.
+pub(crate) const RESTART_KEYS: &[(&str, Differs)] = &[
+    ("cluster", |one, other| one.cluster != other.cluster),
+    ("node.name", |one, other| node_name(one) != node_name(other)),
+    ("node.service", |one, other| renames(one, other, |node| &node.service)),
+    ("node.interface", |one, other| renames(one, other, |node| &node.interface)),
+    ("failure_detector.port", |one, other| detector_differs(one, other, |it| it.port)),
+    ("failure_detector.bind", |one, other| detector_differs(one, other, |it| it.bind)),
+    ("failure_detector.advertise", |one, other| one.advertised() != other.advertised()),
+    ("failure_detector.disconnect_after", |one, other| {
+        detector_differs(one, other, |it| it.disconnect_after)
+    }),
+    ("api", |one, other| one.api != other.api),
+    ("dns", |one, other| one.dns != other.dns),
+    ("reload", |one, other| one.reload != other.reload),
+    ("state", |one, other| one.state != other.state),
+];
+
+/// The remaining tables that a reload can change, each with a test for whether it changed.
+const TABLES: &[(&str, Differs)] = &[
+    ("node", |one, other| one.node != other.node),
+    ("failure_detector", |one, other| one.failure_detector != other.failure_detector),
+    ("plugins", |one, other| one.plugins != other.plugins),
+    ("ready", |one, other| one.ready != other.ready),
+];
+
+type Differs = fn(&Config, &Config) -> bool;
+
+fn detector_differs<T: PartialEq>(
+    one: &Config,
+    other: &Config,
+    key: fn(&FailureDetectorConfig) -> T,
+) -> bool {
+    one.failure_detector.as_ref().map(key) != other.failure_detector.as_ref().map(key)
+}
+
+/// Whether the node's name changed along with a key that it can be derived from.
+fn renames(one: &Config, other: &Config, key: fn(&NodeConfig) -> &Option<String>) -> bool {
+    let (Some(one), Some(other)) = (&one.node, &other.node) else { return false };
+    one.name != other.name && key(one) != key(other)
+}
+
+fn node_name(config: &Config) -> Option<&NodeName> {
+    config.node.as_ref().map(|node| &node.name)
+}
+
+/// Returns the keys that differ between two configurations.
+fn differing(keys: &[(&'static str, Differs)], one: &Config, other: &Config) -> Vec<&'static str> {
+    keys.iter().filter(|(_, differs)| differs(one, other)).map(|(key, _)| *key).collect()
+}
+
+impl ConfigDiff {
+    /// Returns what a reload would change, or the keys that need a restart instead.
+    pub(super) fn between(old: &ResolvedConfig, new: &ResolvedConfig) -> Result<Self, RestartRequired> {
+        // Adding or removing the detector changes several keys at once, so name the actual cause.
+        if old.config.failure_detector.is_some() != new.config.failure_detector.is_some() {
+            return Err(vec!["the presence of [failure_detector] or `secret`"]);
+        }
+        let keys = differing(RESTART_KEYS, &old.config, &new.config);
+        if !keys.is_empty() {
+            return Err(keys);
+        }
+
+        let mut diff = Self::default();
+        for (name, topology) in &new.config.topologies {
+            let names = match new.desired.change_of(name, &old.desired) {
+                TopologyChange::Added => &mut diff.added,
+                TopologyChange::Changed => &mut diff.changed,
+                TopologyChange::Restarted => &mut diff.restarted,
+                TopologyChange::Kept if old.config.topologies.get(name) != Some(topology) => {
+                    &mut diff.adjusted
+                }
+                TopologyChange::Kept => &mut diff.unchanged,
+            };
+            names.push(name.clone());
+        }
+        let is_removed = |name: &&TopologyName| !new.config.topologies.contains_key(*name);
+        diff.removed = old.config.topologies.keys().filter(is_removed).cloned().collect();
+
+        diff.hooks = HookChanges::between(&old.config.on_event, &new.config.on_event);
+        diff.tables = differing(TABLES, &old.config, &new.config);
+        Ok(diff)
+    }
+
+    /// Returns all topologies, grouped by how they changed.
+    pub(crate) fn lists(&self) -> [(&'static str, &[TopologyName]); 6] {
+        let Self { added, changed, restarted, adjusted, removed, unchanged, hooks: _, tables: _ } = self;
+        [
+            ("added", added),
+            ("changed", changed),
+            ("restarted", restarted),
+            ("adjusted", adjusted),
+            ("removed", removed),
+            (UNCHANGED, unchanged),
+        ]
+    }
+}

@@ -1,0 +1,380 @@
+//! Reloads the configuration and the plugins. A reload applies completely or not at all.
+//!
+//! ```text
+//! file ──► checks by the plugins ──► ResolvedConfig ──► ConfigDiff ──► engine, hooks, readiness
+//!                                                           └────────► dry run
+//! ```
+
+mod diff;
+mod dry_run;
+
+use std::{
+    collections::BTreeMap,
+    fmt, fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use cluster_client::Preview;
+use cluster_core::{NodeName, TopologyName};
+use cluster_plugin::{PluginFile, PluginRegistry, Source};
+use cluster_sdk::watch::FileWatcher;
+use libcluster::engine::EngineHandle;
+use tokio::{
+    sync::{Mutex, Semaphore, watch},
+    task::spawn_blocking,
+    time::timeout,
+};
+use tracing::{info, warn};
+
+pub(crate) use self::diff::ConfigDiff;
+#[cfg(test)]
+pub(crate) use self::diff::RESTART_KEYS;
+use self::{diff::UNCHANGED, dry_run::dry_run};
+use crate::{
+    config::{self, Config, Diagnostic},
+    hooks::HookRunner,
+    net::FileId,
+    platform,
+    resolved::{ResolvedConfig, StartError},
+    status::{Counters, ReadinessCheck},
+    text::{joined, prefixed},
+};
+
+/// How many files in the plugin directories are watched for changes.
+const FILES_MAX: usize = 4_096;
+/// How long the files must stay unchanged before they are read, since a file is often written in several
+/// steps.
+const QUIET: Duration = Duration::from_millis(500);
+/// The longest delay while the files keep changing.
+const QUIET_WAIT_MAX: Duration = Duration::from_secs(10);
+/// How many reloads can outlive their callers: one that runs, and one that waits. The second has yet to read the files,
+/// so it also does the job of any further caller that gives up.
+const DETACHED_RELOADS_MAX: usize = 2;
+
+/// Reloads the config file and the plugins. Concurrent reloads take turns.
+#[derive(Debug)]
+pub(crate) struct ConfigReloader {
+    pub(crate) config: PathBuf,
+    /// The node's name in that file. Only a restart can change it.
+    pub(crate) node: Option<NodeName>,
+    /// The table in `[services]` that this daemon runs.
+    service: Option<String>,
+    meters: Arc<Counters>,
+    targets: ReloadTargets,
+    seen: Mutex<LastSeen>,
+    detached: Arc<Semaphore>,
+    /// Whether the last reload was refused.
+    refused: watch::Sender<bool>,
+}
+
+/// The parts of the daemon that a reload changes.
+#[derive(Debug)]
+pub(crate) struct ReloadTargets {
+    pub(crate) engine: EngineHandle,
+    pub(crate) hooks: Arc<HookRunner>,
+    pub(crate) readiness: Arc<ReadinessCheck>,
+}
+
+#[derive(Debug)]
+struct LastSeen {
+    /// The active configuration's plugins.
+    registry: Arc<PluginRegistry>,
+    active: ResolvedConfig,
+    /// The state of the files at the last reload, even if it was refused.
+    read: Fingerprint,
+}
+
+/// The metadata of every file that a reload reads. It changes with a file's content or permissions.
+#[derive(Debug, PartialEq, Eq)]
+struct Fingerprint(BTreeMap<PathBuf, FileId>);
+
+/// The result of a reload or a dry run.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Reloaded {
+    /// Changed topologies and hooks.
+    pub(crate) changes: ConfigDiff,
+    /// One message for each plugin file that was added, replaced, rejected or removed.
+    pub(crate) plugin_files: Vec<String>,
+    /// Configuration problems that aren't errors.
+    pub(crate) warnings: Vec<String>,
+    /// For a dry run, the preview of each topology whose strategy changes.
+    pub(crate) previews: BTreeMap<TopologyName, Preview>,
+}
+
+/// Why a reload was refused. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReloadError {
+    /// The configuration has errors.
+    #[error("the configuration cannot be used:\n{}", joined(.0, "\n"))]
+    Problems(Vec<Diagnostic>),
+    /// A plugin cannot be used.
+    #[error(transparent)]
+    Plugin(#[from] StartError),
+    /// Some of the changed keys need a daemon restart.
+    #[error("{} cannot be changed by a reload; restart cluster-host", .0.join(", "))]
+    RestartRequired(Vec<&'static str>),
+    /// The host was started by a Rust program, without a configuration file.
+    #[error("there is no configuration file to reload; this node's settings come from its application")]
+    NoFile,
+    /// The host is stopping.
+    #[error("cluster-host is stopping")]
+    Stopping,
+    /// The thread that checks the configuration failed.
+    #[error("bug: the check of the configuration failed: {0}")]
+    Check(String),
+}
+
+/// A configuration without errors.
+struct ValidatedConfig {
+    resolved: ResolvedConfig,
+    warnings: Vec<String>,
+}
+
+impl ConfigReloader {
+    pub(crate) fn new(
+        config: &Path,
+        active: ResolvedConfig,
+        targets: ReloadTargets,
+        registry: Arc<PluginRegistry>,
+        meters: Arc<Counters>,
+    ) -> Self {
+        let read = Fingerprint::new(config, &registry);
+        let node = active.config.node.as_ref().map(|node| node.name.clone());
+        let service = active.config.service.clone();
+        Self {
+            config: config.to_owned(),
+            node,
+            service,
+            meters,
+            targets,
+            seen: Mutex::new(LastSeen { registry, active, read }),
+            detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
+            refused: watch::Sender::new(false),
+        }
+    }
+
+    /// Returns the active configuration's plugins.
+    pub(crate) async fn registry(&self) -> Arc<PluginRegistry> {
+        Arc::clone(&self.seen.lock().await.registry)
+    }
+
+    /// Returns the active configuration.
+    pub(crate) async fn active(&self) -> Config {
+        self.seen.lock().await.active.config.clone()
+    }
+
+    /// Reloads whenever the config file or a plugin changes. Only returns if watching fails.
+    pub(crate) async fn reload_on_changes(&self) -> io::Result<()> {
+        loop {
+            let registry = self.registry().await;
+            let paths = [std::slice::from_ref(&self.config), registry.directories()].concat();
+            drop(registry);
+
+            // Compare only once the watcher exists, so that no change can slip in between.
+            let mut watcher = spawn_blocking(move || FileWatcher::new(paths)).await??;
+            if self.is_outdated().await {
+                let _logged = self.reload().await;
+            }
+
+            watcher.changed().await?;
+            let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
+            let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
+        }
+    }
+
+    /// Reloads on a task of its own, which finishes even if the caller doesn't wait for it.
+    pub(crate) async fn reload_detached(self: Arc<Self>) -> Result<Reloaded, ReloadError> {
+        let permit = Arc::clone(&self.detached).acquire_owned().await;
+        let task = tokio::spawn(async move {
+            let _held_until_the_end = permit;
+            self.reload().await
+        });
+        task.await.map_err(|error| ReloadError::Check(error.to_string()))?
+    }
+
+    /// Reads the configuration and the plugins again, and applies them.
+    async fn reload(&self) -> Result<Reloaded, ReloadError> {
+        let mut seen = self.seen.lock().await;
+        seen.read = Fingerprint::new(&self.config, &seen.registry);
+
+        let applied = async {
+            let (registry, checked) = self.check(&seen.registry).await?;
+            self.meters.plugins(&registry);
+            let ValidatedConfig { mut resolved, warnings } = checked?;
+            resolved.keep_strategies_of(&seen.active);
+            let changes =
+                ConfigDiff::between(&seen.active, &resolved).map_err(ReloadError::RestartRequired)?;
+            self.targets.apply(&resolved).await?;
+            seen.active = resolved;
+            let plugin_files = file_changes(&seen.registry, &registry);
+            seen.registry = Arc::new(registry);
+            Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
+        };
+
+        let outcome = applied.await;
+        self.meters.reloaded(outcome.is_ok());
+        log_outcome(&outcome);
+        let is_refused = outcome.is_err();
+        self.refused.send_if_modified(|refused| std::mem::replace(refused, is_refused) != is_refused);
+        outcome
+    }
+
+    /// Whether the files have changed since they were last read.
+    pub(crate) async fn is_outdated(&self) -> bool {
+        let seen = self.seen.lock().await;
+        seen.read != Fingerprint::new(&self.config, &seen.registry)
+    }
+
+    /// Returns a channel that tells whether the last reload was refused.
+    pub(crate) fn refused(&self) -> watch::Receiver<bool> {
+        self.refused.subscribe()
+    }
+
+    /// Returns what a reload would change. Each new or changed strategy runs once, to find out which nodes
+    /// would join or leave.
+    pub(crate) async fn dry_run(&self) -> Result<Reloaded, ReloadError> {
+        let registry = self.registry().await;
+        let (scanned, checked) = self.check(&registry).await?;
+        let ValidatedConfig { mut resolved, warnings } = checked?;
+
+        let active = self.seen.lock().await.active.clone();
+        resolved.keep_strategies_of(&active);
+        let changes = ConfigDiff::between(&active, &resolved).map_err(ReloadError::RestartRequired)?;
+
+        let engine = &self.targets.engine;
+        let previews = dry_run(&resolved, &changes, engine.log(), engine.node().as_ref()).await;
+        Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
+    }
+
+    /// Rescans the plugin directory, and checks the configuration against it. The registry is returned even
+    /// if the check fails, because the metrics count rejected files either way.
+    async fn check(
+        &self,
+        registry: &Arc<PluginRegistry>,
+    ) -> Result<(PluginRegistry, Result<ValidatedConfig, ReloadError>), ReloadError> {
+        let (path, service) = (self.config.clone(), self.service.clone());
+        let registry = Arc::clone(registry);
+
+        // Reading files and loading plugins both block.
+        let task = spawn_blocking(move || {
+            let mut registry = registry.rescan();
+            let checked = check(&path, service.as_deref(), &mut registry);
+            (registry, checked)
+        });
+        task.await.map_err(|error| ReloadError::Check(error.to_string()))
+    }
+}
+
+impl ReloadTargets {
+    async fn apply(&self, ResolvedConfig { config, desired }: &ResolvedConfig) -> Result<(), ReloadError> {
+        // The hooks go first, so that a new one sees the events that this reload causes.
+        self.hooks.apply(config, self.engine.log());
+        match self.engine.apply(desired.clone()).await {
+            Err(libcluster::StartError::Stopped) => return Err(ReloadError::Stopping),
+            applied => applied.map_err(StartError::Engine)?,
+        }
+        self.readiness.configure(config, desired.attaches());
+        Ok(())
+    }
+}
+
+fn check(
+    path: &Path,
+    service: Option<&str>,
+    registry: &mut PluginRegistry,
+) -> Result<ValidatedConfig, ReloadError> {
+    let loaded = config::load_service(path, service, &platform::variable, Some(registry))
+        .map_err(ReloadError::Problems)?;
+    let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
+    let resolved = ResolvedConfig::new(loaded.config, registry)?;
+    Ok(ValidatedConfig { resolved, warnings })
+}
+
+/// Describes how the plugin files differ between two scans.
+fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
+    let identity = |file: &PluginFile| match &file.result {
+        Ok(plugin) => Ok(Source::File(plugin).code_id()),
+        Err(rejected) => Err(rejected.reason.to_string()),
+    };
+    let mut known: BTreeMap<_, _> = old.files().iter().map(|file| (&file.path, identity(file))).collect();
+    let mut changes = Vec::new();
+
+    for file in new.files() {
+        let path = file.path.display();
+        changes.push(match (known.remove(&file.path), &file.result) {
+            (Some(before), _) if before == identity(file) => continue,
+            (_, Err(rejected)) => {
+                let help = prefixed("; ", rejected.help());
+                format!("plugin file {path} rejected ({}{help})", rejected.reason)
+            }
+            (before, Ok(plugin)) => {
+                let names = joined(plugin.manifest.exports.iter().map(|export| &export.name), ", ");
+                let change = if matches!(before, Some(Ok(_))) { "replaced" } else { "added" };
+                format!("plugin file {path} {change} ({names}), version {}", plugin.manifest.version)
+            }
+        });
+    }
+
+    changes.extend(known.keys().map(|path| format!("plugin file {} removed", path.display())));
+    changes
+}
+
+/// Logs the outcome of a reload, since there may be no client waiting for it.
+fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
+    match outcome {
+        Ok(reloaded) => {
+            for warning in &reloaded.warnings {
+                warn!(details = %warning, "configuration warning");
+            }
+            info!("reloaded: {reloaded}");
+        }
+        Err(ReloadError::Problems(problems)) => {
+            warn!(
+                problems = problems.len(),
+                "new configuration rejected; the current configuration stays in use"
+            );
+            for problem in problems {
+                warn!(details = %problem, "configuration error");
+            }
+        }
+        Err(error) => warn!(err = %error, "reload rejected; the current configuration stays in use"),
+    }
+}
+
+impl Fingerprint {
+    /// Reads the metadata of the config file and of everything in the plugin directories.
+    fn new(config: &Path, registry: &PluginRegistry) -> Self {
+        let directories = registry.directories().iter().filter_map(|directory| fs::read_dir(directory).ok());
+        let entries = directories.flatten().filter_map(|entry| Some(entry.ok()?.path()));
+        let paths = entries.take(FILES_MAX).chain([config.to_owned()]);
+        Self(paths.filter_map(|path| FileId::of(&path).map(|id| (path, id))).collect())
+    }
+}
+
+impl fmt::Display for Reloaded {
+    /// Writes the changes as one line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut parts = self.plugin_files.clone();
+        for (label, names) in self.changes.lists() {
+            if label != UNCHANGED && !names.is_empty() {
+                parts.push(format!("{label} {}", joined(names, ", ")));
+            }
+        }
+        for (label, names) in self.changes.hooks.lists() {
+            if !names.is_empty() {
+                parts.push(format!("hooks {label}: {}", names.join(", ")));
+            }
+        }
+        parts.extend(self.changes.tables.iter().map(|table| format!("changed [{table}]")));
+
+        if parts.is_empty() {
+            return f.write_str("no changes");
+        }
+        if !self.changes.unchanged.is_empty() {
+            parts.push(format!("{} as before", self.changes.unchanged.len()));
+        }
+        f.write_str(&parts.join("; "))
+    }
+}

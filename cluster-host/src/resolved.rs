@@ -1,0 +1,320 @@
+//! Translates a configuration for the engine, finding and checking its plugins. That starts nothing and changes nothing.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use cluster_core::{NodeName, Reason, TopologyName};
+use cluster_plugin::{
+    CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry, Source,
+    connectors::{self, stdio},
+    open_plugin,
+};
+use cluster_sdk::{ConfigError, LocalNode, host::PluginError};
+use futures_util::future::BoxFuture;
+use libcluster::engine::{
+    ConnectionLifetime, ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology,
+    DetectorOptions, DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy, SeedSource,
+};
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
+
+use crate::{
+    check::{ApplicationCheck, Role},
+    config::{Config, FailureDetectorConfig, NodeConfig, PluginRef, TopologyConfig},
+    state::StateError,
+};
+
+/// Why a host didn't start, or refused a new configuration. A running host keeps its current one.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    /// The configuration names a strategy or connector that no plugin provides.
+    #[error("topology {topology}: {error}")]
+    Lookup {
+        /// Topology that uses the strategy or connector.
+        topology: TopologyName,
+        /// What went wrong, along with the available names.
+        #[source]
+        error: LookupError,
+    },
+    /// A plugin could not be loaded.
+    #[error("topology {topology}: {error}")]
+    Load {
+        /// Topology that uses the plugin.
+        topology: TopologyName,
+        /// What went wrong.
+        #[source]
+        error: LoadError,
+    },
+    /// A built-in plugin rejected its options. Other plugins only reject theirs when they start.
+    #[error("topology {topology}: {}", errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Options {
+        /// Topology with the wrong options.
+        topology: TopologyName,
+        /// One error for each wrong option.
+        errors: Vec<ConfigError>,
+    },
+    /// The failure detector cannot open its port.
+    #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
+    FailureDetector(Reason),
+    /// The DNS interface cannot open its port.
+    #[error("cannot listen for DNS on {address}: {error}; set another `listen` in [dns]")]
+    Dns {
+        /// The configured `listen` address.
+        address: std::net::SocketAddr,
+        /// The operating system's error.
+        error: std::io::Error,
+    },
+    /// The engine has refused the configuration.
+    #[error(transparent)]
+    Engine(#[from] libcluster::StartError),
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The system has run out of threads or open files.
+    #[error("cannot start a thread: {0}; raise the limits on tasks and open files")]
+    Thread(#[source] std::io::Error),
+}
+
+/// A configuration, and the same in the engine's terms.
+#[derive(Debug, Clone)]
+pub(crate) struct ResolvedConfig {
+    /// Includes what the strategies have said about themselves.
+    pub(crate) config: Config,
+    pub(crate) desired: DesiredState,
+}
+
+/// Finds the plugins that a configuration needs.
+struct Resolver<'a> {
+    registry: &'a PluginRegistry,
+    local: LocalNode,
+}
+
+/// The Erlang node that has started the daemon with `run --stdio`.
+#[derive(Debug)]
+struct ParentProcess;
+
+impl ResolvedConfig {
+    /// Finds and checks a configuration's plugins.
+    pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
+        config.apply_to(registry, None);
+        let resolver = Resolver { registry, local: config.local_node(0) };
+        let mut topologies = BTreeMap::new();
+        let mut connectors = Vec::<DesiredConnector>::new();
+
+        for (name, topology) in &mut config.topologies {
+            let strategy =
+                topology.strategy_plugin().map(|wanted| resolver.resolve(name, &wanted)).transpose()?;
+            if let Some(strategy) = &strategy {
+                topology.properties =
+                    strategy.handle.properties(&strategy.name, &strategy.config, &resolver.local);
+            }
+            topologies.insert(
+                name.clone(),
+                desired_topology(topology, strategy, config.failure_detector.is_some()),
+            );
+
+            let identity = topology.connector_identity();
+            if let Some(shared) = connectors.iter_mut().find(|it| it.identity == identity) {
+                shared.topologies.push(name.clone());
+            } else if let Some(wanted) = topology.connector_plugin() {
+                connectors.push(desired_connector(name, topology, resolver.resolve(name, &wanted)?));
+            }
+        }
+
+        let desired = DesiredState {
+            cluster: config.cluster.clone(),
+            node: config.node.as_ref().map(|node| desired_node(node, &resolver.local)),
+            detector: config.failure_detector.as_ref().map(detector_options),
+            topologies,
+            connectors,
+        };
+        Ok(Self { config, desired })
+    }
+
+    /// Keeps the running strategy, and its old options, wherever a pin has arrived before its plugin. Stopping it would
+    /// take this node out of its cluster.
+    pub(crate) fn keep_strategies_of(&mut self, running: &Self) {
+        for (name, topology) in &mut self.desired.topologies {
+            if let Some(old) = running.desired.topologies.get(name)
+                && let Some(old_config) = running.config.topologies.get(name)
+                && let Some(config) = self.config.topologies.get_mut(name)
+                && is_missing(topology.strategy.as_ref())
+                && !is_missing(old.strategy.as_ref())
+            {
+                topology.clone_from(old);
+                *config = TopologyConfig { connect: config.connect.clone(), ..old_config.clone() };
+            }
+        }
+    }
+}
+
+impl Resolver<'_> {
+    /// Finds and opens a plugin.
+    fn resolve(&self, topology: &TopologyName, wanted: &PluginRef<'_>) -> Result<ResolvedPlugin, StartError> {
+        let found = self.registry.find(wanted.kind, wanted.name);
+        let source = found.as_ref().ok().copied();
+        let handle: PluginHandle = match found {
+            Ok(source) => self.open(topology, wanted, source)?,
+            // A pinned version that isn't installed only degrades its topology. The daemon still starts.
+            Err(error) if error.cause == LookupErrorCause::NotInstalled => Arc::new(MissingPlugin(error)),
+            Err(error) => return Err(StartError::Lookup { topology: topology.clone(), error }),
+        };
+
+        let offers = handle.describe().unwrap_or_default();
+        Ok(ResolvedPlugin {
+            kind: wanted.kind,
+            name: wanted.name.to_owned(),
+            config: wanted.config.to_value(),
+            handle,
+            code: source.map(|it| Identity::new((it.code_id(), wanted.isolation.clone()))),
+            offer: offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name),
+            source: source.map(|it| it.to_string()),
+            version: source.map(|it| it.manifest().version.clone()),
+        })
+    }
+
+    /// Opens a plugin. A built-in plugin also validates its options here, since that costs nothing.
+    fn open(
+        &self,
+        topology: &TopologyName,
+        wanted: &PluginRef<'_>,
+        source: Source<'_>,
+    ) -> Result<PluginHandle, StartError> {
+        let config = wanted.config.to_value();
+        let plugin = open_plugin(self.registry, source, wanted.isolation, &config);
+        let plugin = plugin.map_err(|error| StartError::Load { topology: topology.clone(), error })?;
+
+        // Any other error resurfaces when the plugin starts.
+        if source.code_id() == CodeId::BuiltIn
+            && let Ok(errors) | Err(PluginError::Config(errors)) =
+                plugin.validate(wanted.kind, wanted.name, &config, &self.local)
+            && !errors.is_empty()
+        {
+            let errors = errors.into_iter().map(|error| error.within(&wanted.config_key)).collect();
+            return Err(StartError::Options { topology: topology.clone(), errors });
+        }
+        Ok(plugin)
+    }
+}
+
+impl ErlangNode for ParentProcess {
+    fn test_connections(&self, limit: Duration) -> BoxFuture<'_, Result<ConnectionTest, Reason>> {
+        Box::pin(async move {
+            let (connected, silent) =
+                stdio::test_connections(limit).await.map_err(|error| error.to_string())?;
+            Ok(ConnectionTest { connected, silent })
+        })
+    }
+
+    fn close_connections(&self, nodes: &[NodeName]) {
+        stdio::close_connections(nodes);
+    }
+}
+
+fn desired_node(node: &NodeConfig, local: &LocalNode) -> DesiredNode {
+    let roles = node.roles.iter().map(|(role, check)| (role.clone(), Arc::new(Role(check.clone())) as _));
+    DesiredNode {
+        name: node.name.clone(),
+        addresses: node.addresses.clone(),
+        attributes: node.attributes.clone(),
+        interface: local.interface,
+        check: ApplicationCheck::of(node).map(|check| Arc::new(check) as _),
+        roles: roles.collect(),
+    }
+}
+
+fn detector_options(config: &FailureDetectorConfig) -> DetectorOptions {
+    let disconnect_after = config
+        .disconnect_after
+        .map(|delay| DisconnectAfter { delay: delay.get(), node: Arc::new(ParentProcess) });
+    DetectorOptions { disconnect_after, ..config.options() }
+}
+
+fn desired_topology(
+    config: &TopologyConfig,
+    strategy: Option<ResolvedPlugin>,
+    has_detector: bool,
+) -> DesiredTopology {
+    let seeds = match config.seed_list() {
+        [] if config.reports_seeds() => SeedSource::Strategy,
+        [] => SeedSource::None,
+        seeds => SeedSource::List(seeds.to_vec()),
+    };
+    // Giving up would stop the topology, although it's only waiting for its plugin.
+    let restart =
+        if is_missing(strategy.as_ref()) { RestartPolicy::ALWAYS } else { config.opts.restart_policy() };
+
+    DesiredTopology {
+        strategy,
+        seeds,
+        fingerprint: fingerprint(config),
+        restart,
+        uses_failure_detector: config.is_watched() && has_detector,
+        is_peer_to_peer: config.properties.is_peer_to_peer,
+        is_loopback_only: config.is_loopback_only(),
+        allow: config.allow(),
+        prune: config.prune.policy(),
+        missing_is_leaving: config.missing_is_leaving(),
+        members_max: config.members_max,
+    }
+}
+
+fn desired_connector(
+    name: &TopologyName,
+    config: &TopologyConfig,
+    plugin: ResolvedPlugin,
+) -> DesiredConnector {
+    // A plugin that hasn't described itself may be one for which closing a connection does harm.
+    let keeps_unreachable = plugin.offer.as_ref().is_none_or(|it| it.keeps_unreachable)
+        || connectors::keeps_unreachable(&plugin.name, plugin.config.clone());
+
+    DesiredConnector {
+        topologies: vec![name.clone()],
+        identity: config.connector_identity(),
+        lifetime: if keeps_unreachable { ConnectionLifetime::Member } else { ConnectionLifetime::Machine },
+        is_guarded: plugin.name == "stdio",
+        dials_max: config.opts.dials_max,
+        deadline: config.opts.deadline.get(),
+        retry: config.opts.retry.into(),
+        list_interval: Some(config.opts.list_interval.get()),
+        plugin,
+    }
+}
+
+/// Returns a fingerprint of a topology's source. Hashing keeps any secrets in its config out of the state directory.
+fn fingerprint(topology: &TopologyConfig) -> String {
+    let TopologyConfig { strategy, config, allow, .. } = topology;
+    let source = json!([strategy, config.to_value(), topology.reports_seeds(), allow]);
+    let digest = Sha256::new().chain_update(source.to_string());
+    digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Whether there is a strategy whose pinned version isn't installed.
+fn is_missing(strategy: Option<&ResolvedPlugin>) -> bool {
+    strategy.is_some_and(|strategy| strategy.code.is_none())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_connectors_that_opt_out_keep_unreachable_members_connected() {
+        for (connect, expected) in [
+            (json!("erlang"), true),
+            (json!({ "tcp": { "port": 9000 } }), false),
+            (json!({ "exec": { "connect": ["true"] } }), false),
+            (json!({ "exec": { "connect": ["true"], "keep_unreachable": true } }), true),
+        ] {
+            let topology = json!({ "strategy": "local_epmd", "connect": connect });
+            let config = json!({ "node": { "name": "a@127.0.0.1" }, "topologies": { "t": topology } });
+            let registry = PluginRegistry::new().with_builtin(connectors::plugin()).unwrap();
+            let mut registry = registry.with_builtin(strategy_epmd::plugin()).unwrap();
+
+            let loaded =
+                Config::parse("cluster.toml".as_ref(), &toml::to_string(&config).unwrap(), &|_| None)
+                    .unwrap();
+            let desired = ResolvedConfig::new(loaded.config, &mut registry).unwrap().desired;
+            assert_eq!(desired.connectors[0].lifetime == ConnectionLifetime::Member, expected, "{connect}");
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! A strategy or connector, together with the code that runs it.
+
+use std::fmt;
+
+use cluster_core::Isolation;
+use cluster_sdk::{
+    ExportKind,
+    host::{Export, PluginHandle},
+};
+use serde_json::Value;
+
+use crate::identity::Identity;
+
+/// A strategy or connector whose plugin has been found, and is ready to start.
+#[derive(Clone)]
+pub struct ResolvedPlugin {
+    /// Whether it's a strategy or a connector.
+    pub kind: ExportKind,
+    /// Its name within the plugin.
+    pub name: String,
+    /// Its options, which may contain secrets.
+    pub config: Value,
+    /// The plugin that exports it.
+    pub handle: PluginHandle,
+    /// Which code runs, and where. The instance restarts when this changes.
+    ///
+    /// `None` means that `handle` only stands in for a plugin that isn't installed yet. Such a connector doesn't replace
+    /// one that is running.
+    pub code: Option<Identity>,
+    /// How the plugin describes it. If asking fails, the error is left for the start to report.
+    pub offer: Option<Export>,
+    /// The plugin's display name, if known.
+    pub source: Option<String>,
+    /// The plugin's version, if known.
+    pub version: Option<String>,
+}
+
+impl ResolvedPlugin {
+    pub(crate) fn isolation(&self) -> Isolation {
+        if self.handle.is_isolated() { Isolation::Process } else { Isolation::InProcess }
+    }
+
+    /// Whether this is the same strategy or connector with the same options, in whichever version.
+    pub(crate) fn has_same_options(&self, other: &Self) -> bool {
+        self.name == other.name && self.config == other.config
+    }
+}
+
+impl fmt::Debug for ResolvedPlugin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)
+    }
+}

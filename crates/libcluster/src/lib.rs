@@ -1,0 +1,31 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+mod check;
+mod clock;
+mod controller;
+mod counters;
+mod desired;
+mod endpoints;
+pub mod engine;
+mod error;
+mod identity;
+pub mod limits;
+pub mod net;
+mod platform;
+mod restart;
+mod retention;
+mod roles;
+mod runtime_thread;
+mod status;
+mod writer;
+
+pub use cluster_core::{
+    Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, Delivery, Endpoint, Endpoints,
+    Event, EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState,
+    MemberTopology, NameError, Node, NodeName, NodeUpdate, Reason, ReasonCode, ResyncReason, ServiceQuery,
+    Snapshot, Start, Subscription, TopologyName, TopologyStatus, Unknown,
+};
+pub use cluster_sdk::{Configured, Secret, SecretError};
+
+pub use self::{controller::UpdateError, error::StartError};

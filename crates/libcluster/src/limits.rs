@@ -1,0 +1,100 @@
+//! What the engine accepts as a node's name, addresses and attributes, and as the failure detector's options.
+//!
+//! The engine enforces these itself. They are public so that a config file can point at the offending line.
+
+use std::{net::IpAddr, num::NonZeroU16, time::Duration};
+
+use cluster_core::{MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, host_and_port};
+use cluster_sdk::LocalNode;
+
+/// Suggested fix for a [`role_like_tag`].
+pub const ROLE_HELP: &str =
+    "a tag stays after a failover, so two nodes can have it; set a check in `roles` of [node] instead";
+/// The maximum length of a DNS label (RFC 1035).
+pub const SERVICE_BYTES_MAX: usize = 63;
+/// The maximum length of a cluster name, which is sent in every heartbeat.
+pub const CLUSTER_BYTES_MAX: usize = 255;
+/// The maximum number of attributes.
+pub const ATTRIBUTES_MAX: usize = 64;
+/// The maximum length of an attribute's key, and of its value.
+pub const ATTRIBUTE_BYTES_MAX: usize = 1024;
+/// The maximum number of addresses.
+pub const ADDRESSES_MAX: usize = 16;
+
+/// The failure detector's default port. It's close to Serf's port, and below the ephemeral range that kernels use.
+pub const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();
+/// The shortest timeout. Any lower, and a probe round would be shorter than ordinary scheduling delays.
+pub const TIMEOUT_MIN: Duration = Duration::from_millis(200);
+/// The default timeout, which rides out the brief pauses of virtual machines.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_millis(800);
+/// The longest timeout.
+pub const TIMEOUT_MAX: Duration = Duration::from_mins(10);
+/// A shorter secret than these 128 bits deserves a warning, since one captured datagram is enough to guess it offline.
+pub const SECRET_BYTES_MIN: usize = 16;
+/// How many secrets a node can accept. Every unreadable datagram is tried against every secret.
+pub const SECRETS_MAX: usize = 8;
+
+/// Whether a cluster name has a valid length, and no control characters.
+pub fn is_cluster_name(name: &str) -> bool {
+    (1..=CLUSTER_BYTES_MAX).contains(&name.len()) && !name.contains(char::is_control)
+}
+
+/// Whether a service or a role has a name that works in DNS: letters, digits, `-` and `_`.
+pub fn is_service_name(name: &str) -> bool {
+    (1..=SERVICE_BYTES_MAX).contains(&name.len())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
+}
+
+/// Returns why clients couldn't connect to an address, if there is a reason.
+pub fn address_error(address: &str) -> Option<&'static str> {
+    let (host, port) = host_and_port(address);
+    let (is_listen_address, is_host) = match host.parse::<IpAddr>() {
+        Ok(ip) => (ip.is_unspecified(), !ip.is_multicast()),
+        Err(_) => (port.is_some() && matches!(host, "" | "*"), is_host_name(host)),
+    };
+
+    if address.contains('/') {
+        Some("is a URL or a subnet; write ip:port, host:port or a host")
+    } else if is_listen_address {
+        Some(
+            "is a listen address, which others can't connect to; replace `addresses` with `port`, which uses this machine's address",
+        )
+    } else if !is_host || port == Some(0) {
+        Some("is not a valid address; write ip:port, host:port or a host")
+    } else {
+        None
+    }
+}
+
+fn is_host_name(host: &str) -> bool {
+    host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it)) && host.contains(char::is_alphabetic)
+}
+
+/// Returns why an attribute is invalid, if it is.
+pub fn attribute_error(key: &str, value: &str) -> Option<String> {
+    if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
+        Some("an attribute key must not be empty, start with a dot, or exceed 1024 bytes".to_owned())
+    } else if key == ROLES_ATTRIBUTE {
+        Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
+    } else if key == MAINTENANCE_ATTRIBUTE {
+        Some(
+            "the daemon sets this attribute; use 'cluster-host drain --hold' and 'drain --cancel'".to_owned(),
+        )
+    } else {
+        (value.len() > ATTRIBUTE_BYTES_MAX)
+            .then(|| format!("{} bytes, but the limit is {ATTRIBUTE_BYTES_MAX}", value.len()))
+    }
+}
+
+/// Returns a tag that only one node should have at a time, and that should therefore be a role.
+pub fn role_like_tag(tags: &str) -> Option<&str> {
+    tags.split(',')
+        .map(str::trim)
+        .find(|tag| ["primary", "master"].iter().any(|it| tag.eq_ignore_ascii_case(it)))
+}
+
+/// Returns the encoded size of a node's name, addresses and attributes.
+pub fn description_bytes(local: &LocalNode) -> usize {
+    let node = local.clone().with_leaving(false).with_failure(None).description();
+    node.map_or(0, |node| node.name().as_str().len() + node.entry_bytes().len())
+}

@@ -1,0 +1,16 @@
+//! This machine's addresses, and sockets that behave like the failure detector's.
+
+mod interfaces;
+mod neighbor_table;
+mod route;
+mod socket;
+
+pub(crate) use cluster_core::{host_and_port, is_loopback_host};
+
+pub(crate) use self::interfaces::local_hosts;
+pub use self::{
+    interfaces::InterfaceAddress,
+    neighbor_table::neighbor_table_warning,
+    route::choose_address,
+    socket::{BACKLOG, bind_socket, bind_udp_and_tcp, connection_limit, is_absent},
+};
