@@ -24,8 +24,9 @@ use std::{
 };
 
 use benches::{Lines, Process, ROUNDS, WAIT_MAX, median, ns_each, pause, percentile, plugin, table, wall};
-use cluster_host::{Config, Host, PluginRegistry};
-use cluster_sdk::{Report, testing::TestOptions, tracing::level_filters::LevelFilter};
+use cluster_sdk::{
+    Configured, ExportKind, Report, testing::TestOptions, tracing::level_filters::LevelFilter,
+};
 use futures_util::StreamExt as _;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::{
@@ -33,6 +34,7 @@ use kube::{
     api::ListParams,
     runtime::watcher::{self, Event, watcher},
 };
+use libcluster::{Cluster, Secret};
 use serde_json::{Value, json};
 use test_apiserver::{
     ApiServer, SeenRequest, Served, ServiceAccount,
@@ -290,34 +292,41 @@ impl Lab {
 
     /// Starts a host in this process. Returns the time until all pods are up, in nanoseconds.
     async fn first_up(&self) -> Result<f64> {
-        let registry = PluginRegistry::scan(&self.scratch.path().join("plugins"));
-        let loaded = Config::load(&self.config(Topology::Kubernetes)?, &|_name| None);
-        let config = loaded.map_err(|problems| format!("{problems:?}"))?.config;
+        let strategy =
+            Configured::linked(strategy_k8s::plugin(), ExportKind::Strategy, "kubernetes", self.options());
+        let topology = libcluster::Topology::new().strategy(strategy).failure_detector(false);
         let begin = wall();
-        let host = Host::builder(config, registry).start()?;
-        let mut changes = host.subscribe();
+        let host = Cluster::builder("bench", Secret::inline("the benchmark's secret"))
+            .bind(([127, 0, 0, 1], 0))
+            .topology("bench", topology)
+            .start()?;
+        let mut changes = host.events();
         // The local node is a member too.
         while host.members().members.len() <= self.pods {
             let waited = tokio::time::timeout(WAIT_MAX, changes.next()).await;
             waited?.ok_or("the host has stopped")?;
         }
         let end = wall();
-        host.stop().await;
+        host.leave().await;
         Ok(nanoseconds_between(begin, end))
+    }
+
+    /// Returns the strategy's options.
+    fn options(&self) -> Value {
+        json!({
+            "kubernetes_node_basename": SERVICE,
+            "kubernetes_service_name": SERVICE,
+            "kubernetes_master": self.served.url(),
+            "kubernetes_service_account_path": self.account.path(),
+        })
     }
 
     /// Runs the strategy alone. Returns the time from the arrival of its request for the list until its first
     /// report, in nanoseconds.
     fn first_view(&self) -> Result<f64> {
-        let config = json!({
-            "kubernetes_node_basename": SERVICE,
-            "kubernetes_service_name": SERVICE,
-            "kubernetes_master": self.served.url(),
-            "kubernetes_service_account_path": self.account.path(),
-        });
         self.server.forget_requests();
         let setting = TestOptions::default().with_log_level(LevelFilter::ERROR);
-        let host = setting.strategy::<strategy_k8s::Kubernetes>(config)?;
+        let host = setting.strategy::<strategy_k8s::Kubernetes>(self.options())?;
         let Report::Reset(view) = host.next_report()? else {
             return Err("the first report is not a complete list".into());
         };

@@ -11,7 +11,9 @@ use std::{
 };
 
 use benches::{Memory, WAIT_MAX, median, ns_each, pause, table, wall};
-use cluster_host::{Config, Host, PluginRegistry};
+use cluster_plugin::{IsolationConfig, PluginRegistry, ProcessConfig, open_plugin};
+use cluster_sdk::{Configured, ExportKind};
+use libcluster::{Cluster, Secret, Topology};
 // This dependency makes Cargo build the `.so` file of the plugin next to this program.
 use plugin_faulty as _;
 
@@ -21,19 +23,18 @@ const STARTS: usize = 21;
 fn main() -> Result<(), Box<dyn Error>> {
     let scratch = tempfile::tempdir()?;
     let setup = Setup::new(scratch.path())?;
-    let fixed = "strategy = \"fixed\"\nconfig = { nodes = [\"a@127.0.0.1\"] }";
     let mut starts = Vec::new();
     for _start in 0..STARTS {
         let begin = wall();
-        let running = setup.start(fixed)?;
-        running.wait("the first result", |running| !running.host.members().members.is_empty())?;
+        let running = setup.start()?;
+        running.wait("the first result", |running| running.host.members().members.len() == 2)?;
         starts.push(ns_each(wall().saturating_sub(begin), 1));
     }
     table::header(&table::FIGURES);
     table::row(&["Start of a plugin process, until its first result", &table::time(median(starts))]);
 
-    let running = setup.start(fixed)?;
-    running.wait("the first result", |running| !running.host.members().members.is_empty())?;
+    let running = setup.start()?;
+    running.wait("the first result", |running| running.host.members().members.len() == 2)?;
     pause(Duration::from_secs(1));
     let Memory { dirty, rss, .. } = Memory::of(child()?)?;
     table::row(&["Resident memory of that process", &table::size(rss)]);
@@ -50,7 +51,7 @@ struct Setup {
 /// A host in this process, with its runtime.
 struct Running {
     runtime: tokio::runtime::Runtime,
-    host: Host,
+    host: Cluster,
 }
 
 impl Setup {
@@ -68,14 +69,19 @@ impl Setup {
         Ok(Self { program, plugins: scratch.to_owned() })
     }
 
-    fn start(&self, topology: &str) -> Result<Running, Box<dyn Error>> {
-        let config = format!(
-            "[topologies.bench]\nconnect = \"none\"\nopts = {{ isolation = \"process\" }}\n{topology}\n"
-        );
-        let loaded = Config::parse(Path::new("bench.toml"), &config, &|_| None)?;
+    fn start(&self) -> Result<Running, Box<dyn Error>> {
         let registry = PluginRegistry::scan(&self.plugins).with_plugin_process(&self.program);
+        let source = registry.find(ExportKind::Strategy, "fixed")?;
+        let options = serde_json::json!({ "nodes": ["a@127.0.0.1"] });
+        let plugin =
+            open_plugin(&registry, source, &IsolationConfig::Process(ProcessConfig::default()), &options)?;
+        let strategy = Configured::loaded(plugin, ExportKind::Strategy, "fixed", options);
+
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let host = runtime.block_on(async { Host::builder(loaded.config, registry).start() })?;
+        let host = Cluster::builder("bench", Secret::inline("the benchmark's secret"))
+            .bind(([127, 0, 0, 1], 0))
+            .topology("bench", Topology::new().strategy(strategy).failure_detector(false))
+            .start()?;
         Ok(Running { runtime, host })
     }
 }
@@ -83,11 +89,11 @@ impl Setup {
 impl Running {
     /// Runs the host until a condition holds.
     fn wait(&self, what: &str, condition: impl Fn(&Self) -> bool) -> Result<(), Box<dyn Error>> {
-        let mut changes = self.host.subscribe();
+        let mut changes = self.host.events();
         let deadline = wall() + WAIT_MAX;
         while !condition(self) {
             if wall() > deadline {
-                return Err(format!("waiting for {what}: {:?}", self.host.handle().topologies()).into());
+                return Err(format!("waiting for {what}: {:?}", self.host.members().topologies).into());
             }
             // The time-out lets this loop check its deadline.
             self.runtime.block_on(async {

@@ -21,19 +21,15 @@ use std::{
 
 use benches::{Memory, ROUNDS, WAIT_MAX, median, ns_each, percentile, table, wall};
 use cluster_core::{
-    ConnectionState, Epoch, Event, EventKind, EventLog, Explanation, LogOptions, Member, MemberState,
-    MemberTopology, NodeName, Snapshot,
+    ConnectionState, Epoch, Event, EventKind, EventLog, LogOptions, Member, MemberState, MemberTopology,
+    Snapshot,
 };
-use cluster_host::{
-    Counters, Forgotten, Hook, ListenAddress, Listener, NotReady, PluginRegistry, PluginUse, Ready,
-    ReloadError, Reloaded, Topology,
-    api::{ApiCounters, Backend, BoxFuture, Limits, serve},
-};
+use cluster_host::{ApiServer, ListenAddress, Listener};
+use libcluster::engine::{DesiredState, Engine, EngineBuilder, EventWriter};
 use rustix::{
     event::epoll,
     process::{Resource, Rlimit, getrlimit, setrlimit},
 };
-use tokio::sync::mpsc as channel;
 
 const CLIENTS: usize = 1_000;
 /// Number of clients that never read.
@@ -161,9 +157,9 @@ impl Kind {
 struct Host {
     address: ListenAddress,
     log: EventLog,
-    publish: channel::UnboundedSender<usize>,
-    /// Time when the current event was published.
-    begun: mpsc::Receiver<Duration>,
+    up: Arc<Member>,
+    _engine: Engine,
+    _server: ApiServer,
 }
 
 /// The comparison: one thread that writes the bytes of an event to all sockets.
@@ -181,53 +177,39 @@ impl Host {
         let address = listener.address().clone();
         let options = LogOptions { epoch: Epoch(1 << 60), revision: 1_000_000, retention_events_max: 16_384 };
         let snapshot = Snapshot::builder().revision(options.revision).build();
-        let log = EventLog::new(options, snapshot.clone());
-        let (publish, mut wanted) = channel::unbounded_channel();
-        let (begin, begun) = mpsc::channel();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let up = Arc::new(member("app-1@10.0.0.7")?);
-        let served = log.clone();
-        let publishing = log.clone();
-        thread::spawn(move || {
-            runtime.block_on(async move {
-                let mut limits = Limits::default();
-                limits.keep_alive_interval = Duration::from_secs(3_600);
-                let server = tokio::spawn(serve(
-                    listener,
-                    Arc::new(Served {
-                        log: served,
-                        api_counters: Arc::default(),
-                        counters: Counters::new(SystemTime::UNIX_EPOCH, "bench"),
-                    }),
-                    limits,
-                    std::future::pending(),
-                ));
-                while let Some(reason_bytes) = wanted.recv().await {
-                    let event = Event::builder()
-                        .changed(Vec::new())
-                        .revision(publishing.revision() + 1)
-                        .kind(EventKind::NodeUp)
-                        .node(Some(up.name.clone()))
-                        .member(Some(Arc::clone(&up)))
-                        .topology(None)
-                        .status(None)
-                        .reason((reason_bytes > 0).then(|| "x".repeat(reason_bytes).into()))
-                        .at(SystemTime::UNIX_EPOCH)
-                        .is_isolated(false)
-                        .build();
-                    let snapshot = snapshot.clone();
-                    let _gone = begin.send(wall());
-                    publishing.publish([event], snapshot);
-                }
-                server.abort();
-            });
-        });
-        Ok(Self { address, log, publish, begun })
+        let log = EventLog::new(options, snapshot);
+
+        // This engine has nothing to report, so the only events are those that we put in its log.
+        let desired = DesiredState {
+            cluster: "bench".to_owned(),
+            node: None,
+            detector: None,
+            topologies: [].into(),
+            connectors: Vec::new(),
+        };
+        let engine = EngineBuilder::bind(desired)?.start(EventWriter::new(log.clone()));
+        let server = ApiServer::start(engine.handle(), listener)?;
+        Ok(Self { address, log, up: Arc::new(member("app-1@10.0.0.7")?), _engine: engine, _server: server })
     }
 
+    /// Publishes an event, and returns when that began.
     fn publish(&self, reason_bytes: usize) -> Result<Duration, Box<dyn Error>> {
-        self.publish.send(reason_bytes)?;
-        Ok(self.begun.recv_timeout(WAIT_MAX)?)
+        let event = Event::builder()
+            .changed(Vec::new())
+            .revision(self.log.revision() + 1)
+            .kind(EventKind::NodeUp)
+            .node(Some(self.up.name.clone()))
+            .member(Some(Arc::clone(&self.up)))
+            .topology(None)
+            .status(None)
+            .reason((reason_bytes > 0).then(|| "x".repeat(reason_bytes).into()))
+            .at(SystemTime::UNIX_EPOCH)
+            .is_isolated(false)
+            .build();
+        let (_, snapshot) = self.log.snapshot();
+        let begun = wall();
+        self.log.publish([event], snapshot);
+        Ok(begun)
     }
 
     fn connect(&self) -> io::Result<Socket> {
@@ -430,57 +412,4 @@ fn member(name: &str) -> Result<Member, Box<dyn Error>> {
         .since(SystemTime::UNIX_EPOCH)
         .reason(None)
         .build())
-}
-
-/// Data source of the API that has only an event log.
-struct Served {
-    log: EventLog,
-    api_counters: Arc<ApiCounters>,
-    counters: Counters,
-}
-
-impl Backend for Served {
-    fn log(&self) -> &EventLog {
-        &self.log
-    }
-    fn api_counters(&self) -> &Arc<ApiCounters> {
-        &self.api_counters
-    }
-    fn node(&self) -> Option<NodeName> {
-        None
-    }
-    fn topologies(&self) -> Vec<Topology> {
-        Vec::new()
-    }
-    fn explain(&self, _name: NodeName) -> BoxFuture<'_, Option<Explanation>> {
-        Box::pin(async { None })
-    }
-    fn update_node(
-        &self,
-        _: cluster_host::NodeUpdate,
-    ) -> BoxFuture<'_, Result<cluster_host::UpdatedNode, cluster_host::UpdateError>> {
-        Box::pin(async { Err(cluster_host::UpdateError::NoNode) })
-    }
-
-    fn forget(&self, _name: NodeName) -> BoxFuture<'_, Option<Forgotten>> {
-        Box::pin(async { None })
-    }
-    fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {
-        Box::pin(async { (Arc::default(), Vec::new()) })
-    }
-    fn hooks(&self) -> Vec<Hook> {
-        Vec::new()
-    }
-    fn alive(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async { true })
-    }
-    fn ready(&self) -> Result<Ready, NotReady> {
-        unreachable!("no client requests /ready")
-    }
-    fn counters(&self) -> &Counters {
-        &self.counters
-    }
-    fn reload(&self, _dry_run: bool) -> BoxFuture<'_, Result<Reloaded, ReloadError>> {
-        Box::pin(async { Err(ReloadError::NoFile) })
-    }
 }

@@ -1,8 +1,11 @@
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
+mod builder;
 mod check;
 mod clock;
+mod closure;
+mod cluster;
 mod controller;
 mod counters;
 mod desired;
@@ -18,6 +21,8 @@ mod retention;
 mod roles;
 mod runtime_thread;
 mod status;
+mod topology;
+mod watch;
 mod writer;
 
 pub use cluster_core::{
@@ -28,4 +33,7 @@ pub use cluster_core::{
 };
 pub use cluster_sdk::{Configured, Secret, SecretError};
 
-pub use self::{controller::UpdateError, error::StartError};
+pub use self::{
+    builder::ClusterBuilder, closure::Peer, cluster::Cluster, controller::UpdateError, error::StartError,
+    topology::Topology, watch::Watch,
+};

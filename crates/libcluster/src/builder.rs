@@ -1,0 +1,378 @@
+//! Collects a node's settings, and derives the rest: its address, its port and its name.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    error::Error,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU16,
+    time::Duration,
+};
+
+use cluster_core::{Node, NodeName, SERVICE_ATTRIBUTE, Snapshot, TopologyName};
+use cluster_detector::ADVERTISE_ATTRIBUTE;
+use cluster_sdk::{Configured, Secret};
+use tracing::{info, warn};
+
+use crate::{
+    closure::Peer,
+    cluster::Cluster,
+    controller::Sockets,
+    desired::{DesiredNode, DesiredState, DetectorOptions},
+    engine::EngineBuilder,
+    error::StartError,
+    limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
+    net::{InterfaceAddress, choose_address},
+    topology::Topology,
+    writer::EventWriter,
+};
+
+/// The daemon uses the same name for its top-level `seeds`, so the two find each other.
+const DEFAULT_TOPOLOGY: &str = "default";
+/// What a node without a service is called.
+const DEFAULT_BASENAME: &str = "node";
+
+/// Configures and starts a [`Cluster`]. Any mistake in the settings is reported by [`start`](Self::start).
+#[derive(Debug, Clone)]
+#[must_use = "call `start`"]
+pub struct ClusterBuilder {
+    cluster: String,
+    secrets: Vec<Secret>,
+    /// This holds at most one entry. A second one is kept so that it can be refused rather than ignored.
+    services: Vec<(String, u16)>,
+    name: Option<String>,
+    address: Option<IpAddr>,
+    attributes: BTreeMap<String, String>,
+    bind: Option<SocketAddr>,
+    advertise: Option<SocketAddr>,
+    timeout: Duration,
+    is_ready: bool,
+    default_topology: Option<Topology>,
+    topologies: Vec<(String, Topology)>,
+}
+
+// This is here because the builder depends on the cluster, and not the other way around.
+impl Cluster {
+    /// Starts describing a node of the cluster with this name.
+    ///
+    /// Only nodes with the same name and secret talk to each other, so give each environment its own. The secret encrypts
+    /// their messages, and should have at least 16 random bytes.
+    pub fn builder(cluster: &str, secret: Secret) -> ClusterBuilder {
+        ClusterBuilder {
+            cluster: cluster.to_owned(),
+            secrets: vec![secret],
+            services: Vec::new(),
+            name: None,
+            address: None,
+            attributes: BTreeMap::new(),
+            bind: None,
+            advertise: None,
+            timeout: TIMEOUT_DEFAULT,
+            is_ready: true,
+            default_topology: None,
+            topologies: Vec::new(),
+        }
+    }
+}
+
+impl ClusterBuilder {
+    /// Makes this node an instance of a service, which your program serves on `port`. Without one, it's only a member.
+    pub fn service(mut self, name: &str, port: u16) -> Self {
+        self.services.push((name.to_owned(), port));
+        self
+    }
+
+    /// Sets the node's name, as `name@host`. Without `@`, the node's address is added. It must be unique in the cluster.
+    ///
+    /// The default is `SERVICE@ADDRESS` on port 7950, and `SERVICE-PORT@ADDRESS` if the failure detector has any other, so
+    /// several nodes can share a machine.
+    pub fn name(mut self, name: &str) -> Self {
+        self.name = Some(name.to_owned());
+        self
+    }
+
+    /// Sets the address at which other machines reach this one.
+    ///
+    /// By default, it's taken from `advertise`, `bind`, `name` or `$POD_IP`, in that order. Failing that, it's the machine's
+    /// only address, or the one with the route to the seeds.
+    pub fn address(mut self, address: impl Into<IpAddr>) -> Self {
+        self.address = Some(address.into());
+        self
+    }
+
+    /// Adds an attribute that the other nodes see, such as a zone or a version.
+    ///
+    /// A node has room for 64 of them, and for 700 bytes together with its name and address, because it has to fit in one
+    /// datagram. The keys `service`, `roles`, `maintenance` and `failure_detector` are reserved.
+    pub fn attribute(mut self, key: &str, value: &str) -> Self {
+        self.attributes.insert(key.to_owned(), value.to_owned());
+        self
+    }
+
+    /// Sets whether the node starts out ready, as it does by default. If not, nobody sees it as `up` until you call
+    /// [`Cluster::set_ready`].
+    pub fn ready(mut self, is_ready: bool) -> Self {
+        self.is_ready = is_ready;
+        self
+    }
+
+    /// Sets where the failure detector listens, for both UDP and TCP. With port 0, [`Cluster::local_addr`] has the result.
+    ///
+    /// By default, it listens on all addresses, at the first free port from 7950 to 7965. A port that you set here is also
+    /// the default for the seeds.
+    pub fn bind(mut self, address: impl Into<SocketAddr>) -> Self {
+        self.bind = Some(address.into());
+        self
+    }
+
+    /// Sets where other nodes reach the failure detector if NAT changes that, as with a published container port.
+    pub fn advertise(mut self, address: impl Into<SocketAddr>) -> Self {
+        self.advertise = Some(address.into());
+        self
+    }
+
+    /// Sets how long a node may be unreachable before it's `down`, from 200 ms to 10 minutes. The default is 800 ms.
+    ///
+    /// A longer one rides out longer outages, but delays every report. Keep it above three round trips.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Also accepts nodes with another secret. To rotate it, deploy this everywhere, then swap the two, then drop the old one.
+    pub fn accept_secret(mut self, secret: Secret) -> Self {
+        self.secrets.push(secret);
+        self
+    }
+
+    /// Adds nodes to join through. See [`Topology::seeds`].
+    pub fn seeds(self, seeds: impl IntoIterator<Item: ToString>) -> Self {
+        self.change_default(|topology| topology.seeds(seeds))
+    }
+
+    /// Finds the members with a strategy. See [`Topology::strategy`].
+    pub fn strategy(self, strategy: impl Into<Configured>) -> Self {
+        self.change_default(|topology| topology.strategy(strategy))
+    }
+
+    /// Finds seeds with a strategy. See [`Topology::seeds_from`].
+    pub fn seeds_from(self, strategy: impl Into<Configured>) -> Self {
+        self.change_default(|topology| topology.seeds_from(strategy))
+    }
+
+    /// Finds the members with a closure. See [`Topology::discover`].
+    pub fn discover<F, E>(self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<Node>, E>> + Send + 'static,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        self.change_default(|topology| topology.discover(lookup))
+    }
+
+    /// Finds seeds with a closure. See [`Topology::discover_seeds`].
+    pub fn discover_seeds<F, A, E>(self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
+        A: ToString,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        self.change_default(|topology| topology.discover_seeds(lookup))
+    }
+
+    /// Keeps a connection to each of the other members. See [`Topology::connect`].
+    pub fn connect<F, E>(self, session: impl Fn(Peer) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        self.change_default(|topology| topology.connect(session))
+    }
+
+    /// Connects the members with a plugin's connector. See [`Topology::connector`].
+    pub fn connector(self, connector: impl Into<Configured>) -> Self {
+        self.change_default(|topology| topology.connector(connector))
+    }
+
+    /// Adds a topology. With seeds, it needs the same name on all nodes.
+    ///
+    /// The methods from [`seeds`](Self::seeds) to [`connector`](Self::connector) describe the one that is named `default`.
+    pub fn topology(mut self, name: &str, topology: Topology) -> Self {
+        self.topologies.push((name.to_owned(), topology));
+        self
+    }
+
+    /// Starts the node, without waiting for any other. If it has closures, call this from the runtime that should run them.
+    ///
+    /// To choose among several addresses, this may block while it looks up the seeds.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`] if a setting is invalid, the secret can't be read, or the port is taken. Seeds that don't
+    /// answer are no error: the node keeps trying, and its topology is `degraded` until then.
+    pub fn start(mut self) -> Result<Cluster, StartError> {
+        if self.default_topology.is_some() || self.topologies.is_empty() {
+            self.topologies
+                .push((DEFAULT_TOPOLOGY.to_owned(), self.default_topology.take().unwrap_or_default()));
+        }
+        self.check_secrets()?;
+        let address = self.choose_address()?;
+
+        let thread = EngineBuilder::start_thread()?;
+        let on_thread = thread.enter();
+        let sockets = self.bind_sockets()?;
+        drop(on_thread);
+
+        let bound = sockets.address;
+        let public = self.advertise.unwrap_or_else(|| SocketAddr::new(address, bound.port()));
+        let local_addr =
+            if bound.ip().is_unspecified() { SocketAddr::new(address, bound.port()) } else { bound };
+        let node = self.node(address, public.port())?;
+        let listing = Node::new(node.name.clone()).attribute(ADVERTISE_ATTRIBUTE, &public.to_string());
+
+        let mut desired = DesiredState {
+            detector: Some(self.detector(public)),
+            cluster: self.cluster,
+            node: Some(node),
+            topologies: BTreeMap::new(),
+            connectors: Vec::new(),
+        };
+        for (name, mut topology) in self.topologies {
+            if topology.is_sourceless() {
+                info!(topology = name, address = %public, "no seeds; waiting for other nodes to join");
+                topology = topology.seeds([local_addr]);
+            }
+            let invalid = |problem: String| StartError::invalid(format!("topology {name}"), problem);
+            let name = TopologyName::try_new(&name).map_err(|error| invalid(error.to_string()))?;
+            topology.add_to(name, &mut desired).map_err(invalid)?;
+        }
+
+        let engine = EngineBuilder::with_sockets(desired, thread, Some(sockets))?
+            .with_ready(self.is_ready)
+            .start(EventWriter::starting_with(Snapshot::default()));
+        Ok(Cluster { engine, node: listing, local_addr })
+    }
+
+    fn change_default(mut self, change: impl FnOnce(Topology) -> Topology) -> Self {
+        self.default_topology = Some(change(self.default_topology.take().unwrap_or_default()));
+        self
+    }
+
+    fn check_secrets(&self) -> Result<(), StartError> {
+        for secret in &self.secrets {
+            if secret.reveal()?.len() < SECRET_BYTES_MIN {
+                warn!(
+                    bytes_min = SECRET_BYTES_MIN,
+                    help = "create one with `openssl rand -hex 32`",
+                    "the secret is short enough to be guessed"
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn choose_address(&self) -> Result<IpAddr, StartError> {
+        if self.address.is_some_and(|address| address.is_unspecified() || address.is_multicast()) {
+            return Err(StartError::invalid(
+                "address",
+                "other nodes can't connect to it; use one of this machine's addresses",
+            ));
+        }
+
+        let in_name = self.name.as_ref().and_then(|name| name.split_once('@')?.1.parse().ok());
+        let given = [self.address, self.advertise.map(|it| it.ip()), self.bind.map(|it| it.ip()), in_name];
+        if let Some(address) = given.into_iter().flatten().find(|ip| !ip.is_unspecified()) {
+            return Ok(address);
+        }
+
+        let all = InterfaceAddress::all();
+        let pod_ip = env::var("POD_IP").ok().and_then(|ip| ip.parse().ok());
+        if let Some(of_pod) = all.iter().find(|it| Some(it.address.addr()) == pod_ip) {
+            return Ok(of_pod.address.addr());
+        }
+
+        let seeds = Vec::from_iter(self.topologies.iter().flat_map(|(_, topology)| topology.seeds.clone()));
+        choose_address(&all, None, &seeds).map(|chosen| chosen.address.addr()).map_err(|_candidates| {
+            let list = Vec::from_iter(all.iter().map(ToString::to_string)).join(", ");
+            let problem = format!(
+                "cannot tell at which of [{list}] the other nodes reach this one; pass one to `address`"
+            );
+            StartError::invalid("address", problem)
+        })
+    }
+
+    fn bind_sockets(&self) -> Result<Sockets, StartError> {
+        let port = self.bind.map_or(PORT_DEFAULT.get(), |address| address.port());
+        let bound = match self.bind {
+            Some(address) if port != 0 => Sockets::bind_at(address),
+            bind => Sockets::bind(bind.map(|address| address.ip()), port),
+        };
+        bound.map_err(|error| StartError::Bind { port, error })
+    }
+
+    fn detector(&self, public: SocketAddr) -> DetectorOptions {
+        // Other nodes only search the ports next to their own, so they have to be told about any other.
+        let is_unusual = self.bind.is_some_and(|address| address.port() != PORT_DEFAULT.get());
+        DetectorOptions {
+            secrets: self.secrets.clone(),
+            timeout: self.timeout,
+            port: self.bind.and_then(|address| NonZeroU16::new(address.port())).unwrap_or(PORT_DEFAULT),
+            bind: self.bind.map(|address| address.ip()),
+            advertise: if is_unusual { Some(public) } else { self.advertise },
+            disconnect_after: None,
+        }
+    }
+
+    fn node(&self, address: IpAddr, detector_port: u16) -> Result<DesiredNode, StartError> {
+        for (key, method) in [(SERVICE_ATTRIBUTE, "service"), (ADVERTISE_ATTRIBUTE, "advertise")] {
+            if self.attributes.contains_key(key) {
+                return Err(StartError::invalid(
+                    format!("attribute {key:?}"),
+                    format!("it's reserved; call `{method}` instead"),
+                ));
+            }
+        }
+
+        let mut attributes = self.attributes.clone();
+        let mut announced = address.to_string();
+        let mut basename = DEFAULT_BASENAME;
+        if let Some((service, port)) =
+            self.checked_service().map_err(|problem| StartError::invalid("service", problem))?
+        {
+            attributes.insert(SERVICE_ATTRIBUTE.to_owned(), service.clone());
+            announced = SocketAddr::new(address, *port).to_string();
+            basename = service;
+        }
+
+        // No two nodes can have the same address and port, so the default name is always unique.
+        let name = match &self.name {
+            Some(name) if name.contains('@') => name.clone(),
+            Some(name) => format!("{name}@{address}"),
+            None if detector_port == PORT_DEFAULT.get() => format!("{basename}@{address}"),
+            None => format!("{basename}-{detector_port}@{address}"),
+        };
+        let bound_ip = self.bind.map(|it| it.ip()).filter(|ip| !ip.is_unspecified());
+
+        Ok(DesiredNode {
+            name: NodeName::try_new(&name).map_err(|error| StartError::invalid("name", error.to_string()))?,
+            addresses: vec![announced],
+            attributes,
+            interface: bound_ip,
+            check: None,
+            roles: BTreeMap::new(),
+        })
+    }
+
+    fn checked_service(&self) -> Result<Option<&(String, u16)>, String> {
+        match self.services.as_slice() {
+            [] => Ok(None),
+            [(name, _)] if !is_service_name(name) => Err(format!(
+                "{name:?} is not a valid DNS label; use 1 to {SERVICE_BYTES_MAX} letters, digits, `-` or `_`"
+            )),
+            [(_, 0)] => {
+                Err("nobody can connect to port 0; bind your listener first, and pass its port".to_owned())
+            }
+            [service] => Ok(Some(service)),
+            _ => Err("a node has one service; start a node for each, or put the other ports in attributes"
+                .to_owned()),
+        }
+    }
+}

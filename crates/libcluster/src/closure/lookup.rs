@@ -1,0 +1,90 @@
+//! Polls a closure for nodes or seeds.
+
+use std::{error::Error, sync::Arc, time::Duration};
+
+use cluster_core::{Backoff, Health, Node, Reason, Report, View};
+use cluster_detector::ADVERTISE_ATTRIBUTE;
+use cluster_sdk::{
+    host::{HostCallbacks, InstanceStatus},
+    poll_delay,
+};
+use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
+use tokio::time::{sleep, timeout};
+
+use super::outcome::{catch_panic, reason_for};
+use crate::limits::address_error;
+
+/// The time limit for one lookup. Plugins have the same default.
+const LOOKUP_MAX: Duration = Duration::from_secs(60);
+
+type Found = Result<Vec<Node>, Reason>;
+
+/// A closure that lists nodes.
+#[derive(Clone)]
+pub(crate) struct Lookup(Arc<dyn Fn() -> BoxFuture<'static, Found> + Send + Sync>);
+
+impl Lookup {
+    pub(crate) fn of_nodes<F, E>(closure: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<Node>, E>> + Send + 'static,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        Self(Arc::new(move || closure().map_err(reason_for).boxed()))
+    }
+
+    pub(crate) fn of_seeds<F, A, E>(closure: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
+        A: ToString,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        Self(Arc::new(move || {
+            let found = closure();
+            Box::pin(async move {
+                found.await.map_err(reason_for)?.iter().map(|it| seed_at(&it.to_string())).collect()
+            })
+        }))
+    }
+
+    /// Reports each result until the future is dropped. After a failure, the known nodes stay members.
+    pub(super) async fn repeat(&self, interval: Duration, host: &dyn HostCallbacks) {
+        let default = Backoff::default();
+        let backoff = Backoff { first: default.first.min(interval), cap: default.cap.max(interval) };
+        let mut failures = 0_u32;
+
+        loop {
+            let delay = match self.report(host).await {
+                Ok(()) => {
+                    failures = 0;
+                    host.status(InstanceStatus::new(Health::Running, None));
+                    poll_delay(interval)
+                }
+                Err(reason) => {
+                    failures = failures.saturating_add(1);
+                    host.status(InstanceStatus::new(Health::Degraded, Some(reason)));
+                    backoff.wait(failures, fastrand::f64())
+                }
+            };
+            sleep(delay).await;
+        }
+    }
+
+    async fn report(&self, host: &dyn HostCallbacks) -> Result<(), Reason> {
+        // The closure can panic before it returns its future, so the call belongs inside.
+        let lookup = catch_panic(async { (self.0)().await });
+        let nodes = timeout(LOOKUP_MAX, lookup)
+            .await
+            .map_err(|_elapsed| format!("the lookup timed out after {LOOKUP_MAX:?}"))??;
+        host.report(Report::Reset(View::complete(nodes))).map_err(reason_for)
+    }
+}
+
+/// Describes a seed as a strategy would. Only a port in this attribute is taken to be the failure detector's.
+fn seed_at(address: &str) -> Result<Node, Reason> {
+    if address_error(address).is_some() {
+        let reason = Reason::new(format!("the seed {address:?} is not a node's address"));
+        return Err(reason.with_help("return host names or IP addresses, each with an optional port"));
+    }
+    let node = Node::try_new(&format!("seed@{address}")).map_err(reason_for)?;
+    Ok(node.attribute(ADVERTISE_ATTRIBUTE, address))
+}

@@ -1,0 +1,136 @@
+//! A running node, as the application sees it.
+
+use std::net::SocketAddr;
+
+use cluster_core::{
+    Endpoints, Event, Explanation, Node, NodeName, NodeUpdate, ServiceQuery, Snapshot, Start, Subscription,
+    Unknown,
+};
+use cluster_detector::ADVERTISE_ATTRIBUTE;
+
+use crate::{
+    controller::{Stop, UpdateError},
+    engine::{Engine, EngineHandle},
+    watch::Watch,
+};
+
+/// This program's node in a cluster. Create it with [`Cluster::builder`], and share it with an [`Arc`](std::sync::Arc).
+///
+/// The failure detector runs on a thread of its own, so a task of yours that blocks doesn't make the node look dead.
+///
+/// Dropping the cluster makes the node leave in the background. If the program is about to exit, await
+/// [`leave`](Self::leave) instead, or the other nodes may see a crash.
+#[derive(Debug)]
+#[must_use = "dropping the cluster stops it"]
+pub struct Cluster {
+    pub(crate) engine: Engine,
+    pub(crate) node: Node,
+    pub(crate) local_addr: SocketAddr,
+}
+
+impl Cluster {
+    /// Returns this node's name.
+    pub fn name(&self) -> &NodeName {
+        self.node.name()
+    }
+
+    /// Returns this node as a [`discover`](crate::Topology::discover) closure should list it.
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Returns the address that the failure detector is bound to, which other nodes can use as a seed. If it listens on all
+    /// addresses, this has the node's own.
+    pub fn local_addr(&self) -> SocketAddr {
+        self.local_addr
+    }
+
+    /// Follows the instances of a service that should receive requests. This node is one of them while it's ready.
+    pub fn watch(&self, service: impl Into<ServiceQuery>) -> Watch {
+        Watch(self.engine().follow(service.into()))
+    }
+
+    /// Returns the list that [`watch`](Self::watch) would yield right now.
+    ///
+    /// # Errors
+    /// Says why the endpoints are [`Unknown`]. Keep using the last ones in that case.
+    pub fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Unknown> {
+        self.engine().endpoints(&service.into())
+    }
+
+    /// Returns all members, whatever their state, and the health of each topology. This takes constant time.
+    pub fn members(&self) -> Snapshot {
+        self.engine().members()
+    }
+
+    /// Subscribes to the membership's events. The first delivery has all members.
+    ///
+    /// A slow subscriber delays nobody. If it falls more than about 1,000 events behind, it gets all members again.
+    pub fn events(&self) -> Subscription<Event, Snapshot> {
+        self.engine().log().subscribe(Start::Snapshot)
+    }
+
+    /// Waits until a condition holds, with no timeout. Returns `None` if the node stops first.
+    ///
+    /// The condition is checked after each batch of events, so it can miss a short-lived state.
+    pub async fn wait_until(&self, condition: impl FnMut(&Snapshot) -> bool) -> Option<Snapshot> {
+        self.engine().wait_until(condition).await
+    }
+
+    /// Explains a member's state, with its sources and its last connection attempts. Returns `None` for an unknown node.
+    pub async fn explain(&self, node: &NodeName) -> Option<Explanation> {
+        self.engine().explain(node.clone()).await
+    }
+
+    /// Sets whether this node should receive requests. One that isn't ready is a member, but neither `up` nor an endpoint.
+    pub fn set_ready(&self, is_ready: bool) {
+        self.engine().set_ready(is_ready);
+    }
+
+    /// Starts or cancels a drain. A draining node is `leaving`: it's no longer an endpoint, but keeps its connections.
+    ///
+    /// This returns when the news has been sent, so keep serving for a moment afterwards.
+    ///
+    /// # Errors
+    /// Fails if the node has stopped.
+    pub async fn set_draining(&self, is_draining: bool) -> Result<(), UpdateError> {
+        self.update(NodeUpdate::draining(is_draining)).await
+    }
+
+    /// Sets an attribute, and tells the other nodes.
+    ///
+    /// # Errors
+    /// Fails if the key is reserved, or if the node would exceed the [limits](crate::ClusterBuilder::attribute).
+    pub async fn set_attribute(&self, key: &str, value: &str) -> Result<(), UpdateError> {
+        self.update(NodeUpdate::attributes([(key, Some(value))])).await
+    }
+
+    /// Removes an attribute, and tells the other nodes.
+    ///
+    /// # Errors
+    /// Fails if the key is reserved, or if the node has stopped.
+    pub async fn remove_attribute(&self, key: &str) -> Result<(), UpdateError> {
+        self.update(NodeUpdate::attributes([(key, None)])).await
+    }
+
+    /// Tells the other nodes that this one is leaving, drops its connections, and frees its port.
+    ///
+    /// That normally takes milliseconds. Strategies and connections that hang get two seconds each.
+    pub async fn leave(&self) {
+        self.engine.stop(Stop::Leave).await;
+    }
+
+    /// Returns the engine underneath, for its counters or for `cluster_host::ApiServer`.
+    pub fn engine(&self) -> &EngineHandle {
+        self.engine.handle()
+    }
+
+    async fn update(&self, update: NodeUpdate) -> Result<(), UpdateError> {
+        if update.attributes.contains_key(ADVERTISE_ATTRIBUTE) {
+            let problem =
+                format!("`{ADVERTISE_ATTRIBUTE}` tells the other nodes where this one is; use another key");
+            return Err(UpdateError::Invalid(problem));
+        }
+        self.engine().update_node(update).await.map(drop)
+    }
+}

@@ -1,0 +1,320 @@
+//! Describes how a group of nodes is found and connected, and translates that for the engine.
+
+use std::{error::Error, fmt, time::Duration};
+
+use cluster_core::{
+    Allow, Backoff, Node, TopologyName, host_and_port, is_loopback_host, membership::PrunePolicy,
+};
+use cluster_sdk::{Configured, ExportKind, LocalNode, host::PluginError};
+use tracing::warn;
+
+use crate::{
+    closure::{Closure, Connect, Lookup, Peer},
+    desired::{
+        ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, SeedSource,
+    },
+    identity::Identity,
+    restart::RestartPolicy,
+};
+
+/// The default time between two lookups, as in Elixir's libcluster.
+const INTERVAL_DEFAULT: Duration = Duration::from_secs(5);
+/// The longest interval or timeout. Anything longer is a mistake, and could overflow a deadline.
+const DURATION_MAX: Duration = Duration::from_hours(24);
+
+/// A group of nodes that are found in one way, and optionally connected in one way.
+///
+/// Most programs need only one, which the methods of [`ClusterBuilder`](crate::ClusterBuilder) set up. Use this type for a
+/// second one, or for the less common options.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use libcluster::{Node, Topology};
+///
+/// // A hosted database runs none of our code, so it can't answer the failure detector.
+/// let databases = Topology::new()
+///     .discover(|| async { Node::try_new("db@10.0.0.8").map(|node| vec![node.address("10.0.0.8:5432")]) })
+///     .interval(Duration::from_secs(30))
+///     .failure_detector(false);
+/// ```
+#[derive(Clone, Default)]
+#[must_use]
+pub struct Topology {
+    pub(crate) seeds: Vec<String>,
+    /// These two hold at most one entry. A second one is kept so that it can be refused rather than ignored.
+    sources: Vec<Source>,
+    connectors: Vec<Connector>,
+    reports_seeds: bool,
+    interval: Option<Duration>,
+    connect_timeout: Option<Duration>,
+    is_unwatched: bool,
+}
+
+#[derive(Clone)]
+enum Source {
+    Plugin(Configured),
+    Closure(Lookup),
+}
+
+#[derive(Clone)]
+enum Connector {
+    Plugin(Configured),
+    Closure(Connect),
+}
+
+impl Topology {
+    /// Creates a topology that has no seeds yet. If it stays that way, other nodes have to join through this one.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds nodes to join through: host names or IP addresses, each with an optional port.
+    ///
+    /// One running seed is enough, and the list may include this node. A name can have several addresses, and is looked up
+    /// again every 5 s. The port is the one that the seed [binds](crate::ClusterBuilder::bind), not that of its service.
+    pub fn seeds(mut self, seeds: impl IntoIterator<Item: ToString>) -> Self {
+        self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
+        self
+    }
+
+    /// Finds the members with a strategy, such as one from the crates `strategy-gossip` or `strategy-k8s`.
+    ///
+    /// If it lists nodes, their names must match those that they have [themselves](crate::ClusterBuilder::name).
+    pub fn strategy(mut self, strategy: impl Into<Configured>) -> Self {
+        self.sources.push(Source::Plugin(strategy.into()));
+        self
+    }
+
+    /// Uses a strategy's nodes as [seeds](Self::seeds). Their names don't matter then, and the list needn't be complete.
+    pub fn seeds_from(mut self, strategy: impl Into<Configured>) -> Self {
+        self.reports_seeds = true;
+        self.strategy(strategy)
+    }
+
+    /// Finds the members by polling a closure, which lists all of them, including this node.
+    ///
+    /// The closure runs on your runtime. If it fails, panics or takes more than a minute, the members stay, the topology
+    /// becomes `degraded`, and the lookup is retried with backoff. So never return an empty list in place of an error.
+    pub fn discover<F, E>(mut self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<Node>, E>> + Send + 'static,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        self.sources.push(Source::Closure(Lookup::of_nodes(lookup)));
+        self
+    }
+
+    /// Like [`discover`](Self::discover), but the closure only returns the addresses of some [seeds](Self::seeds).
+    pub fn discover_seeds<F, A, E>(mut self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
+        A: ToString,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        self.reports_seeds = true;
+        self.sources.push(Source::Closure(Lookup::of_seeds(lookup)));
+        self
+    }
+
+    /// Sets the time between two calls of that closure. The default is 5 s. A shorter one finds new nodes sooner, but has
+    /// no effect on how soon a death is reported.
+    pub fn interval(mut self, interval: Duration) -> Self {
+        self.interval = Some(interval);
+        self
+    }
+
+    /// Keeps a connection to each of the other members. A connection is one future, which runs on your runtime.
+    ///
+    /// - Call [`Peer::established`] once it works. The peer is `up` from then until the future ends.
+    /// - If it ends, fails or panics, the closure is called again after a backoff of 0.25 to 2 s.
+    /// - If the peer dies, leaves or restarts, the future is dropped.
+    ///
+    /// Both nodes of a pair call their closure, even while they aren't ready. A draining node keeps its connections, but
+    /// gets no new ones.
+    pub fn connect<F, E>(mut self, session: impl Fn(Peer) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<Box<dyn Error>> + 'static,
+    {
+        self.connectors.push(Connector::Closure(Connect::new(session)));
+        self
+    }
+
+    /// Connects the members with a plugin's connector instead of a closure.
+    pub fn connector(mut self, connector: impl Into<Configured>) -> Self {
+        self.connectors.push(Connector::Plugin(connector.into()));
+        self
+    }
+
+    /// Sets how long a connection may take to be established before it's retried. The default is 5 s.
+    pub fn connect_timeout(mut self, timeout: Duration) -> Self {
+        self.connect_timeout = Some(timeout);
+        self
+    }
+
+    /// Sets whether the failure detector watches the members, as it does by default.
+    ///
+    /// Turn it off for machines that run neither this library nor the daemon. They are then `up` while they're listed, and
+    /// connected if there is a connector.
+    pub fn failure_detector(mut self, is_watched: bool) -> Self {
+        self.is_unwatched = !is_watched;
+        self
+    }
+
+    /// Whether the topology has no way to find other nodes.
+    pub(crate) fn is_sourceless(&self) -> bool {
+        self.seeds.is_empty() && self.sources.is_empty()
+    }
+
+    /// Adds the topology and its connector to a state, or returns what is wrong with them.
+    pub(crate) fn add_to(self, name: TopologyName, desired: &mut DesiredState) -> Result<(), String> {
+        if desired.topologies.contains_key(&name) {
+            return Err("it's defined twice; give each topology its own name".to_owned());
+        }
+        self.validate()?;
+
+        let local = desired.local_node();
+        let strategy =
+            self.sources.first().map(|source| self.resolve_strategy(source, &local)).transpose()?;
+        if let Some(connector) = self.connectors.first() {
+            desired.connectors.push(self.resolve_connector(connector, &name, &local)?);
+        }
+
+        let properties = strategy
+            .as_ref()
+            .map(|it| it.handle.properties(&it.name, &it.config, &local))
+            .unwrap_or_default();
+        for warning in &properties.warnings {
+            warn!(topology = %name, details = %warning, "configuration warning");
+        }
+        if properties.is_unauthenticated {
+            warn!(topology = %name, help = "use authenticated gossip", "the cluster secret does not protect this strategy");
+        }
+
+        let has_remote_seed = self.seeds.iter().any(|seed| !is_loopback_host(host_and_port(seed).0));
+        let seeds = if self.reports_seeds {
+            SeedSource::Strategy
+        } else if self.seeds.is_empty() {
+            SeedSource::None
+        } else {
+            SeedSource::List(self.seeds)
+        };
+        let topology = DesiredTopology {
+            strategy,
+            seeds,
+            // Nothing is saved or reloaded, so there is no other source to tell this one from.
+            fingerprint: String::new(),
+            restart: RestartPolicy::ALWAYS,
+            uses_failure_detector: !self.is_unwatched,
+            is_peer_to_peer: properties.is_peer_to_peer,
+            is_loopback_only: properties.is_loopback_only && !has_remote_seed,
+            allow: Allow::default(),
+            prune: PrunePolicy::default(),
+            missing_is_leaving: properties.missing_is_leaving,
+            members_max: DesiredTopology::MEMBERS_MAX_DEFAULT,
+        };
+        desired.topologies.insert(name, topology);
+        Ok(())
+    }
+
+    /// Refuses any setting that would have no effect.
+    fn validate(&self) -> Result<(), &'static str> {
+        let mut durations = [self.interval, self.connect_timeout].into_iter().flatten();
+
+        if self.sources.len() > 1 || (self.reports_seeds && !self.seeds.is_empty()) {
+            Err("it has two ways to find nodes; give each its own topology")
+        } else if self.connectors.len() > 1 {
+            Err("it has two connectors; remove one, or give each its own topology")
+        } else if self.interval.is_some() && !matches!(self.sources.first(), Some(Source::Closure(_))) {
+            Err("`interval` only applies to a closure; remove it, or set it in the strategy's options")
+        } else if self.connect_timeout.is_some() && self.connectors.is_empty() {
+            Err("`connect_timeout` has no effect without `connect` or `connector`; remove it")
+        } else if durations.any(|duration| duration.is_zero() || duration > DURATION_MAX) {
+            Err("`interval` and `connect_timeout` must be more than zero, and at most a day")
+        } else {
+            Ok(())
+        }
+    }
+
+    fn resolve_strategy(&self, source: &Source, local: &LocalNode) -> Result<ResolvedPlugin, String> {
+        let configured = match source.clone() {
+            Source::Plugin(plugin) => plugin,
+            Source::Closure(lookup) => {
+                on_runtime(Closure::Lookup { lookup, interval: self.interval.unwrap_or(INTERVAL_DEFAULT) })?
+            }
+        };
+        resolve(&configured, ExportKind::Strategy, local)
+    }
+
+    fn resolve_connector(
+        &self,
+        connector: &Connector,
+        topology: &TopologyName,
+        local: &LocalNode,
+    ) -> Result<DesiredConnector, String> {
+        let configured = match connector.clone() {
+            Connector::Plugin(plugin) => plugin,
+            Connector::Closure(connect) => on_runtime(Closure::Connect(connect))?,
+        };
+        let plugin = resolve(&configured, ExportKind::Connector, local)?;
+
+        let is_closure = matches!(connector, Connector::Closure(_));
+        let lifetime = if is_closure {
+            ConnectionLifetime::Node
+        } else if plugin.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable) {
+            ConnectionLifetime::Member
+        } else {
+            ConnectionLifetime::Machine
+        };
+        Ok(DesiredConnector {
+            plugin,
+            topologies: vec![topology.clone()],
+            identity: Identity::new(topology.clone()),
+            lifetime,
+            is_guarded: false,
+            dials_max: DesiredConnector::DIALS_MAX_DEFAULT,
+            deadline: self.connect_timeout.unwrap_or(DesiredConnector::DEADLINE_DEFAULT),
+            retry: Backoff::CONNECT,
+            // A future can't end without us noticing.
+            list_interval: (!is_closure).then_some(DesiredConnector::LIST_INTERVAL_DEFAULT),
+        })
+    }
+}
+
+impl fmt::Debug for Topology {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Topology").field("seeds", &self.seeds).finish_non_exhaustive()
+    }
+}
+
+fn on_runtime(closure: Closure) -> Result<Configured, &'static str> {
+    closure.into_plugin().ok_or("its closures need a tokio runtime; call `start` from within one")
+}
+
+/// Opens a plugin, and has it check its options.
+fn resolve(configured: &Configured, kind: ExportKind, local: &LocalNode) -> Result<ResolvedPlugin, String> {
+    let name = configured.name();
+    if configured.kind() != kind {
+        return Err(format!("{name} is a {0}, not a {kind}; pass it to `{0}`", configured.kind()));
+    }
+
+    let failed = |error: &dyn fmt::Display| format!("{kind} {name}: {error}");
+    let handle = configured.open().map_err(|error| failed(&error))?;
+    let errors = handle.validate(kind, name, configured.config(), local).map_err(|error| failed(&error))?;
+    if !errors.is_empty() {
+        return Err(failed(&PluginError::Config(errors)));
+    }
+    let offers = handle.describe().map_err(|error| failed(&error))?;
+
+    Ok(ResolvedPlugin {
+        kind,
+        name: name.to_owned(),
+        config: configured.config().clone(),
+        handle,
+        code: Some(Identity::new(())),
+        offer: offers.into_iter().find(|offer| offer.kind == kind && offer.name == name),
+        source: Some("the application".to_owned()),
+        version: None,
+    })
+}

@@ -1,0 +1,70 @@
+//! Closures as strategies.
+
+use std::{convert::Infallible, future::ready, sync::Arc, thread, time::Duration};
+
+use libcluster::{Health, Node, Topology};
+use parking_lot::Mutex;
+
+use crate::{node, wait_ports, wait_until, wait_up};
+
+const INTERVAL: Duration = Duration::from_millis(20);
+
+#[tokio::test]
+async fn a_closure_lists_the_members_from_shared_state() {
+    let registry = Arc::new(Mutex::new(Vec::new()));
+    let nodes = [1, 2, 3].map(|port| {
+        let listed = Arc::clone(&registry);
+        let topology = Topology::new()
+            .discover(move || ready(Ok::<_, Infallible>(listed.lock().clone())))
+            .interval(INTERVAL);
+        let node = node("list").service("cache", port).topology("registry", topology).start().unwrap();
+        registry.lock().push(node.node().clone());
+        node
+    });
+
+    for node in &nodes {
+        wait_ports(&mut node.watch("cache"), &[1, 2, 3]).await;
+    }
+}
+
+#[tokio::test]
+async fn a_closure_finds_seeds() {
+    let first = node("seeds").start().unwrap();
+    let seed = first.local_addr();
+    let second =
+        node("seeds").discover_seeds(move || ready(Ok::<_, Infallible>(vec![seed]))).start().unwrap();
+
+    wait_up(&first, 2).await;
+    wait_up(&second, 2).await;
+}
+
+#[tokio::test]
+async fn an_error_or_a_panic_fails_only_that_lookup() {
+    let mode = Arc::new(Mutex::new("works"));
+    let application = thread::current().id();
+    let lookup = {
+        let mode = Arc::clone(&mode);
+        move || {
+            assert_eq!(thread::current().id(), application);
+            let mode = *mode.lock();
+            assert!(mode != "panics at once", "{mode}");
+            async move {
+                assert!(mode != "panics later", "{mode}");
+                if mode == "fails" { Err(mode) } else { Ok(vec![Node::try_new("db@db.test").unwrap()]) }
+            }
+        }
+    };
+    let topology = Topology::new().discover(lookup).interval(INTERVAL).failure_detector(false);
+    let cluster = node("faults").topology("databases", topology).start().unwrap();
+    wait_up(&cluster, 2).await;
+
+    for fault in ["fails", "panics at once", "panics later"] {
+        *mode.lock() = fault;
+        let degraded = wait_until(&cluster, |it| it.topologies["databases"].health == Health::Degraded).await;
+        assert!(degraded.topologies["databases"].reason.as_ref().unwrap().message().ends_with(fault));
+        assert_eq!(degraded.up().count(), 2);
+
+        *mode.lock() = "works";
+        wait_until(&cluster, |it| it.topologies["databases"].health == Health::Running).await;
+    }
+}

@@ -1,0 +1,61 @@
+//! Each setting either takes effect or is refused.
+
+use std::{convert::Infallible, future::ready, time::Duration};
+
+use libcluster::{Cluster, Secret, StartError, Topology};
+
+use crate::node;
+
+#[test]
+fn a_setting_that_cannot_be_honored_is_an_error() {
+    let base = || node("settings");
+    let nothing = || ready(Ok::<_, Infallible>(Vec::new()));
+    let with = |topology| base().topology("t", topology);
+    let second = Duration::from_secs(1);
+
+    for (builder, expected) in [
+        (node(""), "cluster name: "),
+        (base().service("my cache", 1), "service: \"my cache\" is not a valid DNS label"),
+        (base().service("cache", 0), "service: nobody can connect to port 0"),
+        (base().service("a", 1).service("b", 2), "service: a node has one service"),
+        (base().name("@"), "name: "),
+        (base().address([0, 0, 0, 0]), "address: "),
+        (base().advertise(([127, 0, 0, 1], 0)), "advertise: "),
+        (base().timeout(Duration::ZERO), "timeout: "),
+        (base().attribute("service", "db"), "attribute \"service\": it's reserved"),
+        (base().attribute("key", &"x".repeat(700)), "attributes: they need"),
+        (base().seeds(["http://seed"]), "topology default: the seed \"http://seed\""),
+        (
+            base().seeds(["127.0.0.1:1"]).topology("default", Topology::new()),
+            "topology default: it's defined twice",
+        ),
+        (base().discover(nothing).discover(nothing), "topology default: it has two ways"),
+        (base().discover(nothing), "topology default: its closures need a tokio runtime"),
+        (with(Topology::new().interval(second)), "topology t: `interval` only applies"),
+        (with(Topology::new().connect_timeout(second)), "topology t: `connect_timeout` has no effect"),
+        (with(Topology::new().failure_detector(false)), "topology t: seeds need the failure detector"),
+    ] {
+        let error = builder.start().unwrap_err().to_string();
+        assert!(error.starts_with(expected), "{error}");
+    }
+}
+
+#[test]
+fn a_placeholder_is_not_a_secret() {
+    for secret in [Secret::inline("${CLUSTER_SECRET}"), Secret::inline(""), Secret::env("NO_SUCH_VARIABLE")] {
+        let started = Cluster::builder("secret", secret).bind(([127, 0, 0, 1], 0)).start();
+        assert!(matches!(started, Err(StartError::Secret(_))), "{started:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_chosen_port_is_used_exactly_and_is_free_again_after_leaving() {
+    let port = test_support::free_port();
+    let builder = node("port").service("cache", 1).bind(([127, 0, 0, 1], port));
+    let first = builder.clone().start().unwrap();
+    assert_eq!(first.name().as_str(), format!("cache-{port}@127.0.0.1"));
+    assert!(matches!(builder.clone().start(), Err(StartError::Bind { .. })));
+
+    first.leave().await;
+    assert_eq!(builder.start().unwrap().local_addr().port(), port);
+}
