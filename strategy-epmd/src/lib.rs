@@ -4,6 +4,9 @@
 //! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
 //! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
 //! [`EpmdConfig`], [`LocalEpmdConfig`], [`ErlangHostsConfig`] and [`ErlangConfig`].
+//!
+//! The default feature `ring` provides the cryptography for TLS. If your program uses another rustls provider, set
+//! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
 
 mod byte_reader;
 mod connector;

@@ -4,6 +4,10 @@
 //! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
 //! [`KubernetesConfig`].
 //!
+//! The default feature `ring` provides the cryptography for TLS. If your program uses another rustls provider, set
+//! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
+//! With `ring`, kube makes rustls install it as the process's default provider, unless you have installed one.
+//!
 //! # How it works
 //!
 //! ```text

@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_client::{Address, Client, Instance};
-use rustls::{ClientConfig, crypto::ring};
+use rustls::ClientConfig;
 
 use super::{
     CredentialFileError,
@@ -66,7 +66,8 @@ impl CredentialFiles {
             why: "does not exist: set --ca to the CA certificates of the daemon".to_owned(),
         })?;
 
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let provider = cluster_sdk::tls::provider().map_err(|error| CredentialFileError::new(&ca, error))?;
+        let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| CredentialFileError::new(&ca, error))?
             .with_root_certificates(roots(&ca)?);

@@ -5,7 +5,6 @@ use std::{io, path::Path, sync::Arc};
 use parking_lot::Mutex;
 use rustls::{
     RootCertStore, ServerConfig,
-    crypto::ring,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
     server::{NoServerSessionStorage, WebPkiClientVerifier},
 };
@@ -73,7 +72,8 @@ fn file_ids(config: &TlsConfig) -> [Option<FileId>; 3] {
 }
 
 fn server(config: &TlsConfig) -> Result<ServerConfig, CredentialFileError> {
-    let provider = Arc::new(ring::default_provider());
+    let provider =
+        cluster_sdk::tls::provider().map_err(|error| CredentialFileError::new(&config.certificate, error))?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| CredentialFileError::new(&config.certificate, error))?;

@@ -3,7 +3,7 @@
 use cluster_core::{
     Cursor, Endpoints, Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, ServiceQuery, UpdatedNode,
 };
-use reqwest::{Method, header::HeaderValue};
+use hyper::{Method, header::HeaderValue};
 
 use crate::{
     address::{Address, Instance, find_socket},
@@ -75,11 +75,12 @@ impl Client {
         Ok(self)
     }
 
-    /// Sets the TLS configuration for an `https://` address. By default, the system's certificates are trusted.
+    /// Sets the TLS configuration for an `https://` address. By default, the system's certificates are trusted, and
+    /// the cryptography comes from the [provider that you installed](rustls::crypto::CryptoProvider::install_default).
     #[cfg(feature = "tls")]
     #[must_use]
     pub fn with_tls(mut self, config: std::sync::Arc<rustls::ClientConfig>) -> Self {
-        self.http.tls = Some(config);
+        self.http.connector.tls = Some(config);
         self
     }
 

@@ -12,7 +12,7 @@ use futures_util::{
     Stream, StreamExt as _,
     stream::{self, BoxStream},
 };
-use reqwest::StatusCode;
+use hyper::StatusCode;
 use tokio::time::sleep;
 
 use crate::{

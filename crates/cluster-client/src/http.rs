@@ -1,34 +1,35 @@
 //! Sends HTTP requests to the daemon.
 
+mod connection;
+
 use std::{
     error::Error as StdError, fmt, io, iter::successors, os::unix::fs::MetadataExt as _, path::Path,
-    sync::Arc, time::Duration,
+    time::Duration,
 };
 
-use futures_util::StreamExt as _;
-use http_body_util::{BodyExt as _, Limited};
-use reqwest::{
-    Body, Method, StatusCode,
-    header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
-    redirect,
+use futures_util::{StreamExt as _, stream};
+use http_body_util::{BodyExt as _, Limited, StreamBody, combinators::BoxBody};
+use hyper::{
+    Method, Request, StatusCode,
+    body::{Bytes, Incoming},
+    header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue},
 };
-use rustls::{ClientConfig, RootCertStore, crypto::ring};
-use rustls_platform_verifier::BuilderVerifierExt as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sse_stream::{Sse, SseStream};
 use tokio::time::timeout;
 
+use self::connection::{BoxError, CONNECT_TIMEOUT, Connector};
 use crate::{
     MemberFilter,
     address::{Address, SERVICE_DIRECTORY},
     error::{Error, ErrorKind},
     json::Problem,
     update::Message,
-    url::encode,
+    url::{encode, request_target},
 };
 
-/// The timeout for connecting, and for the response to a GET request to begin.
+/// The timeout for the response to a GET request to begin.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for requests that change something. A reload may have to start every plugin.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -39,6 +40,17 @@ const PROBLEM_BYTES_MAX: usize = 64 * 1024;
 /// The prefix shared by all problem types.
 const PROBLEM_PREFIX: &str = "urn:problem-type:cluster-host:";
 
+/// A response body that is still arriving.
+type Body = BoxBody<Bytes, BodyError>;
+
+#[derive(Debug, thiserror::Error)]
+enum BodyError {
+    #[error("it sent nothing for {} s", SILENCE_MAX.as_secs())]
+    Silent,
+    #[error("the response is incomplete")]
+    Broken(#[source] hyper::Error),
+}
+
 /// One daemon's address and credentials. Each request uses a new connection.
 #[derive(Debug, Clone)]
 pub(crate) struct HttpClient {
@@ -46,7 +58,7 @@ pub(crate) struct HttpClient {
     /// Whether the address is the default one, where another user may have placed a socket.
     pub(crate) is_default: bool,
     pub(crate) authorization: Option<HeaderValue>,
-    pub(crate) tls: Option<Arc<ClientConfig>>,
+    pub(crate) connector: Connector,
 }
 
 /// The body of a successful response.
@@ -61,7 +73,7 @@ pub(crate) struct EventStream {
 
 impl HttpClient {
     pub(crate) fn new(address: Address) -> Self {
-        Self { address, is_default: false, authorization: None, tls: None }
+        Self { address, is_default: false, authorization: None, connector: Connector::default() }
     }
 
     /// Sends a request with an optional JSON body, and reads the complete response.
@@ -71,8 +83,10 @@ impl HttpClient {
         path: &str,
         json: Option<&Value>,
     ) -> Result<Response, Error> {
-        let body = self.open(method, path, json).await?.bytes().await;
-        Ok(Response(body.map_err(|error| disconnected(&self.address, &error).with_source(error))?.into()))
+        let body = self.open(method, path, json).await?.collect().await;
+        Ok(Response(
+            body.map_err(|error| disconnected(&self.address, &error).with_source(error))?.to_bytes().into(),
+        ))
     }
 
     pub(crate) async fn open_events(
@@ -88,81 +102,72 @@ impl HttpClient {
 
     /// Opens a stream of server-sent events.
     pub(crate) async fn open_stream(&self, path: &str) -> Result<EventStream, Error> {
-        let response = self.open(Method::GET, path, None).await?;
-        Ok(EventStream { address: self.address.clone(), events: SseStream::new(response.into()) })
+        let body = self.open(Method::GET, path, None).await?;
+        Ok(EventStream { address: self.address.clone(), events: SseStream::new(body) })
     }
 
     /// Sends a request, and returns once the response headers arrive. Any status other than 2xx is an error.
-    async fn open(
+    async fn open(&self, method: Method, path: &str, json: Option<&Value>) -> Result<Body, Error> {
+        let limit = if method == Method::GET { RESPONSE_TIMEOUT } else { CHANGE_TIMEOUT };
+        let request = self.request(method, path, json).map_err(|error| self.failed(error.into()))?;
+        if let Address::Unix(path) = &self.address {
+            self.check_owner(path)?;
+        }
+
+        let response =
+            timeout(limit, self.exchange(request)).await.map_err(|_elapsed| self.timed_out(limit))??;
+        let status = response.status();
+        let body = limit_silence(response.into_body());
+        if status.is_success() {
+            return Ok(body);
+        }
+
+        let problem = Limited::new(body, PROBLEM_BYTES_MAX).collect().await;
+        Err(rejected(status, &problem.unwrap_or_default().to_bytes()))
+    }
+
+    fn request(
         &self,
         method: Method,
         path: &str,
         json: Option<&Value>,
-    ) -> Result<reqwest::Response, Error> {
-        let limit = if method == Method::GET { RESPONSE_TIMEOUT } else { CHANGE_TIMEOUT };
-        let (client, origin) = self.client()?;
-        // The slash keeps the path from being parsed as part of the host.
-        let mut request = client.request(method, format!("{origin}/{}", path.trim_start_matches('/')));
+    ) -> hyper::http::Result<Request<String>> {
+        let host = match &self.address {
+            Address::Unix(_) => "localhost",
+            Address::Http(authority) => authority.trim_end_matches(":80"),
+            Address::Https(authority) => authority.trim_end_matches(":443"),
+        };
+        let mut request = Request::builder().method(method).uri(request_target(path)).header(HOST, host);
         if let Some(authorization) = &self.authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        if let Some(json) = json {
-            request = request.header(CONTENT_TYPE, "application/json").body(json.to_string());
+        match json {
+            Some(json) => request.header(CONTENT_TYPE, "application/json").body(json.to_string()),
+            None => request.body(String::new()),
         }
-        let response = timeout(limit, request.send()).await.map_err(|_elapsed| self.timed_out(limit))?;
-        let response = response.map_err(|error| self.failed(&error, limit).with_source(error))?;
-        let status = response.status();
-        if status.is_success() {
-            return Ok(response);
-        }
-        let body = Limited::new(Body::from(response), PROBLEM_BYTES_MAX).collect().await;
-        Err(rejected(status, &body.unwrap_or_default().to_bytes()))
     }
 
-    /// Returns a client for one request, and the base URL to use with it.
-    fn client(&self) -> Result<(reqwest::Client, String), Error> {
-        let failed = |cause: &dyn fmt::Display| self.unreachable(ErrorKind::ConnectionFailed, cause);
-        let tls = match &self.tls {
-            Some(tls) => ClientConfig::clone(tls),
-            None => self.default_tls().map_err(|error| failed(&error))?,
-        };
-        // Only the daemon may see the token, so use no proxy and follow no redirects.
-        let builder = reqwest::Client::builder()
-            .no_proxy()
-            .redirect(redirect::Policy::none())
-            .connect_timeout(RESPONSE_TIMEOUT)
-            .read_timeout(SILENCE_MAX)
-            .tls_backend_preconfigured(tls);
-        let (builder, origin) = match &self.address {
-            Address::Unix(path) => {
-                self.check_owner(path)?;
-                (builder.unix_socket(path.as_path()), "http://localhost".to_owned())
-            }
-            address @ (Address::Http(_) | Address::Https(_)) => (builder, address.to_string()),
-        };
-        Ok((builder.build().map_err(|error| failed(&root_cause(&error)))?, origin))
-    }
-
-    /// Trusts the system's certificates. reqwest needs a configuration even if the address doesn't use TLS.
-    fn default_tls(&self) -> Result<ClientConfig, rustls::Error> {
-        let builder = ClientConfig::builder_with_provider(ring::default_provider().into())
-            .with_safe_default_protocol_versions()?;
-        let builder = match self.address {
-            Address::Https(_) => builder.with_platform_verifier()?,
-            Address::Unix(_) | Address::Http(_) => builder.with_root_certificates(RootCertStore::empty()),
-        };
-        Ok(builder.with_no_client_auth())
+    /// Sends a request over a new connection.
+    async fn exchange(&self, request: Request<String>) -> Result<hyper::Response<Incoming>, Error> {
+        // The TLS state is large, and would otherwise be part of every caller's future.
+        let connecting = Box::pin(self.connector.connect(&self.address));
+        let connected =
+            timeout(CONNECT_TIMEOUT, connecting).await.map_err(|_elapsed| self.timed_out(CONNECT_TIMEOUT))?;
+        let mut sender = connected.map_err(|error| self.failed(error))?;
+        sender.send_request(request).await.map_err(|error| self.failed(error.into()))
     }
 
     /// Builds the error for a request that got no response.
-    fn failed(&self, error: &reqwest::Error, limit: Duration) -> Error {
-        if error.is_timeout() {
-            return self.timed_out(if error.is_connect() { RESPONSE_TIMEOUT } else { limit });
-        }
+    fn failed(&self, cause: BoxError) -> Error {
+        self.explain(&*cause).with_source(io::Error::other(cause))
+    }
+
+    fn explain(&self, error: &(dyn StdError + 'static)) -> Error {
         match (io_kind(error), &self.address) {
             (Some(io::ErrorKind::NotFound), Address::Unix(_)) => {
                 self.not_running("the socket does not exist")
             }
+            (Some(io::ErrorKind::TimedOut), _) => self.timed_out(CONNECT_TIMEOUT),
             (Some(io::ErrorKind::ConnectionRefused), _) => self.not_running("no process listens there"),
             (Some(io::ErrorKind::PermissionDenied), Address::Unix(path)) => {
                 let user = owner(path).map_or_else(String::new, |owner| format!(" (user id {owner})"));
@@ -261,10 +266,18 @@ pub(crate) fn rejected(status: StatusCode, body: &[u8]) -> Error {
     Error { help, ..Error::new(ErrorKind::Rejected { status: code, problem }, detail) }
 }
 
+/// Makes a body fail once nothing has arrived for [`SILENCE_MAX`].
+fn limit_silence(body: Incoming) -> Body {
+    let frames = stream::try_unfold(body, |mut body| async move {
+        let next = timeout(SILENCE_MAX, body.frame()).await.map_err(|_elapsed| BodyError::Silent)?;
+        let frame = next.transpose().map_err(BodyError::Broken)?;
+        Ok(frame.map(|frame| (frame, body)))
+    });
+    BoxBody::new(StreamBody::new(frames))
+}
+
 fn disconnected(address: &Address, error: &(dyn StdError + 'static)) -> Error {
-    let is_silent = chain(error).any(|error| error.downcast_ref().is_some_and(reqwest::Error::is_timeout));
     lost(address).because(match io_kind(error) {
-        _ if is_silent => format!("it sent nothing for {} s", SILENCE_MAX.as_secs()),
         Some(io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
             "it ended in the middle of a response".to_owned()
         }

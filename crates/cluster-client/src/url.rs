@@ -2,11 +2,14 @@
 
 use std::fmt;
 
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, CONTROLS, NON_ALPHANUMERIC, utf8_percent_encode};
 
 /// The characters to escape in a URL's path and query.
 const ENCODED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'@').remove(b':');
+
+/// The characters that can't appear in a request line at all.
+const FORBIDDEN: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 
 /// Percent-encodes a string for use in a URL's path or query.
 pub fn encode(text: &str) -> impl fmt::Display {
@@ -18,6 +21,11 @@ pub(crate) fn endpoints_path(query: &cluster_core::ServiceQuery, follow: bool) -
     let tag = query.tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
     let peers = if query.peers { "&peers=true" } else { "" };
     format!("/v1/endpoints/{}?follow={follow}{tag}{peers}", encode(&query.service))
+}
+
+/// Prepares a path and its query for the request line. Existing escapes stay as they are.
+pub(crate) fn request_target(path: &str) -> String {
+    format!("/{}", utf8_percent_encode(path.trim_start_matches('/'), FORBIDDEN))
 }
 
 #[cfg(test)]

@@ -72,6 +72,10 @@
 //! | `testing` | `testing::TestHost`, which runs strategies and connectors in tests, optionally with a fake clock |
 //! | `host` | what `cluster-host` uses to load plugins; not covered by the SDK's compatibility promise |
 //!
+//! `http`, `tls` and `tls-lenient` enable rustls's ring provider, because a plugin file has to bring its own. If your
+//! crate is linked into a program, use `http-no-provider`, `tls-no-provider` and `tls-lenient-no-provider` to leave
+//! that choice to the program.
+//!
 #![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/plugins/writing-a-strategy.md")]
 #![cfg_attr(
     not(feature = "host"),
@@ -108,7 +112,7 @@ mod export;
 mod export_kind;
 #[cfg(feature = "host")]
 pub mod host;
-#[cfg(feature = "http")]
+#[cfg(feature = "http-no-provider")]
 pub mod http;
 #[cfg(feature = "abi")]
 mod instance;
@@ -140,7 +144,7 @@ mod strategy;
 mod template;
 #[cfg(feature = "testing")]
 pub mod testing;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-no-provider")]
 pub mod tls;
 #[cfg(feature = "watch")]
 pub mod watch;

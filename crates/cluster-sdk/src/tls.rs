@@ -1,6 +1,6 @@
 //! Builds a rustls client configuration for any protocol from the usual TLS options (feature `tls`).
 //!
-//! All cryptography comes from ring.
+//! All cryptography comes from the [`provider`].
 //!
 //! ```
 //! use cluster_sdk::tls::TlsOptions;
@@ -10,7 +10,7 @@
 //! assert!(error.to_string().starts_with("\"/does/not/exist\" cannot be read: No such file or directory"));
 //! ```
 
-#[cfg(feature = "tls-lenient")]
+#[cfg(feature = "tls-lenient-no-provider")]
 mod lenient;
 
 use std::{
@@ -26,13 +26,13 @@ use rustls::{
     AlertDescription as Alert, CertificateError as Certificate, ClientConfig, ConfigBuilder, RootCertStore,
     WantsVerifier,
     client::{WantsClientCert, danger::ServerCertVerifier},
-    crypto::ring,
+    crypto::{CryptoProvider, WebPkiSupportedAlgorithms},
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
 };
 use rustls_platform_verifier::Verifier;
 
-#[cfg(feature = "tls-lenient")]
+#[cfg(feature = "tls-lenient-no-provider")]
 pub use self::lenient::LenientVerifier;
 
 /// The maximum size of a certificate or key file.
@@ -149,7 +149,11 @@ impl TlsFiles {
     ) -> Result<ClientConfig, TlsError> {
         let Some((cert, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
         let secret = PrivateKeyDer::from_pem_slice(&key.content).map_err(|err| key.invalid(&err))?;
-        let secret = ring::sign::any_supported_type(&secret).map_err(|err| key.invalid(&err))?;
+        let secret = builder
+            .crypto_provider()
+            .key_provider
+            .load_private_key(secret)
+            .map_err(|err| key.invalid(&err))?;
         let client = CertifiedKey::new(cert.certificates()?, secret);
         // Only reject a key mismatch, and leave the rest to the server: rustls can't parse X.509 version 1
         // certificates, which many servers accept.
@@ -157,6 +161,31 @@ impl TlsFiles {
             return Err(cert.error(format_args!("and {:?} cannot be used together: {err}", key.path)));
         }
         Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client))))
+    }
+}
+
+/// Returns the rustls provider that the program has installed, or else ring. This never installs one.
+///
+/// # Errors
+/// Fails if none is installed, and ring was left out by using only the `…-no-provider` features.
+pub fn provider() -> Result<Arc<CryptoProvider>, rustls::Error> {
+    match CryptoProvider::get_default() {
+        Some(installed) => Ok(Arc::clone(installed)),
+        #[cfg(feature = "tls")]
+        None => Ok(Arc::new(rustls::crypto::ring::default_provider())),
+        #[cfg(not(feature = "tls"))]
+        None => Err(rustls::Error::General(
+            "no rustls provider is installed; call CryptoProvider::install_default first".to_owned(),
+        )),
+    }
+}
+
+/// Returns the signature algorithms that the [`provider`] can verify. Without a provider, there are none.
+#[must_use]
+pub fn signature_algorithms() -> WebPkiSupportedAlgorithms {
+    match provider() {
+        Ok(provider) => provider.signature_verification_algorithms,
+        Err(_reported_by_the_client_config) => WebPkiSupportedAlgorithms { all: &[], mapping: &[] },
     }
 }
 
@@ -199,7 +228,7 @@ pub fn algorithm_name(identifier: &[u8]) -> Option<&'static str> {
 }
 
 /// Returns a readable message for an error. rustls describes an unsupported algorithm as a list of numbers.
-#[cfg(feature = "http")]
+#[cfg(feature = "http-no-provider")]
 pub(crate) fn message(err: &rustls::Error) -> String {
     let rustls::Error::InvalidCertificate(
         Certificate::UnsupportedSignatureAlgorithmContext { signature_algorithm_id: identifier, .. }
@@ -216,13 +245,13 @@ pub(crate) fn message(err: &rustls::Error) -> String {
 }
 
 /// Returns a configuration for plain HTTP URLs, which needs no CA certificates.
-#[cfg(feature = "http")]
+#[cfg(feature = "http-no-provider")]
 pub(crate) fn without_certificates() -> Result<ClientConfig, TlsError> {
     Ok(builder()?.with_root_certificates(RootCertStore::empty()).with_no_client_auth())
 }
 
 fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let builder = ClientConfig::builder_with_provider(provider()?);
     Ok(builder.with_safe_default_protocol_versions()?)
 }
 

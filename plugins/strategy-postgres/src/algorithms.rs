@@ -13,7 +13,6 @@ use cluster_sdk::{
         rustls::{
             self, DigitallySignedStruct, SignatureScheme,
             client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-            crypto::{WebPkiSupportedAlgorithms, ring},
             pki_types::{CertificateDer, ServerName, UnixTime},
         },
     },
@@ -109,7 +108,8 @@ fn unsupported_in_chain(chain: &[Certificate], settings: &Settings) -> Option<St
             return Some(format!("the CA {} has a key of {key}", content.issuer));
         }
         let identifier = encode(signature_algorithm);
-        let is_supported = supported().all.iter().any(|it| *it.signature_alg_id() == *identifier);
+        let is_supported =
+            tls::signature_algorithms().all.iter().any(|it| *it.signature_alg_id() == *identifier);
         (!is_supported).then(|| {
             format!("the certificate {} is signed with {}", content.subject, name(signature_algorithm))
         })
@@ -125,7 +125,8 @@ fn unsupported_key(certificate: &Certificate) -> Option<String> {
         return Some("RSA with less than 2048 bits".to_owned());
     }
     let identifier = encode(&key.algorithm);
-    let is_supported = supported().all.iter().any(|it| *it.public_key_alg_id() == *identifier);
+    let is_supported =
+        tls::signature_algorithms().all.iter().any(|it| *it.public_key_alg_id() == *identifier);
     (!is_supported).then(|| name(&key.algorithm))
 }
 
@@ -140,10 +141,6 @@ fn name(algorithm: &AlgorithmIdentifierOwned) -> String {
 fn encode(algorithm: &AlgorithmIdentifierOwned) -> Vec<u8> {
     let parameters = algorithm.parameters.as_ref().and_then(|it| it.to_der().ok());
     [algorithm.oid.to_der().ok(), parameters].into_iter().flatten().flatten().collect()
-}
-
-fn supported() -> WebPkiSupportedAlgorithms {
-    ring::default_provider().signature_verification_algorithms
 }
 
 fn refusal() -> rustls::Error {
@@ -183,6 +180,6 @@ impl ServerCertVerifier for Recorder {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        supported().supported_schemes().into_iter().chain(FURTHER_SCHEMES).collect()
+        tls::signature_algorithms().supported_schemes().into_iter().chain(FURTHER_SCHEMES).collect()
     }
 }

@@ -4,6 +4,9 @@
 //! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
 //! [`PostgresConfig`].
 //!
+//! The default feature `ring` provides the cryptography for TLS. If your program uses another rustls provider, set
+//! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
+//!
 //! # How it works
 //!
 //! The SDK decides when to write and when to read: see [`cluster_sdk::Registry`]. `store` caches the entries it has

@@ -27,7 +27,7 @@ use cluster_sdk::{
     anyhow::{Context as _, anyhow, bail},
     tls::LenientVerifier,
 };
-use rustls::{ClientConfig, client::Resumption, crypto::ring, pki_types::ServerName};
+use rustls::{ClientConfig, client::Resumption, pki_types::ServerName};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, de};
 use tokio::net::TcpStream;
@@ -197,7 +197,7 @@ impl TlsConfig {
     }
 
     fn client(&self) -> Result<ClientConfig> {
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let builder = ClientConfig::builder_with_provider(cluster_sdk::tls::provider()?)
             .with_safe_default_protocol_versions()
             .context("cannot set up TLS (this is a bug)")?;
         let builder = match (self.verify, &self.server_name_indication) {

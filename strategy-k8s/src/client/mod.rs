@@ -26,6 +26,7 @@ use kube::{
     client::{Body, ConfigExt as _},
     config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
 };
+use rustls::crypto::CryptoProvider;
 use tokio::net::TcpStream;
 use tower::{
     BoxError, Layer as _, ServiceExt as _, service_fn,
@@ -183,6 +184,12 @@ impl ClientConfig {
     }
 
     fn https_connector(&self, connector: TcpConnector) -> Result<HttpsConnector<TcpConnector>, Reason> {
+        // kube only works with the process's default provider. If there is none, rustls would install one or panic.
+        if !cfg!(feature = "ring") && CryptoProvider::get_default().is_none() {
+            let help = "call CryptoProvider::install_default first, or enable strategy-k8s's `ring` feature";
+            return Err(Reason::new("no rustls provider is installed").with_help(help));
+        }
+
         let kube = &self.config;
         let failed = |err| match (&kube.root_cert_file, err) {
             (Some(path), kube::Error::RustlsTls(err)) => ca_error(path, &err),

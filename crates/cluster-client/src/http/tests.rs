@@ -93,6 +93,48 @@ async fn sends_json_with_its_media_type() {
     assert!(request.contains("content-type: application/json\r\n"), "{request}");
 }
 
+/// Opens an event stream that has no events, and returns both of its ends.
+async fn silent_stream() -> (EventStream, tokio::net::TcpStream) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let http = HttpClient::new(Address::Http(listener.local_addr().unwrap().to_string()));
+    let server = async {
+        let mut socket = listener.accept().await.unwrap().0;
+        let mut request = Vec::new();
+        while !request.ends_with(b"\r\n\r\n") {
+            request.push(socket.read_u8().await.unwrap());
+        }
+        socket.write_all(b"HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n").await.unwrap();
+        socket
+    };
+    let (events, socket) = tokio::join!(http.open_stream("/v1/events"), server);
+    (events.unwrap(), socket)
+}
+
+#[tokio::test]
+async fn a_silent_stream_counts_as_disconnected() {
+    let (mut events, _socket) = silent_stream().await;
+    tokio::time::pause();
+    let error = events.next_message().await.unwrap_err();
+    assert_eq!(error.kind, ErrorKind::Disconnected);
+    assert_eq!(error.cause.unwrap(), "it sent nothing for 60 s");
+}
+
+#[tokio::test]
+async fn dropping_a_stream_closes_its_connection() {
+    let (events, mut socket) = silent_stream().await;
+    drop(events);
+    let read = timeout(RESPONSE_TIMEOUT, socket.read_u8()).await.unwrap();
+    assert_eq!(read.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
+}
+
+#[tokio::test]
+#[cfg(feature = "tls")]
+async fn https_asks_for_a_provider_instead_of_installing_one() {
+    let error = Client::new("https://127.0.0.1:1".parse().unwrap()).members().await.unwrap_err();
+    assert!(error.to_string().contains("call CryptoProvider::install_default"), "{error}");
+    assert!(rustls::crypto::CryptoProvider::get_default().is_none());
+}
+
 #[test]
 #[ignore = "needs root"]
 fn as_root_rejects_the_default_socket_of_another_user() {

@@ -51,7 +51,7 @@ impl LenientVerifier {
     /// connection is encrypted, but the server isn't authenticated.
     #[must_use]
     pub fn any_certificate() -> Self {
-        let algorithms = crypto::ring::default_provider().signature_verification_algorithms;
+        let algorithms = super::signature_algorithms();
         Self { authorities: None, verifies_name: false, algorithms }
     }
 

@@ -85,7 +85,7 @@ async fn accept(
     version: &'static SupportedProtocolVersion,
     stream: TcpStream,
 ) -> Result<TlsStream<TcpStream>> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = cluster_sdk::tls::provider().unwrap();
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
     let builder = builder.with_protocol_versions(&[version]).unwrap();
     let builder = if config.verify == Verify::Peer {

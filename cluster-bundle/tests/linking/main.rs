@@ -1,0 +1,4 @@
+//! What a program gets when it links our crates, as the bundle does.
+#![cfg(test)]
+
+mod tls_provider;
