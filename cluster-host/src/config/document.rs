@@ -59,7 +59,7 @@ impl DocumentReader<'_> {
                 Ok(text) => Value::String(text),
                 Err(message) => {
                     self.document.errors.add(path, message);
-                    Value::String(text.to_string())
+                    Value::String(stand_in(text))
                 }
             },
             DeValue::Integer(digits) => {
@@ -97,6 +97,14 @@ impl DocumentReader<'_> {
         }
         number.map_or(Value::Null, Value::Number)
     }
+}
+
+/// Returns a value for a string whose variable isn't set.
+///
+/// The `plugins` commands often lack the daemon's variables, and still have to check the rest of the file. A bare
+/// `${NAME}` would end that check early, because it's refused as a secret.
+fn stand_in(text: &str) -> String {
+    if text.starts_with("${") { format!("{text}-unset") } else { text.to_owned() }
 }
 
 /// Whether a key is a port. Tables such as `attributes` and `env` only hold strings, even under that name. A key

@@ -65,6 +65,9 @@ pub enum SecretError {
     /// The value is empty.
     #[error("secret in {0} is empty")]
     Empty(String),
+    /// The value is written as `${NAME}` or `${NAME:-default}`, which only a config file expands.
+    #[error("secret is an unexpanded variable; use Secret::env(\"NAME\") instead of \"${{NAME}}\"")]
+    Unexpanded,
 }
 
 impl Secret {
@@ -92,9 +95,11 @@ impl Secret {
     /// from a file.
     ///
     /// # Errors
-    /// Returns a [`SecretError`] if the source is missing, empty, too large or not UTF-8.
+    /// Returns a [`SecretError`] if the source is missing, empty, too large or not UTF-8, or if an inline value has
+    /// the form `${NAME}`.
     pub fn reveal(&self) -> Result<String, SecretError> {
         let value = match &self.0 {
+            Source::Inline(value) if is_variable(value) => return Err(SecretError::Unexpanded),
             Source::Inline(value) => value.clone(),
             Source::File(path) => self.read_file(path)?,
             Source::Env(name) => match std::env::var(name) {
@@ -201,11 +206,13 @@ impl JsonSchema for Secret {
 }
 
 const EXPECTED: &str = "expected a secret: a string in quotes, { file = \"PATH\" } or { env = \"NAME\" }";
+const UNEXPANDED: &str = "is an unexpanded variable; pass its value, or write { env = \"NAME\" }";
 
 impl Source {
     fn parse(value: Value) -> Result<Self, &'static str> {
         let table = match value {
             Value::String(text) if text.is_empty() => return Err("the secret is empty"),
+            Value::String(text) if is_variable(&text) => return Err(UNEXPANDED),
             Value::String(text) => return Ok(Self::Inline(text)),
             Value::Object(table) => table,
             _ => return Err(EXPECTED),
@@ -221,6 +228,11 @@ impl Source {
             _ => Err(EXPECTED),
         }
     }
+}
+
+/// Whether `text` has the form `${…}`. As a key, it would be easy to guess, and all nodes would happily agree on it.
+fn is_variable(text: &str) -> bool {
+    text.starts_with("${") && text.ends_with('}')
 }
 
 #[cfg(test)]
@@ -271,6 +283,18 @@ mod tests {
         let unset = parse(r#"{ "env": "NO_SUCH_VARIABLE" }"#).unwrap();
         let reason = r#"environment variable "NO_SUCH_VARIABLE" of a secret is not set"#;
         assert_eq!(unset.reveal().unwrap_err().to_string(), reason);
+    }
+
+    #[test]
+    fn unexpanded_variables_are_refused() {
+        for text in ["${KEY}", "${KEY:-hunter2}", "${A}${B}"] {
+            assert!(matches!(Secret::inline(text).reveal(), Err(SecretError::Unexpanded)), "{text}");
+            let error = parse(&format!("{text:?}")).unwrap_err();
+            assert!(error.contains("unexpanded variable") && !error.contains("hunter2"), "{error}");
+        }
+        for password in ["x${a}y", "${abc", "{abc}"] {
+            assert_eq!(parse(&format!("{password:?}")).unwrap().reveal().unwrap(), password);
+        }
     }
 
     #[test]
