@@ -2,12 +2,13 @@
 //! the local BEAM node connect to them.
 //!
 //! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
-//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
-//! [`EpmdConfig`], [`LocalEpmdConfig`], [`ErlangHostsConfig`] and [`ErlangConfig`].
+//! directory. To use it in a Rust program instead, give [`libcluster`](https://docs.rs/libcluster)'s builder
+//! [`EpmdOptions`], [`LocalEpmdOptions`], [`ErlangHostsOptions`] or [`ErlangOptions`].
 //!
 //! The default feature `ring` provides the cryptography for TLS. If your program uses another rustls provider, set
 //! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
 
+mod builder;
 mod byte_reader;
 mod connector;
 mod distribution;
@@ -17,6 +18,7 @@ pub mod fuzz;
 mod small_file;
 mod strategies;
 
+pub use builder::{EpmdOptions, ErlangHostsOptions, ErlangOptions, ErlangTlsOptions, LocalEpmdOptions};
 pub use connector::{DisconnectLive, Erlang, ErlangConfig};
 pub use strategies::{
     Epmd, EpmdConfig, ErlangHosts, ErlangHostsConfig, IgnoredTimeout, LocalEpmd, LocalEpmdConfig,

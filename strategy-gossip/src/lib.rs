@@ -2,8 +2,8 @@
 //! without any other service.
 //!
 //! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
-//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
-//! [`Config`].
+//! directory. To use it in a Rust program instead, give [`libcluster`](https://docs.rs/libcluster)'s builder
+//! [`AuthenticatedGossipOptions`] or [`GossipOptions`].
 //!
 //! # How it works
 //!
@@ -23,6 +23,7 @@
 //! datagrams without I/O, and `runtime.rs` has the sockets.
 
 mod authenticated;
+mod builder;
 mod cipher;
 mod config;
 mod etf;
@@ -40,6 +41,7 @@ mod record;
 mod runtime;
 mod timestamps;
 
+pub use builder::{AuthenticatedGossipOptions, GossipOptions};
 pub use config::Config;
 
 use cluster_sdk::{

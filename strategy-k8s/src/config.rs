@@ -6,7 +6,7 @@ use cluster_sdk::{
     ConfigDuration, ConfigError, LocalNode,
     config::{OneOrMany, one_or_many},
     schemars::JsonSchema,
-    serde::{Deserialize, Deserializer, de},
+    serde::{Deserialize, Deserializer, Serialize, de},
 };
 
 /// Maximum number of namespaces in one topology.
@@ -103,7 +103,7 @@ pub struct KubernetesConfig {
 }
 
 /// Source of the addresses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum LookupMode {
@@ -117,7 +117,7 @@ pub enum LookupMode {
 }
 
 /// Form of the host part of node names.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Mode {
@@ -131,7 +131,7 @@ pub enum Mode {
 }
 
 /// Pods to include.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Include {
@@ -144,7 +144,7 @@ pub enum Include {
 }
 
 /// IP family of an address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum IpFamily {
     /// IPv4.

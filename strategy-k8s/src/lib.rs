@@ -1,8 +1,8 @@
 //! The `kubernetes` strategy, which finds pods through the Kubernetes API.
 //!
 //! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
-//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
-//! [`KubernetesConfig`].
+//! directory. To use it in a Rust program instead, give [`libcluster`](https://docs.rs/libcluster)'s builder
+//! [`KubernetesOptions`].
 //!
 //! The default feature `ring` provides the cryptography for TLS. If your program uses another rustls provider, set
 //! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
@@ -19,6 +19,7 @@
 //! or a Pod. *Endpoint* and *watcher* have their Kubernetes meanings in this crate: an address in such an
 //! object, and the task that follows the objects.
 
+mod builder;
 mod client;
 mod config;
 mod diagnosis;
@@ -51,6 +52,7 @@ use cluster_sdk::{Check, ConfigError, Context, LocalNode, Reason, Result, Strate
 use futures_util::future::{join, join_all};
 use tokio::{sync::mpsc, time::sleep};
 
+pub use self::builder::KubernetesOptions;
 pub use self::config::{Include, IpFamily, KubernetesConfig, LookupMode, Mode, NAMESPACES_MAX, Namespaces};
 use self::{
     client::ClientConfig,

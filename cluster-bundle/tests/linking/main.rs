@@ -2,3 +2,4 @@
 #![cfg(test)]
 
 mod tls_provider;
+mod typed_options;

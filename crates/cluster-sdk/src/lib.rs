@@ -146,6 +146,9 @@ mod template;
 pub mod testing;
 #[cfg(feature = "tls-no-provider")]
 pub mod tls;
+#[cfg(feature = "abi")]
+#[doc(hidden)]
+pub mod typed_options;
 #[cfg(feature = "watch")]
 pub mod watch;
 

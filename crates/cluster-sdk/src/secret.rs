@@ -133,6 +133,16 @@ impl Secret {
         }
     }
 
+    /// Returns the form that deserializes to this secret. Unlike `Serialize`, it contains an inline value.
+    #[cfg(feature = "abi")]
+    pub(crate) fn into_config(self) -> Value {
+        match self.0 {
+            Source::Inline(value) => Value::String(value),
+            Source::File(path) => serde_json::json!({ "file": path.to_string_lossy() }),
+            Source::Env(name) => serde_json::json!({ "env": name }),
+        }
+    }
+
     fn read_file(&self, path: &PathBuf) -> Result<String, SecretError> {
         let failed = |source| SecretError::File { path: path.clone(), source };
         // Check before opening, because opening a pipe blocks until it has a writer. Follow symlinks, since that is how

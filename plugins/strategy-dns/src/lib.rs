@@ -1,8 +1,8 @@
 //! Strategies that find nodes through DNS: libcluster's `DNSPoll`, `Kubernetes.DNS` and `Kubernetes.DNSSRV`.
 //!
 //! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
-//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
-//! [`DnsConfig`], [`KubernetesDnsConfig`] and [`KubernetesDnsSrvConfig`].
+//! directory. To use it in a Rust program instead, give [`libcluster`](https://docs.rs/libcluster)'s builder
+//! [`DnsOptions`], [`KubernetesDnsOptions`] or [`KubernetesDnsSrvOptions`].
 //!
 //! # How it works
 //!
@@ -21,6 +21,7 @@
 //! nor sockets.
 
 mod basename;
+mod builder;
 mod client;
 mod discovery;
 mod domain;
@@ -43,6 +44,7 @@ mod strategies;
 mod wildcard;
 
 pub use basename::Basename;
+pub use builder::{DnsOptions, KubernetesDnsOptions, KubernetesDnsSrvOptions};
 pub use domain::Domain;
 pub use nameserver::Nameserver;
 pub use naming::{IpFamily, ResourceType};

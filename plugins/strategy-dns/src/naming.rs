@@ -5,13 +5,17 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-use cluster_sdk::{NameError, Node, schemars::JsonSchema, serde::Deserialize};
+use cluster_sdk::{
+    NameError, Node,
+    schemars::JsonSchema,
+    serde::{Deserialize, Serialize},
+};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 
 use crate::basename::Basename;
 
 /// IP families to look up.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum IpFamily {
     /// IPv4 and IPv6. Each address is a node.
@@ -23,7 +27,7 @@ pub enum IpFamily {
 }
 
 /// Type of DNS records that lead to addresses.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum ResourceType {

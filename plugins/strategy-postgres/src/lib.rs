@@ -1,8 +1,8 @@
 //! The `postgres` strategy, in which nodes find each other through a PostgreSQL table.
 //!
 //! This is a plugin for [`cluster-host`](https://docs.rs/cluster-host). Put its shared library in the daemon's plugin
-//! directory or, if you embed the daemon, pass [`plugin()`] to `PluginRegistry::with_builtin`. For the options, see
-//! [`PostgresConfig`].
+//! directory. To use it in a Rust program instead, give [`libcluster`](https://docs.rs/libcluster)'s builder
+//! [`PostgresOptions`].
 //!
 //! The default feature `ring` provides the cryptography for TLS. If your program uses another rustls provider, set
 //! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
@@ -21,6 +21,7 @@
 //! notifications need a session. If they don't arrive, the strategy polls for changes every second.
 
 mod algorithms;
+mod builder;
 mod connection;
 mod connection_string;
 mod error;
@@ -33,6 +34,7 @@ mod store;
 mod table;
 mod tls;
 
+pub use builder::PostgresOptions;
 pub use options::{PostgresConfig, SslMode};
 pub use store::Postgres;
 pub use table::{TableName, TableNameError};

@@ -2,7 +2,11 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use cluster_sdk::{ConfigDuration, ConfigError, Secret, schemars::JsonSchema, serde::Deserialize};
+use cluster_sdk::{
+    ConfigDuration, ConfigError, Secret,
+    schemars::JsonSchema,
+    serde::{Deserialize, Serialize},
+};
 
 use crate::table::TableName;
 
@@ -46,7 +50,7 @@ pub struct PostgresConfig {
 }
 
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum SslMode {

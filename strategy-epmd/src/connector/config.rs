@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use cluster_sdk::{ConfigError, LocalNode};
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::cookie::CookieSource;
 use crate::{
@@ -40,7 +40,7 @@ pub struct ErlangConfig {
 }
 
 /// Whether to disconnect nodes that are still running.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum DisconnectLive {
