@@ -1,7 +1,8 @@
 //! The plugin system of `cluster-host`: finds, checks, loads and isolates strategies and connectors.
 //!
-//! This is an internal crate. To write a plugin, use [`cluster-sdk`](https://docs.rs/cluster-sdk). To run plugins in
-//! your own program, use [`cluster-host`](https://docs.rs/cluster-host), which re-exports [`PluginRegistry`].
+//! To use a plugin file in your own program, call `from_file` and pass the result to
+//! [`libcluster`](https://docs.rs/libcluster)'s builder. To write a plugin, use
+//! [`cluster-sdk`](https://docs.rs/cluster-sdk). The rest of this crate serves the daemon:
 //!
 //! ```text
 //! plugin directory ──▶ PluginRegistry ──find──▶ Source ──open_plugin──▶ PluginHandle ──start──▶ InstanceHandle
@@ -42,6 +43,8 @@ mod conformance;
 pub mod connectors;
 mod dry_run;
 mod error;
+#[cfg(feature = "loader")]
+mod from_file;
 mod inspect;
 mod isolation;
 #[cfg(feature = "loader")]
@@ -59,7 +62,10 @@ mod subprocess;
 #[cfg(test)]
 mod test_plugin;
 
-pub use cluster_sdk::host::{Instance, InstanceHandle, Plugin, PluginHandle};
+pub use cluster_sdk::{
+    Configured, ExportKind,
+    host::{Instance, InstanceHandle, Plugin, PluginHandle},
+};
 pub use config::{PluginPin, PluginsConfig};
 pub use dry_run::{Discovered, DryRun, DryRunResult};
 pub use error::LoadError;
@@ -77,6 +83,7 @@ pub use source::{BuiltinPlugin, Source};
 #[cfg(feature = "loader")]
 pub use {
     conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},
+    from_file::from_file,
     loader::load,
     subprocess::{run_plugin_process, switch_user},
 };

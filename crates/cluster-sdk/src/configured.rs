@@ -34,7 +34,7 @@ impl Configured {
     /// Selects a strategy or connector from a plugin that is linked into this program.
     ///
     /// `entry` comes from the `plugin()` function that [`plugin!`](crate::plugin) and
-    /// [`export_plugin!`](crate::export_plugin) define.
+    /// [`export_plugin!`](crate::export_plugin) define. If the plugin panics, the program's own panic hook runs.
     #[cfg(feature = "abi")]
     #[must_use]
     pub fn linked(
@@ -61,7 +61,10 @@ impl Configured {
     pub fn open(&self) -> Result<PluginHandle, LoadError> {
         match &self.source {
             #[cfg(feature = "abi")]
-            Source::Linked(entry) => Ok(std::sync::Arc::new(crate::host::LoadedPlugin::from_entry(entry)?)),
+            Source::Linked(entry) => {
+                crate::abi::guard::keep_program_hook();
+                Ok(std::sync::Arc::new(crate::host::LoadedPlugin::from_entry(entry)?))
+            }
             Source::Loaded(plugin) => Ok(PluginHandle::clone(plugin)),
         }
     }

@@ -22,9 +22,14 @@ use crate::{abi::table::LevelCode, context::SharedState};
 const MESSAGE_BYTES_MAX: usize = 8 * 1024;
 
 /// Forwards this thread's events until the guard is dropped.
-pub(crate) fn forward(shared: Arc<SharedState>, level: &str) -> DefaultGuard {
+pub(crate) fn forward(shared: Arc<SharedState>, level: &str) -> Option<DefaultGuard> {
     let level = level.parse().unwrap_or(LevelFilter::INFO);
-    tracing::subscriber::set_default(Forwarder { shared, level })
+    // Once any thread has had a subscriber, `tracing` stops falling back to `log` in the whole process. A program that
+    // has no subscriber may rely on that fallback.
+    if level == LevelFilter::OFF {
+        return None;
+    }
+    Some(tracing::subscriber::set_default(Forwarder { shared, level }))
 }
 
 struct Forwarder {

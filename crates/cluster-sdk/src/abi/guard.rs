@@ -52,6 +52,14 @@ pub(crate) fn outside<T>(call: impl FnOnce() -> T) -> Result<T, ()> {
     panic::catch_unwind(AssertUnwindSafe(call)).map_err(|_shown_by_the_hook| ())
 }
 
+/// Keeps this copy of the SDK from installing its panic hook, because it's linked into somebody else's program.
+///
+/// Panics are still caught, but only the program's own hook learns their location. A plugin file is unaffected: it has
+/// its own copy of the SDK and of the standard library, and therefore its own hook.
+pub(crate) fn keep_program_hook() {
+    HOOK.call_once(|| {});
+}
+
 /// Installs our panic hook, which defers to the previous one outside a guard.
 fn install_hook() {
     if thread::panicking() {
