@@ -227,6 +227,17 @@ fn a_check_leaves_out_optional_options_that_cause_errors() {
     assert!(log.contains("ignored option=topologies.t.debug") && !log.contains("t.connect"), "{log}");
 }
 
+#[test]
+fn a_secret_that_is_an_unexpanded_variable_is_refused() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let config = json!({ "secret": "${CLUSTER_SECRET}" });
+    let first = json!({ "config": config, "check": true, "incarnation": 17 });
+
+    let errors = Parent::start(&plugins, &first).next("checked")["errors"].take();
+    let expected = r#"secret: is an unexpanded variable; pass its value, or write { env = "NAME" }"#;
+    assert_eq!(errors, json!([expected]));
+}
+
 /// In the recording, `>` begins a line of the parent process, and `<` has keys of a line of the daemon.
 #[test]
 fn a_parent_process_of_the_last_release_works() {

@@ -11,7 +11,7 @@ use std::{
 };
 
 use cluster_core::{Changes, Completeness, Health, LIST_BYTES_MAX, NodeList, NodeName, Report, View};
-use tracing::{Dispatch, dispatcher};
+use tracing::{Dispatch, dispatcher, level_filters::LevelFilter};
 
 use super::{
     Call, ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome,
@@ -127,7 +127,13 @@ impl CallDecoder {
     }
 
     fn outside<T>(&self, call: impl FnOnce(&dyn HostCallbacks) -> T) -> Result<T, ()> {
-        guard::outside(|| dispatcher::with_default(&self.dispatch, || call(&*self.callbacks)))
+        guard::outside(|| {
+            // A program without a subscriber must not get one. See `log::forward`.
+            if LevelFilter::current() == LevelFilter::OFF {
+                return call(&*self.callbacks);
+            }
+            dispatcher::with_default(&self.dispatch, || call(&*self.callbacks))
+        })
     }
 
     /// Whether the connections belong to the newest generation.
