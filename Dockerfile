@@ -1,15 +1,27 @@
-# Image with cluster-host and its plugins. It has no shell, and does not run as root. The files come from the archives in
-# dist/, so the build runs no command and needs no emulator:
+# Image with cluster-host and its plugins. It has no shell, and does not run as root.
+#
+#   docker build --tag cluster-host .
+#   docker run --network host -v ./cluster.toml:/etc/cluster-host/cluster.toml:ro cluster-host
+#
+# A release takes its files from the archives in dist/ instead, so the build runs no command and needs no emulator:
 #
 #   make dist ARCH=x86_64 && make dist ARCH=aarch64
-#   docker buildx build --platform linux/amd64,linux/arm64 --tag cluster-host .
-#   docker run --network host -v ./cluster.toml:/etc/cluster-host/cluster.toml:ro cluster-host
+#   docker buildx build --build-arg FILES=dist --platform linux/amd64,linux/arm64 --tag cluster-host .
 #
 # To add third-party plugins, build your own image. The plugins may need at most the glibc of Debian 12:
 #
 #   FROM cluster-host
 #   COPY libstrategy_desks.so /usr/lib/cluster-host/plugins/
 ARG BASE=gcr.io/distroless/cc-debian12:nonroot
+# The same Debian release as the base, so that glibc matches.
+ARG BUILDER=docker.io/library/rust:1.95-bookworm
+ARG FILES=source
+
+FROM ${BUILDER} AS source
+WORKDIR /source
+COPY . .
+# Arranges the files as in an archive.
+RUN make install PREFIX=/release/source && install -m 644 LICENSE scripts/release/deb/cluster.toml /release/source/
 
 FROM scratch AS amd64
 ADD dist/cluster-host-*-x86_64-unknown-linux-gnu.tar.gz /release/
@@ -17,7 +29,9 @@ ADD dist/cluster-host-*-x86_64-unknown-linux-gnu.tar.gz /release/
 FROM scratch AS arm64
 ADD dist/cluster-host-*-aarch64-unknown-linux-gnu.tar.gz /release/
 
-FROM ${TARGETARCH} AS files
+FROM ${TARGETARCH} AS dist
+
+FROM ${FILES} AS files
 # Creates an empty directory.
 WORKDIR /empty/cluster-host
 

@@ -47,6 +47,22 @@ jobs:
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: ec2, path: plugins/strategy-ec2/dist/*, if-no-files-found: error }
 
+  # Docker has to accept the Dockerfile, in both of its modes, before anything is published.
+  docker:
+    needs: linux
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - run: docker build --tag cluster-host .
+      - run: docker run --rm --entrypoint cluster-host cluster-host strategies gossip
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with: { name: linux, path: dist }
+      - run: |
+          docker buildx create --use
+          docker buildx build --build-arg FILES=dist --platform linux/amd64,linux/arm64 .
+
   macos:
     needs: check
     runs-on: macos-15
@@ -62,7 +78,7 @@ jobs:
 
   archives:
     if: github.event_name == 'push'
-    needs: [test, advisories, linux, macos]
+    needs: [test, advisories, linux, docker, macos]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -99,7 +115,8 @@ jobs:
       - run: |
           image=ghcr.io/${GITHUB_REPOSITORY,,}
           docker buildx create --use
-          docker buildx build --push --platform linux/amd64,linux/arm64 --tag "$image:${GITHUB_REF_NAME#v}" --tag "$image:latest" \
+          docker buildx build --push --build-arg FILES=dist --platform linux/amd64,linux/arm64 \
+            --tag "$image:${GITHUB_REF_NAME#v}" --tag "$image:latest" \
             --label "org.opencontainers.image.source=$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" .
 
   # `make test-dist` has compiled each packaged crate. With --no-verify, no build script runs next to the token.

@@ -45,7 +45,7 @@ class Image(Lab):
         buildah = ["buildah", "--storage-driver=vfs", f"--root={self.directory}/images"]
         build = [*buildah, "build", f"--signature-policy={policy}", "--quiet", "--format=docker", f"--platform={PLATFORMS[arch]}"]
         base = run(*build, self.base(arch)).split()[-1]
-        image = run(*build, "--pull=never", f"--build-arg=BASE={base}", REPOSITORY).split()[-1]
+        image = run(*build, "--pull=never", "--build-arg=FILES=dist", f"--build-arg=BASE={base}", REPOSITORY).split()[-1]
         container = run(*buildah, "from", f"--signature-policy={policy}", "--pull=never", image).strip()
         config = json.loads(run(*buildah, "inspect", container))["Docker"]["config"]
         return pathlib.Path(run(*buildah, "mount", container).strip()), config
