@@ -40,6 +40,8 @@ COPY --from=files /release/*/bin/cluster-host /usr/bin/
 COPY --from=files /release/*/lib/cluster-host/plugins/*.so /usr/lib/cluster-host/plugins/
 COPY --from=files /release/*/cluster.toml /etc/cluster-host/
 COPY --from=files /release/*/*LICEN* /release/*/sbom/*.json /usr/share/doc/cluster-host/
+# For application images to copy. It can't run here, without a shell.
+COPY --chmod=755 deploy/container/cluster-host-entrypoint /usr/bin/
 # The user of the container owns only the directories that the daemon writes to. Only root can change the plugins.
 COPY --from=files --chown=65532:65532 --chmod=700 /empty/ /run/
 COPY --from=files --chown=65532:65532 --chmod=700 /empty/ /var/lib/

@@ -57,6 +57,14 @@ jobs:
         with: { persist-credentials: false }
       - run: docker build --tag cluster-host .
       - run: docker run --rm --entrypoint cluster-host cluster-host strategies gossip
+      - name: Run the Compose example
+        working-directory: examples/compose
+        run: |
+          CLUSTER_SECRET=$(openssl rand -hex 32)
+          export CLUSTER_SECRET
+          docker compose up --build --detach
+          docker compose exec -T web cluster-host wait --members 3
+          docker compose down
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: { name: linux, path: dist }
       - run: |

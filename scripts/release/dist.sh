@@ -111,7 +111,7 @@ gzip -n9 "$stage"/man/man1/*
 cp deploy/systemd/*.service "$stage/systemd/"
 cp -R scripts/release/deb/cluster.toml README.md CHANGELOG.md SECURITY.md docs "$stage/"
 cp crates/cluster-sdk/include/*.h "$stage/include/"
-cp -R deploy/{grafana,kubernetes,prometheus} "$stage/deploy/"
+cp -R deploy/{container,grafana,kubernetes,prometheus} "$stage/deploy/"
 scripts/release/licences.py "$target" "${crates[@]}" >"$stage/THIRD-PARTY-LICENCES.txt"
 scripts/release/licences.py "$target" cluster-bundle >"$bundle/THIRD-PARTY-LICENCES.txt"
 for directory in "$stage" "$bundle"; do

@@ -73,6 +73,19 @@ conda_environment() {
     echo "$*" >"$prefix/packages"
 }
 
+# Installs the clients that docs/guides/python-node.md uses in target/sse-clients, unless they are already there.
+sse_clients() {
+    local prefix=${CARGO_TARGET_DIR:-target}/sse-clients
+    # eventsource 4 needs a newer Node than Debian 12's.
+    local python=(httpx==0.28.1 httpx-sse==0.4.3) node=eventsource@3.0.7
+    [[ ! -e $prefix/packages || $(<"$prefix/packages") != "${python[*]} $node" ]] || return 0
+    rm -rf "$prefix"
+    python3 -m venv "$prefix/venv"
+    "$prefix/venv/bin/pip" install --quiet --disable-pip-version-check --target "$prefix/python" "${python[@]}"
+    npm install --loglevel=error --no-audit --no-fund --ignore-scripts --prefix "$prefix" "$node"
+    echo "${python[*]} $node" >"$prefix/packages"
+}
+
 case ${1:-test} in
 test)
     missing=()
@@ -88,6 +101,9 @@ test)
 all)
     install_packages g++ git chromium chromium-driver prometheus postgresql pgbouncer redis-server gunicorn python3-uvicorn python3-httpx nodejs \
         man-db fish zsh systemd binutils python3-venv rustc-web rebar3 libfaketime wireguard-go wireguard-tools
+    # Other builds of Node include npm, and conflict with Debian's.
+    has npm || install_packages npm
+    sse_clients
     ;;
 real)
     conda_environment servers kubernetes-server=1.34.3 etcd=3.4.16 coredns=1.8.4 nomad=1.11.3 consul=1.7.3

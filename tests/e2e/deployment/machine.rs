@@ -39,6 +39,14 @@ fn ipv6_seeds_select_an_ipv6_address() {
 }
 
 #[test]
+#[ignore = "needs namespaces, ip, jq, python3, httpx-sse"]
+fn a_rolling_replacement_of_containers_leaves_no_member_down() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/containers.sh");
+    let program = env!("CARGO_BIN_EXE_cluster-host");
+    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
+}
+
+#[test]
 #[ignore = "needs namespaces, root"]
 fn as_root_another_users_file_in_tmp_hides_no_daemon() {
     let script = r#"

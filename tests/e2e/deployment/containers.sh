@@ -1,0 +1,116 @@
+# Runs the container of examples/compose without Docker. Each one has its own network, processes and /run, with the
+# entrypoint as process 1, and a hosts file stands in for the platform's DNS. This script is root in new namespaces, and its
+# argument is the program.
+set -Eeuo pipefail
+repository=$(realpath "$(dirname "$0")/../../..")
+example=$repository/examples/compose
+PATH=$(dirname "$1"):$repository/deploy/container:$PATH:/usr/sbin:/sbin
+export PYTHONPATH=${1%/*/*}/sse-clients/python PYTHONDONTWRITEBYTECODE=1
+export CLUSTER_HOST_CONFIG=$example/cluster.toml CLUSTER_HOST_DRAIN_SECONDS=1 CLUSTER_SECRET
+CLUSTER_SECRET=$(cluster-host keygen)
+unset XDG_RUNTIME_DIR XDG_STATE_HOME
+readarray -t command < <(sed -n 's/^CMD //p' "$example/Dockerfile" | jq -r '.[]')
+
+mount -t tmpfs tmpfs /run
+mount -t tmpfs tmpfs /dev/shm
+cd /dev/shm
+trap 'echo "line $LINENO failed, called from ${BASH_LINENO[*]}"; tail -n 30 ./*.log' ERR
+cp "$example/app.py" .
+touch hosts
+mount --bind hosts /etc/hosts
+echo 'multi on' >host.conf
+export RESOLV_HOST_CONF=$PWD/host.conf
+ip link add hub up type bridge
+containers=()
+
+await() {
+    local end=$((SECONDS + 180))
+    until "$@"; do ((SECONDS < end)) || return 1; sleep 0.2; done
+}
+
+publish() { printf '10.0.0.%s web\n' "${!containers[@]}" >hosts; }
+
+# NUMBER COMMAND...: a container that ran before gets its files back, as after `docker restart`.
+start() {
+    local port=port$((++ports))
+    ip netns add "c$1"
+    ip link add "$port" up master hub type veth peer name eth0 address "02:00:00:00:00:0$1" netns "c$1"
+    printf '%s\n' 'link set lo up' 'link set eth0 up' "address add 10.0.0.$1/24 dev eth0" | ip -netns "c$1" -batch -
+    containers[$1]=starting
+    publish
+    HOME=$PWD/home$1 nsenter "--net=/run/netns/c$1" unshare --pid --fork --mount-proc \
+        sh -c 'mount -t tmpfs tmpfs /run && exec cluster-host-entrypoint "$@"' sh "${@:2}" &>>"$1.log" &
+    containers[$1]=$!
+}
+ports=0
+
+# PID: prints the oldest child.
+child() { cut -d ' ' -f 1 "/proc/$1/task/$1/children"; }
+stop() { kill "$(child "${containers[$1]}")"; }
+has_exited() { [[ ! -e /proc/${containers[$1]} ]]; }
+
+# NUMBER CODE
+exits_with() {
+    local code=0
+    await has_exited "$1"
+    wait "${containers[$1]}" || code=$?
+    ip -netns "c$1" link delete eth0
+    ip netns delete "c$1"
+    unset "containers[$1]"
+    publish
+    ((code == $2))
+}
+
+# NUMBER PORT/PATH
+get() { nsenter "--net=/run/netns/c$1" curl --silent --noproxy '*' --max-time 10 "127.0.0.1:$2"; }
+# NUMBER PEERS: whether the application lists these.
+sees() { [[ $(get "$1" 8080/) == "Python sees: $2" ]]; }
+# NUMBER STATES: whether the daemon's members have these states, and it isn't isolated.
+has() { [[ $(get "$1" 4444/v1/members | jq -r 'select(.isolated | not) | [.members[].state] | join(" ")') == "$2" ]]; }
+
+# A rolling replacement of two containers.
+start 1 "${command[@]}"
+start 2 "${command[@]}"
+await sees 1 10.0.0.2:8080
+for old in 1 2; do
+    kept=$((old + 1)) new=$((old + 2))
+    start $new "${command[@]}"
+    await sees $new "10.0.0.$old:8080 10.0.0.$kept:8080"
+    await has $old 'up up up'
+    stop $old
+    exits_with $old 0
+    await has $kept 'up up'
+    await has $new 'up up'
+    await sees $kept "10.0.0.$new:8080"
+done
+
+# The last survivor isn't isolated.
+stop 4
+exits_with 4 0
+await has 3 up
+
+# A restarted container isn't drained any more. This application only exits with 7 if the drain came before its SIGTERM.
+start 4 bash -c 'trap "cluster-host members | grep self.*leaving && exit 7" TERM; "$@" & wait' bash "${command[@]}"
+await has 3 'up up'
+stop 4
+exits_with 4 7
+await has 3 up
+
+# The same goes for a worker, which has no port by which the daemon could notice the restart.
+grep -v -e ^port -e ^check "$example/cluster.toml" >worker.toml
+CLUSTER_HOST_CONFIG=worker.toml start 5 sleep infinity
+await has 3 'up up'
+stop 5
+exits_with 5 143
+await has 3 up
+CLUSTER_HOST_CONFIG=worker.toml start 5 sh -c 'until [ -e crash ]; do sleep 0.1; done; exit 9'
+await has 3 'up up'
+
+# If the application exits by itself, the node leaves too.
+touch crash
+exits_with 5 9
+await has 3 up
+
+# If the daemon dies, the container fails, even though the application stops cleanly.
+kill -KILL "$(child "$(child "${containers[3]}")")"
+exits_with 3 1
