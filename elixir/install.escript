@@ -30,7 +30,8 @@ main([Application]) ->
     end.
 
 install(Priv, #{sha256 := Checksums} = Downloads) ->
-    Platforms = lists:join(", ", lists:sort([Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name)])),
+    Names = [Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name)],
+    Platforms = lists:join(", ", lists:sort(Names)),
     {Origin, Platform} = target(),
     case variable(["CLUSTER_HOST_PROGRAM"], unset) of
         Path when Path =/= unset ->
@@ -48,7 +49,8 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
         unset when Origin =:= "CLUSTER_HOST_PLATFORM" ->
             fail("CLUSTER_HOST_PLATFORM: there is no program for \"~ts\"; use ~ts or none", [Platform, Platforms]);
         unset ->
-            Fix = "set CLUSTER_HOST_PROGRAM to your own build, or CLUSTER_HOST_PLATFORM=none if the target has cluster-host on its PATH",
+            Fix = "set CLUSTER_HOST_PROGRAM to your own build, "
+                  "or CLUSTER_HOST_PLATFORM=none if the target has cluster-host on its PATH",
             fail("~s: there is no program for \"~ts\", only for ~ts; ~s", [Origin, Platform, Platforms, Fix])
     end.
 
@@ -130,7 +132,7 @@ unpack(Suffix, Directory, #{version := Version, repository := Repository, sha256
 %% Returns the verified content of an archive.
 archive(Mirror, File, Checksum) ->
     Cache = cache(File),
-    Cached = [Content || Path <- Cache, {ok, Content} <- [file:read_file(Path)], sha256(Content) =:= Checksum],
+    Cached = [Content || Content <- read_existing(Cache), sha256(Content) =:= Checksum],
     Source = Mirror ++ "/" ++ File,
     case {Cached, re:run(Source, "^https?://")} of
         {[Archive], _} ->
@@ -140,9 +142,13 @@ archive(Mirror, File, Checksum) ->
         {[], _} ->
             Archive = verified(download(Source), Source, Checksum),
             %% A build also works if the cache is read-only.
-            _ = [write(Path, Archive) || Path <- Cache],
+            lists:foreach(fun(Path) -> write(Path, Archive) end, Cache),
             Archive
     end.
+
+%% Returns the contents of those files that can be read.
+read_existing(Paths) ->
+    [Content || {ok, Content} <- lists:map(fun file:read_file/1, Paths)].
 
 %% Returns a list with the path of a file in the cache. The list is empty for a user without a home directory.
 cache(File) ->
@@ -157,7 +163,8 @@ verified(Archive, Source, Expected) ->
         Expected ->
             Archive;
         Actual ->
-            Format = "cannot use ~ts: the SHA-256 is ~s instead of ~s; set CLUSTER_HOST_MIRROR to a place with the original file",
+            Format = "cannot use ~ts: the SHA-256 is ~s instead of ~s; "
+                     "set CLUSTER_HOST_MIRROR to a place with the original file",
             fail(Format, [without_password(Source), Actual, Expected])
     end.
 
@@ -173,7 +180,8 @@ download(Url) ->
         {ok, {{_, 200, _}, _, Body}} ->
             Body;
         Failure ->
-            Fix = "check HTTPS_PROXY and SSL_CERT_FILE, or set CLUSTER_HOST_MIRROR to a URL or a directory with this file",
+            Fix = "check HTTPS_PROXY and SSL_CERT_FILE, "
+                  "or set CLUSTER_HOST_MIRROR to a URL or a directory with this file",
             fail("cannot download ~ts: ~ts; ~ts", [without_password(Url), reason(Failure), Fix])
     end.
 
@@ -194,7 +202,7 @@ ca_certificates() ->
             try
                 public_key:cacerts_get()
             catch
-                error:_ -> [Der || File <- ?CA_FILES, {ok, Pem} <- [file:read_file(File)], Der <- Decode(Pem)]
+                error:_ -> lists:flatmap(Decode, read_existing(?CA_FILES))
             end;
         Path ->
             Decode(read("HEX_CACERTS_PATH or SSL_CERT_FILE", Path))
@@ -207,11 +215,18 @@ use_proxy(Url) ->
         unset ->
             [];
         Value ->
-            case uri_string:parse(case string:find(Value, "://") of nomatch -> "http://" ++ Value; _ -> Value end) of
+            ProxyUrl =
+                case string:find(Value, "://") of
+                    nomatch -> "http://" ++ Value;
+                    _ -> Value
+                end,
+            case uri_string:parse(ProxyUrl) of
                 #{scheme := "http", host := [_ | _] = Host} = Proxy ->
                     ok = httpc:set_options([{proxy, {{Host, maps:get(port, Proxy, 80)}, direct_hosts()}}]),
-                    Credentials = string:split(maps:get(userinfo, Proxy, ""), ":"),
-                    [{proxy_auth, {percent_decode(User), percent_decode(Password)}} || [User, Password] <- [Credentials]];
+                    case string:split(maps:get(userinfo, Proxy, ""), ":") of
+                        [User, Password] -> [{proxy_auth, {percent_decode(User), percent_decode(Password)}}];
+                        _ -> []
+                    end;
                 _ ->
                     fail("~s: is not a valid proxy; use the form http://HOST:PORT", [string:uppercase(Name)])
             end
@@ -219,7 +234,8 @@ use_proxy(Url) ->
 
 %% Each name of NO_PROXY includes its subdomains, for which httpc needs the form `*.NAME`.
 direct_hosts() ->
-    Names = [string:trim(Name, leading, "*.") || Name <- string:lexemes(variable(["no_proxy", "NO_PROXY"], ""), ", ")],
+    Entries = string:lexemes(variable(["no_proxy", "NO_PROXY"], ""), ", "),
+    Names = [string:trim(Entry, leading, "*.") || Entry <- Entries],
     [Prefix ++ Name || Name <- Names, Name =/= "", Prefix <- ["", "*."]].
 
 percent_decode(Text) ->
@@ -231,24 +247,33 @@ without_password(Url) ->
 
 start(Application) ->
     case application:ensure_all_started(Application) of
-        {ok, _} -> ok;
-        {error, _} -> fail("cannot install the program: OTP lacks the application ~s; install erlang-~s", [Application, Application])
+        {ok, _} ->
+            ok;
+        {error, _} ->
+            Format = "cannot install the program: OTP lacks the application ~s; install erlang-~s",
+            fail(Format, [Application, Application])
     end.
 
 %% Old files are removed and not overwritten, because the program may be running.
 replace(Priv, Files) ->
     _ = file:del_dir_r(Priv),
-    Check = fun
-        (ok) -> ok;
-        ({error, Reason}) -> fail("cannot write to ~ts: ~ts; check its permissions and the free space", [Priv, file:format_error(Reason)])
-    end,
-    Check(filelib:ensure_dir(filename:join([Priv, "plugins", "any"]))),
-    Install = fun({Name, Content}) ->
-        Path = filename:join(Priv, Name),
-        Check(write(Path, Content)),
-        Check(file:change_mode(Path, case filename:basename(Name) of "cluster-host" -> 8#755; _ -> 8#644 end))
-    end,
-    lists:foreach(Install, Files).
+    check_written(Priv, filelib:ensure_dir(filename:join([Priv, "plugins", "any"]))),
+    lists:foreach(fun({Name, Content}) -> install_file(Priv, Name, Content) end, Files).
+
+install_file(Priv, Name, Content) ->
+    Path = filename:join(Priv, Name),
+    Mode =
+        case filename:basename(Name) of
+            "cluster-host" -> 8#755;
+            _ -> 8#644
+        end,
+    check_written(Priv, write(Path, Content)),
+    check_written(Priv, file:change_mode(Path, Mode)).
+
+check_written(_, ok) ->
+    ok;
+check_written(Priv, {error, Reason}) ->
+    fail("cannot write to ~ts: ~ts; check its permissions and the free space", [Priv, file:format_error(Reason)]).
 
 write(Path, Content) ->
     case filelib:ensure_dir(Path) of
@@ -258,15 +283,23 @@ write(Path, Content) ->
 
 %% This script runs in the directory of the package, where a relative path would not mean what its author expects.
 read(Variable, Path) ->
-    filename:pathtype(Path) =:= absolute orelse fail("~s: ~ts is a relative path; use an absolute path", [Variable, Path]),
+    case filename:pathtype(Path) of
+        absolute -> ok;
+        _ -> fail("~s: ~ts is a relative path; use an absolute path", [Variable, Path])
+    end,
     case file:read_file(Path) of
         {ok, Content} -> Content;
         {error, Reason} -> fail("cannot read ~ts: ~ts; correct ~s", [Path, file:format_error(Reason), Variable])
     end.
 
 %% Returns the value of the first variable that is not empty.
-variable(Names, Default) ->
-    hd([Value || Name <- Names, [_ | _] = Value <- [os:getenv(Name)]] ++ [Default]).
+variable([], Default) ->
+    Default;
+variable([Name | Rest], Default) ->
+    case os:getenv(Name, "") of
+        "" -> variable(Rest, Default);
+        Value -> Value
+    end.
 
 fail(Format, Arguments) ->
     throw({failed, io_lib:format(Format, Arguments)}).

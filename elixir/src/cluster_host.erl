@@ -240,7 +240,10 @@ init({Given, Starter}) ->
     ok = net_kernel:monitor_nodes(true, [{node_type, all}, nodedown_reason]),
     erlang:send_after(?TICK_MS, self(), tick),
     %% This is normal in development.
-    is_alive() orelse ?LOG_INFO("this node has no name, so it is a cluster of one; to join others, start it with --name"),
+    case is_alive() of
+        true -> ok;
+        false -> ?LOG_INFO("this node has no name, so it is a cluster of one; to join others, start it with --name")
+    end,
     self() ! start,
     {ok, #state{
         starter = Starter,
@@ -321,7 +324,8 @@ handle_info({nodeup, Node, _}, State) ->
 handle_info({nodedown, Node, Info}, State) ->
     %% If the node is already connected again, its `nodeup` follows.
     send_visible_nodes(nodes() -- [Node], State),
-    send(#{type => connection_down, node => Node, reason => reason(proplists:get_value(nodedown_reason, Info), State)}, State),
+    Reason = reason(proplists:get_value(nodedown_reason, Info), State),
+    send(#{type => connection_down, node => Node, reason => Reason}, State),
     %% A visitor also reports a node that is really dead.
     case maps:find(atom_to_binary(Node, utf8), State#state.members) of
         {ok, #{<<"state">> := Seen}} when Seen =/= <<"down">> -> cluster_host_visitors:log(Node, State#state.members);
@@ -360,10 +364,12 @@ correct(Members, #state{functions = Hidden}) ->
     Transport = fun(Each) -> maps:with([connect, list_nodes], Each) end,
     IsUsual = lists:usort(lists:map(Transport, maps:values(Functions))) =:= [Transport(Usual)],
     Connected = maps:from_keys(nodes([this, connected]), true),
-    Correct = fun
-        (#{name := Name, state := up} = Member) when IsUsual, not is_map_key(Name, Connected) -> Member#{state := down};
-        (Member) -> Member
-    end,
+    Correct =
+        fun(#{name := Name, state := up} = Member) when IsUsual, not is_map_key(Name, Connected) ->
+                Member#{state := down};
+           (Member) ->
+                Member
+        end,
     lists:map(Correct, Members).
 
 %% LiveDashboard shows only what is measured while its page is open, so the counts are sent even if they haven't changed.
@@ -382,7 +388,11 @@ is_stopping() ->
 
 start(#state{members = Members} = State) ->
     Options = cluster_host_config:in_use(cluster_host_secret:reveal(State#state.options)),
-    Cookie = case cluster_host_config:uses_cookie(Options) of true -> cluster_host_secret:hide(erlang:get_cookie()); false -> undefined end,
+    Cookie =
+        case cluster_host_config:uses_cookie(Options) of
+            true -> cluster_host_secret:hide(erlang:get_cookie());
+            false -> undefined
+        end,
     Guard =
         case {cluster_host_config:is_guarded(Options), State#state.guard} of
             {false, _} -> off;
@@ -390,7 +400,11 @@ start(#state{members = Members} = State) ->
             {true, Earlier} -> Earlier
         end,
     Started = renew_guard(State#state{
-        started = erlang:monotonic_time(millisecond), local = node(), cookie = Cookie, directory = code:lib_dir(cluster_host), guard = Guard
+        started = erlang:monotonic_time(millisecond),
+        local = node(),
+        cookie = Cookie,
+        directory = code:lib_dir(cluster_host),
+        guard = Guard
     }),
     {Program, Arguments} = cluster_host_config:program(Options),
     %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
@@ -399,7 +413,8 @@ start(#state{members = Members} = State) ->
     try
         Message = cluster_host_config:start_message(Options),
         Port = open_port({spawn_executable, Program}, Settings),
-        send_to(Port, Message#{incarnation => incarnation(), members => maps:values(Members), update => State#state.update}),
+        Resumed = #{incarnation => incarnation(), members => maps:values(Members), update => State#state.update},
+        send_to(Port, maps:merge(Message, Resumed)),
         cluster_host_keep_alive:start(Port),
         watch_for_outages(Port, Options),
         send_visible_nodes(nodes(), Started#state{port = Port}),
@@ -427,7 +442,10 @@ renew_guard(#state{guard = off} = State) ->
 renew_guard(#state{guard = Guard} = State) ->
     cluster_host_guard:enable(),
     Warned = State#state{guard = cluster_host_guard_status:warn(Guard)},
-    case State#state.unanswered_ticks < ?STATUS_TICKS_MAX of true -> Warned; false -> set_obstacles(#{}, Warned) end.
+    case State#state.unanswered_ticks < ?STATUS_TICKS_MAX of
+        true -> Warned;
+        false -> set_obstacles(#{}, Warned)
+    end.
 
 set_obstacles(Message, #state{guard = Guard, telemetry = Telemetry} = State) ->
     Obstacles = maps:get(<<"disconnect_obstacles">>, Message, not_running),
@@ -443,7 +461,11 @@ incarnation() ->
 
 restart(Format, Arguments, #state{started = Started, restarts = Previous} = State) ->
     HasRun = erlang:monotonic_time(millisecond) - Started > ?RESTART_MS_MAX,
-    Restarts = case HasRun of true -> 0; false -> Previous end,
+    Restarts =
+        case HasRun of
+            true -> 0;
+            false -> Previous
+        end,
     Wait = min(?RESTART_MS_MIN bsl min(2 * Restarts, 16), ?RESTART_MS_MAX),
     case is_alone(State) of
         %% Tests and development may run on a platform without a program.
@@ -457,10 +479,15 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
 %% Closes the standard input of the process, and ends all work for it.
 close(#state{port = Port, requests = Requests, explaining = Explaining} = State) ->
     try port_close(Port) catch error:badarg -> false end,
-    [exit(Pid, kill) || Pid <- maps:keys(Requests)],
-    [gen_server:reply(From, ?NOT_RUNNING) || {_, From} <- Explaining],
-    [gen_server:reply(From, {error, ?NOT_RUNNING}) || {_, From} <- State#state.updating],
-    set_obstacles(#{}, State#state{port = undefined, line = [], unanswered_ticks = 0, requests = #{}, explaining = [], updating = []}).
+    lists:foreach(fun(Pid) -> exit(Pid, kill) end, maps:keys(Requests)),
+    reply_to_all(Explaining, ?NOT_RUNNING),
+    reply_to_all(State#state.updating, {error, ?NOT_RUNNING}),
+
+    Idle = State#state{requests = #{}, explaining = [], updating = []},
+    set_obstacles(#{}, Idle#state{port = undefined, line = [], unanswered_ticks = 0}).
+
+reply_to_all(Waiting, Reply) ->
+    lists:foreach(fun({_, From}) -> gen_server:reply(From, Reply) end, Waiting).
 
 %% Starts the process again if it has an old cookie, or is the program from before an upgrade of the package. No message
 %% reports these changes. The wait lets the old process release its ports.
@@ -518,7 +545,11 @@ handle_line(Line, State) ->
 handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text} = Line, State) ->
     Node = maps:get(<<"node">>, Line, nil),
     IsExpected = Level =:= <<"warn">> andalso is_map_key(Node, State#state.stopped),
-    Severity = case IsExpected of true -> info; false -> log_level(Level) end,
+    Severity =
+        case IsExpected of
+            true -> info;
+            false -> log_level(Level)
+        end,
     %% These lines would fill the output of tests.
     IsNoise = Level =:= <<"info">> andalso is_alone(State),
     IsNoise orelse ?LOG(Severity, "cluster-host: ~ts", [Text], log_metadata(Node, State)),
@@ -527,17 +558,23 @@ handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
     set_obstacles(Message, State#state{unanswered_ticks = 0});
 handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">> := Text}, State) ->
     {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
-    Hint = [<<"This node is a cluster of one, because it has no name, or its query is :ignore.\n">> || is_alone(State)],
-    [gen_server:reply(From, iolist_to_binary([Hint, Text])) || {_, From} <- Answered],
+    Hint =
+        case is_alone(State) of
+            true -> "This node is a cluster of one, because it has no name, or its query is :ignore.\n";
+            false -> ""
+        end,
+    reply_to_all(Answered, iolist_to_binary([Hint, Text])),
     State#state{explaining = Explaining};
-handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil}, #state{updating = [{Update, From} | Updating]} = State) ->
+handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil},
+               #state{updating = [{Update, From} | Updating]} = State) ->
     gen_server:reply(From, ok),
     #state{update = #{attributes := Before} = Earlier, options = Options} = State,
     Configured = cluster_host_config:attribute_keys(cluster_host_secret:reveal(Options)),
     IsNeeded = fun(Key, Value) -> Value =/= nil orelse lists:member(Key, Configured) end,
     Attributes = maps:filter(IsNeeded, maps:merge(Before, maps:get(attributes, Update, #{}))),
     State#state{update = (maps:merge(Earlier, Update))#{attributes := Attributes}, updating = Updating};
-handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error}, #state{updating = [{_, From} | Updating]} = State) ->
+handle_message(#{<<"type">> := <<"updated">>, <<"error">> := Error},
+               #state{updating = [{_, From} | Updating]} = State) ->
     gen_server:reply(From, {error, Error}),
     State#state{updating = Updating};
 handle_message(#{<<"type">> := <<"started">>} = Message, #state{starter = Starter} = State) ->
@@ -551,7 +588,7 @@ handle_message(#{<<"type">> := <<"close_connections">>, <<"nodes">> := Nodes}, S
     State;
 handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = Requests} = State) ->
     Cancelled = [Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id],
-    [exit(Pid, kill) || Pid <- Cancelled],
+    lists:foreach(fun(Pid) -> exit(Pid, kill) end, Cancelled),
     State#state{requests = maps:without(Cancelled, Requests)};
 handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
     case is_binary(maps:get(<<"node">>, Event, nil)) andalso (Member =/= nil orelse Type =:= <<"node_left">>) of
@@ -562,7 +599,8 @@ handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) 
     Functions = maps:get(maps:get(<<"label">>, Request, nil), cluster_host_secret:reveal(State#state.functions)),
     Server = self(),
     Marked = with_setback(Request#{is_guarded => cluster_host_guard_status:is_deciding(State#state.guard)}, State),
-    Pid = spawn_link(fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end),
+    Run = fun() -> gen_server:cast(Server, {result, self(), cluster_host_connector:run(Marked, Functions)}) end,
+    Pid = spawn_link(Run),
     State#state{requests = Requests#{Pid => Request}};
 handle_message(_, State) ->
     State.
@@ -575,7 +613,7 @@ handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{membe
     end.
 
 broadcast(#{type := Type} = Event, #state{subscribers = Subscribers, telemetry = Telemetry}) ->
-    [Pid ! {?MODULE, Event} || Pid <- maps:keys(Subscribers)],
+    lists:foreach(fun(Pid) -> Pid ! {?MODULE, Event} end, maps:keys(Subscribers)),
     cluster_host_telemetry:notify(Telemetry, Type, #{}, Event).
 
 finish_request(Pid, Result, State) ->
@@ -597,7 +635,8 @@ finish_request(Pid, Result, State) ->
 forget(Node, #state{stopped = Stopped} = State) ->
     set_setback(Node, false, State#state{stopped = maps:remove(Node, Stopped)}).
 
-set_setback(Node, Setback, #state{members = Members, setbacks = Setbacks} = State) when Setback =/= false, is_map_key(Node, Members) ->
+set_setback(Node, Setback, #state{members = Members, setbacks = Setbacks} = State)
+  when Setback =/= false, is_map_key(Node, Members) ->
     State#state{setbacks = Setbacks#{Node => Setback}};
 set_setback(Node, _, #state{setbacks = Setbacks} = State) ->
     State#state{setbacks = maps:remove(Node, Setbacks)}.
@@ -629,7 +668,15 @@ log_metadata(Node, #state{members = Members, functions = Functions}) ->
             #{Node := #{<<"topologies">> := [_ | _] = Own}} -> [Name || #{<<"name">> := Name} <- Own];
             #{} -> maps:keys(cluster_host_secret:reveal(Functions)) -- [nil]
         end,
-    maps:from_list([{node, Node} || Node =/= nil] ++ [{topology, Name} || [Name] <- [Topologies]]).
+    Metadata =
+        case Topologies of
+            [Only] -> #{topology => Only};
+            _ -> #{}
+        end,
+    case Node of
+        nil -> Metadata;
+        _ -> Metadata#{node => Node}
+    end.
 
 log_level(Level) when Level =:= <<"trace">>; Level =:= <<"debug">> -> debug;
 log_level(<<"warn">>) -> warning;

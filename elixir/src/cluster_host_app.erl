@@ -12,5 +12,9 @@ stop(_State) ->
 
 init([]) ->
     Options = application:get_all_env(cluster_host),
-    Children = [cluster_host:child_spec(Options) || cluster_host_config:has_source(Options)],
+    Children =
+        case cluster_host_config:has_source(Options) of
+            true -> [cluster_host:child_spec(Options)];
+            false -> []
+        end,
     {ok, {#{}, Children}}.

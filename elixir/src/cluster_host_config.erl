@@ -32,40 +32,47 @@
 %% Versions of the protocol on standard input and output that this package supports.
 -define(PROTOCOLS, [1]).
 %% Functions that connect nodes. The name of the node is added to the arguments of the first two.
--define(FUNCTIONS, #{
+-define(FUNCTIONS,
+    #{
     connect => {net_kernel, connect_node, []},
     disconnect => {erlang, disconnect_node, []},
     list_nodes => {erlang, nodes, [connected]}
 }).
 %% The functions in libcluster's original README, with their successors. OTP has removed the first one, and the second
 %% is the undocumented implementation of its successor.
--define(RENAMED_FUNCTIONS, #{
+-define(RENAMED_FUNCTIONS,
+    #{
     {net_kernel, connect, []} => {net_kernel, connect_node, []},
     {net_kernel, disconnect, []} => {erlang, disconnect_node, []}
 }).
 %% Functions that are known to close an Erlang connection. A user's own often exists to keep it open.
 -define(CLOSING_FUNCTIONS, [{erlang, disconnect_node, []}, {'Elixir.Node', disconnect, []}]).
 %% Strategies that don't drop a dead machine: static lists keep it, and to the others it has only gone silent.
--define(KEEPING_STRATEGIES, [
+-define(KEEPING_STRATEGIES,
+    [
     <<"epmd">>, <<"erlang_hosts">>, <<"local_epmd">>, <<"gossip">>, <<"authenticated_gossip">>, <<"postgres">>
 ]).
 %% Options of this package, which cluster-host does not receive.
--define(OWN_OPTIONS, [
-    await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie, source_prefix
+-define(OWN_OPTIONS,
+    [
+    await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie,
+    source_prefix
 ]).
 %% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
 %% Options of a whole `ClusterHost`, which `ClusterHost.Strategy` takes from the `config` of its topology.
--define(INSTANCE_OPTIONS, [
-    api, await_peer, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness, secret,
-    start_timeout
+-define(INSTANCE_OPTIONS,
+    [
+    api, await_peer, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness,
+    secret, start_timeout
 ]).
 %% Options whose loss would stay unnoticed until a machine dies.
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
 %% Options for which `[]` is an empty table, and no empty list.
--define(TABLES, [
-    api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune, ready, reload,
-    retry, state, stdio, tls
+-define(TABLES,
+    [
+    api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune,
+    ready, reload, retry, state, stdio, tls
 ]).
 %% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA
 %% queries.
@@ -92,12 +99,9 @@ options(Argument) ->
     IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
     Given = maps:filter(IsSet, table([options], Argument)),
     maps:foreach(fun check_option/2, Given),
-    [invalid([await_peer], "has no effect with `start_timeout: 0`, which skips every wait; remove one of the two", [])
-     || #{await_peer := Ms, start_timeout := 0} <- [Given], Ms > 0],
-    Environment = application:get_all_env(cluster_host),
-    [invalid([Key], "has no effect in the environment of cluster_host without `topologies`, `seeds` or `query`; "
-        "move it to the options of ClusterHost", []) || not has_source(Environment), {Key, Value} <- Environment,
-        Value =/= nil, maps:get(Key, Given, nil) =/= Value],
+    check_await_peer(Given),
+    check_environment(Given),
+
     case maps:merge(Defaults, with_default_topology(Given)) of
         #{query := ignore} = Options when not is_map_key(topologies, Options) ->
             {[], Rest} = cluster_host_dns_cluster:take_topologies(Options),
@@ -113,7 +117,10 @@ options(Argument) ->
 with_default_topology(#{seeds := Seeds} = Options) when Seeds =/= nil ->
     Topologies = topologies(Options),
     HasDefault = lists:any(fun({Name, _}) -> text(Name) =:= <<"default">> end, Topologies),
-    Options#{topologies => [{default, []} || not HasDefault] ++ Topologies};
+    case HasDefault of
+        true -> Options#{topologies => Topologies};
+        false -> Options#{topologies => [{default, []} | Topologies]}
+    end;
 with_default_topology(Options) ->
     Options.
 
@@ -131,6 +138,24 @@ check_option(Key, Path) when Key =:= program; Key =:= plugin_directory ->
     is_text(Path) orelse io_lib:printable_unicode_list(Path) orelse invalid([Key], "expected a path as a string", []);
 check_option(_, _) ->
     true.
+
+check_await_peer(#{await_peer := Ms, start_timeout := 0}) when Ms > 0 ->
+    invalid([await_peer], "has no effect with `start_timeout: 0`, which skips every wait; remove one of the two", []);
+check_await_peer(_) ->
+    ok.
+
+%% The application environment is only read if it starts a cluster by itself.
+check_environment(Given) ->
+    Environment = application:get_all_env(cluster_host),
+    Differing = [Key || {Key, Value} <- Environment, Value =/= nil, maps:get(Key, Given, nil) =/= Value],
+    case {has_source(Environment), Differing} of
+        {false, [Ignored | _]} ->
+            Problem = "has no effect in the environment of cluster_host without `topologies`, `seeds` or `query`; "
+                      "move it to the options of ClusterHost",
+            invalid([Ignored], Problem, []);
+        _ ->
+            ok
+    end.
 
 %% Returns the options of `Cluster.Supervisor` that are not ours.
 -spec supervisor_options() -> [atom()].
@@ -164,7 +189,9 @@ in_use(Options) ->
     end.
 
 only(Keys, Options) ->
-    (maps:with(Keys, Options))#{node => maps:remove(check, table([node], maps:get(node, Options, [])))}.
+    Node = table([node], maps:get(node, Options, [])),
+    Kept = maps:with(Keys, Options),
+    Kept#{node => maps:remove(check, Node)}.
 
 %% Returns the program and its arguments. The program of this package has the plugins of cluster-host, and an
 %% installed program finds its own.
@@ -177,7 +204,11 @@ program(Options) ->
             false -> #{program => "cluster-host"}
         end,
     #{program := Name} = Chosen = maps:merge(Defaults, Options),
-    Arguments = ["run", "--stdio" | [Word || #{plugin_directory := Path} <- [Chosen], Word <- ["--plugins", Path]]],
+    Arguments =
+        case Chosen of
+            #{plugin_directory := Path} -> ["run", "--stdio", "--plugins", Path];
+            #{} -> ["run", "--stdio"]
+        end,
     %% A name without a directory is searched on the PATH.
     case os:find_executable(unicode:characters_to_list(Name)) of
         false -> {Name, Arguments};
@@ -221,11 +252,12 @@ priv_directory() ->
 -spec start_message(map()) -> #{protocols := [pos_integer()], config := map(), optional := [path()]}.
 start_message(Options) ->
     Running = running(Options),
-    Config = (maps:without([query | ?OWN_OPTIONS], Options))#{
-        failure_detector => failure_detector(Options),
-        node => (table([node], maps:get(node, Options, [])))#{name => node()},
-        topologies => maps:from_list([{Name, topology(Translation, Options)} || #{name := Name} = Translation <- Running])
-    },
+    Detector = failure_detector(Options),
+    Node = table([node], maps:get(node, Options, [])),
+    Topologies = [{Name, topology(Translation, Options)} || #{name := Name} = Translation <- Running],
+
+    Derived = #{failure_detector => Detector, node => Node#{name => node()}, topologies => maps:from_list(Topologies)},
+    Config = maps:merge(maps:without([query | ?OWN_OPTIONS], Options), Derived),
     #{
         protocols => ?PROTOCOLS,
         config => value([], Config),
@@ -236,7 +268,8 @@ start_message(Options) ->
 -spec functions(cluster_host:options()) -> #{binary() | nil => functions()}.
 functions(Options) ->
     Running = running(table([options], Options)),
-    maps:from_list([{nil, ?FUNCTIONS} | [{Name, connector_functions(Translation)} || #{name := Name} = Translation <- Running]]).
+    Named = [{Name, connector_functions(Translation)} || #{name := Name} = Translation <- Running],
+    maps:from_list([{nil, ?FUNCTIONS} | Named]).
 
 connector_functions(#{topology := Topology, directory := _} = Translation) ->
     (functions_of(Topology))#{source => source(Translation)};
@@ -247,8 +280,14 @@ connector_functions(#{topology := Topology}) ->
 -spec warnings(map()) -> [unicode:chardata()].
 warnings(Options) ->
     IsEmpty = is_alive() andalso not is_map_key(query, Options) andalso running(Options) =:= [],
-    [[path([topologies, Name]), ": ", Text] || {Name, #{warnings := Texts}} <- translations(Options), Text <- Texts] ++
-        ["topologies: without a topology, no node is discovered" || IsEmpty].
+    Warnings = lists:flatmap(fun topology_warnings/1, translations(Options)),
+    case IsEmpty of
+        true -> Warnings ++ ["topologies: without a topology, no node is discovered"];
+        false -> Warnings
+    end.
+
+topology_warnings({Name, Translation}) ->
+    [[path([topologies, Name]), ": ", Text] || Text <- maps:get(warnings, Translation, [])].
 
 %% Returns the topologies that only libcluster can run, each with the functions of its source.
 -spec delegated(map()) -> [{term(), term()}].
@@ -272,19 +311,31 @@ source(#{name := Name, directory := Directory, topology := Topology}) ->
 %% Throws unless each topology's functions exist. Otherwise, the node would start and stay alone.
 -spec check_functions_exist(map()) -> ok.
 check_functions_exist(Options) ->
-    [
-        check_exists([topologies, Name, Key], Module, Function, length(Arguments ++ [node || Key =/= list_nodes]))
-     || {Name, #{topology := Topology}} <- translations(Options),
-        {Key, {Module, Function, Arguments}} <- maps:to_list(functions_of(Topology))
-    ],
+    lists:foreach(fun check_topology_functions/1, translations(Options)).
+
+check_topology_functions({Name, #{topology := Topology}}) ->
+    maps:foreach(fun(Key, Function) -> check_exists(Name, Key, Function) end, functions_of(Topology));
+check_topology_functions(_Idle) ->
     ok.
 
-check_exists(Path, Module, Function, Arity) ->
+check_exists(Name, Key, {Module, Function, Arguments}) ->
+    {Arity, Hint} =
+        case Key of
+            list_nodes -> {length(Arguments), ""};
+            _ -> {length(Arguments) + 1, " (the node is added as its last argument)"}
+        end,
+
     _ = code:ensure_loaded(Module),
-    Hint = [" (the node is added as its last argument)" || lists:last(Path) =/= list_nodes],
-    erlang:function_exported(Module, Function, Arity) orelse
-        invalid(Path, "the function ~ts does not exist~s; correct it, or remove this option to use Erlang's own",
-            [cluster_host_connector:function_name(Module, Function, Arity), Hint]).
+    case erlang:function_exported(Module, Function, Arity) of
+        true ->
+            ok;
+        false ->
+            invalid([topologies, Name, Key],
+                    "the function ~ts does not exist~s; correct it, or remove this option to use Erlang's own",
+                    [cluster_host_connector:function_name(Module, Function, Arity), Hint])
+    end;
+check_exists(_, _, _NotAFunction) ->
+    ok.
 
 %% Throws if the option `readiness` cannot work. It travels over visible Erlang connections, and is kept once per node.
 -spec check_readiness(map()) -> true.
@@ -292,18 +343,26 @@ check_readiness(#{readiness := true} = Options) ->
     Functions = [functions_of(Topology) || #{topology := Topology} <- running(Options)],
     IsHidden = init:get_argument(hidden) =/= error,
     IsReachable = Functions =:= [] orelse lists:any(fun makes_visible_connections/1, Functions),
-    IsHidden andalso invalid([readiness], "cannot reach other nodes from a hidden node; remove this option, or --hidden", []),
-    IsReachable orelse
-        invalid([readiness], "needs visible Erlang connections, but each topology makes hidden ones or has a `list_nodes` "
-            "function of its own; remove this option, or the topology's `connect` and `list_nodes`", []),
-    whereis(cluster_host_readiness) =:= undefined orelse
-        invalid([readiness], "another ClusterHost on this node already has this option; set it on only one", []);
+    IsTaken = whereis(cluster_host_readiness) =/= undefined,
+    if
+        IsHidden ->
+            invalid([readiness], "cannot reach other nodes from a hidden node; remove this option, or --hidden", []);
+        not IsReachable ->
+            Problem = "needs visible Erlang connections, but each topology makes hidden ones or has a `list_nodes` "
+                      "function of its own; remove this option, or the topology's `connect` and `list_nodes`",
+            invalid([readiness], Problem, []);
+        IsTaken ->
+            invalid([readiness], "another ClusterHost on this node already has this option; set it on only one", []);
+        true ->
+            true
+    end;
 check_readiness(_) ->
     true.
 
 %% A function of the user's own often just wraps Erlang's, so it's `list_nodes` that gives another transport away.
 makes_visible_connections(#{connect := {_, Connect, _}, list_nodes := {Module, _, Arguments}}) ->
-    Connect =/= hidden_connect_node andalso lists:member(Module, [erlang, 'Elixir.Node']) andalso Arguments =/= [hidden];
+    ListsErlangNodes = lists:member(Module, [erlang, 'Elixir.Node']),
+    ListsErlangNodes andalso Connect =/= hidden_connect_node andalso Arguments =/= [hidden];
 makes_visible_connections(_) ->
     false.
 
@@ -347,14 +406,27 @@ disconnects(Topology) ->
 %% which cluster-host cannot read.
 failure_detector(Options) ->
     HasSecret = has_secret(Options),
-    Default = maps:from_list([{secret, cookie()} || not HasSecret]),
+    Default =
+        case HasSecret of
+            true -> #{};
+            false -> #{secret => cookie()}
+        end,
     case maps:get(failure_detector, Options, nil) of
-        nil when HasSecret -> Default;
-        false when HasSecret -> invalid([failure_detector], "the option secret turns it on; move the secret into the config of the topology", []);
-        Off when Off =:= nil; Off =:= false -> nil;
-        true -> Default;
-        Given -> maps:merge(Default, maps:filter(fun(_, Value) -> Value =/= nil end, table([failure_detector], Given)))
+        nil when HasSecret ->
+            Default;
+        false when HasSecret ->
+            Problem = "the option secret turns it on; move the secret into the config of the topology",
+            invalid([failure_detector], Problem, []);
+        Off when Off =:= nil; Off =:= false ->
+            nil;
+        true ->
+            Default;
+        Given ->
+            maps:merge(Default, without_nil(table([failure_detector], Given)))
     end.
+
+without_nil(Map) ->
+    maps:filter(fun(_, Value) -> Value =/= nil end, Map).
 
 %% Returns the keys of the attributes in the options.
 -spec attribute_keys(map()) -> [binary()].
@@ -369,8 +441,10 @@ running(Options) ->
 translations(Options) ->
     Topologies = topologies(Options),
     Names = [text(Name) || {Name, _} <- Topologies],
-    [invalid([topologies, Name], "is defined twice; give each topology its own name", []) || Name <- Names -- lists:usort(Names)],
-    [{Name, translation(Name, Topology, Options)} || {Name, Topology} <- Topologies].
+    case Names -- lists:usort(Names) of
+        [] -> [{Name, translation(Name, Topology, Options)} || {Name, Topology} <- Topologies];
+        [Repeated | _] -> invalid([topologies, Repeated], "is defined twice; give each topology its own name", [])
+    end.
 
 topologies(#{topologies := Map}) when is_map(Map) ->
     maps:to_list(Map);
@@ -390,7 +464,8 @@ translation(Name, Written, Options) ->
         %% Left over from `Cluster.Supervisor`. Its `config` is the real topology.
         <<"Elixir.ClusterHost.Strategy">> ->
             Inner = table(Path ++ [config], maps:get(config, Table, [])),
-            [misplaced(Path ++ [config, Key]) || Key <- ?INSTANCE_OPTIONS, not lists:member(maps:get(Key, Inner, nil), [nil, false])],
+            IsSet = fun(Key) -> not lists:member(maps:get(Key, Inner, nil), [nil, false]) end,
+            reject_misplaced(Path ++ [config], lists:filter(IsSet, ?INSTANCE_OPTIONS)),
             translation(Name, maps:merge(maps:without([strategy, config], Table), Inner), Options);
         <<"Elixir.", _/binary>> when is_atom(map_get(strategy, Table)) ->
             cluster_host_libcluster:translate(Path, Written, Options);
@@ -400,19 +475,37 @@ translation(Name, Written, Options) ->
 
 %% libcluster ignores unknown options of a topology. In a topology, `failure_detector` can only turn it off.
 check_detector_place(Path, Topology, Options) ->
-    Allowed = [nil, false | [true || failure_detector(Options) =/= nil]],
-    Config = case maps:get(config, Topology, []) of Map when is_map(Map) -> maps:to_list(Map); Other -> Other end,
-    [misplaced(Path ++ [Key]) || Key <- ?DETECTOR_KEYS, not lists:member(maps:get(Key, Topology, nil), Allowed)],
-    [misplaced(Path ++ [config, Key]) || is_list(Config), Key <- ?DETECTOR_KEYS, lists:keymember(Key, 1, Config)].
+    Allowed =
+        case failure_detector(Options) of
+            nil -> [nil, false];
+            _ -> [nil, false, true]
+        end,
+    reject_misplaced(Path, [Key || Key <- ?DETECTOR_KEYS, not lists:member(maps:get(Key, Topology, nil), Allowed)]),
+
+    Config = maps:get(config, Topology, []),
+    reject_misplaced(Path ++ [config], [Key || Key <- ?DETECTOR_KEYS, has_key(Key, Config)]).
+
+%% A custom strategy's `config` can be any term.
+has_key(Key, Map) when is_map(Map) -> is_map_key(Key, Map);
+has_key(Key, List) when is_list(List) -> lists:keymember(Key, 1, List);
+has_key(_, _) -> false.
+
+reject_misplaced(_, []) -> ok;
+reject_misplaced(Path, [Key | _]) -> misplaced(Path ++ [Key]).
 
 -spec misplaced(path()) -> no_return().
 misplaced(Path) ->
-    Example = case lists:last(Path) of disconnect_after -> "failure_detector: [disconnect_after: ...]"; Key -> [text(Key), ": ..."] end,
+    Example =
+        case lists:last(Path) of
+            disconnect_after -> "failure_detector: [disconnect_after: ...]";
+            Key -> [text(Key), ": ..."]
+        end,
     invalid(Path, "has no effect here; write {ClusterHost, topologies: ..., ~s}", [Example]).
 
 functions_of(Topology) ->
-    Given = maps:filter(fun(Key, Value) -> is_map_key(Key, ?FUNCTIONS) andalso Value =/= nil end, Topology),
-    maps:merge(?FUNCTIONS, maps:map(fun(_, Function) -> maps:get(Function, ?RENAMED_FUNCTIONS, Function) end, Given)).
+    Given = without_nil(maps:with(maps:keys(?FUNCTIONS), Topology)),
+    Renamed = maps:map(fun(_, Function) -> maps:get(Function, ?RENAMED_FUNCTIONS, Function) end, Given),
+    maps:merge(?FUNCTIONS, Renamed).
 
 topology(#{name := Name, topology := #{config := Config} = Topology} = Translation, Options) ->
     HasSource = is_map_key(directory, Translation),
@@ -442,8 +535,9 @@ check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, functi
 %% The key of this strategy is made from the cookie if it has no secret, and cluster-host cannot read the
 %% cookie of this node.
 is_keyed_by_cookie(#{config := Config} = Topology, Options) ->
-    not has_secret(Options) andalso text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">> andalso
-        lists:all(fun(Key) -> maps:get(Key, Config, nil) =:= nil end, [secret, cookie_file, cookie_env]).
+    IsGossip = text(maps:get(strategy, Topology, nil)) =:= <<"authenticated_gossip">>,
+    HasOwnKey = lists:any(fun(Key) -> maps:get(Key, Config, nil) =/= nil end, [secret, cookie_file, cookie_env]),
+    IsGossip andalso not HasOwnKey andalso not has_secret(Options).
 
 %% A node without a name has no cookie, and its options are only checked. `nocookie` would be reported as a short secret.
 cookie() ->
@@ -468,18 +562,16 @@ table(_, nil) -> #{};
 table(Path, List) -> maps:from_list(lists:reverse(pairs(Path, List))).
 
 pairs(Path, List) ->
-    is_list(List) andalso lists:all(fun(Item) -> is_tuple(Item) andalso tuple_size(Item) =:= 2 end, List) orelse
-        invalid(Path, "expected a keyword list or a map", []),
-    List.
+    IsPair = fun(Item) -> is_tuple(Item) andalso tuple_size(Item) =:= 2 end,
+    case is_list(List) andalso lists:all(IsPair, List) of
+        true -> List;
+        false -> invalid(Path, "expected a keyword list or a map", [])
+    end.
 
 %% Translates a value to one of JSON. A key with the value `nil` is left out, as if it was not set.
 -spec value(path(), term()) -> term().
 value(Path, Map) when is_map(Map) ->
-    Item = fun
-        (Key, []) -> case lists:member(Key, ?TABLES) of true -> #{}; false -> [] end;
-        (Key, Value) -> value(Path ++ [Key], Value)
-    end,
-    maps:from_list([{text(Key), Item(Key, Value)} || {Key, Value} <- maps:to_list(Map), Value =/= nil]);
+    maps:from_list([{text(Key), entry(Path, Key, Value)} || {Key, Value} <- maps:to_list(without_nil(Map))]);
 value(Path, [{_, _} | _] = List) ->
     value(Path, table(Path, List));
 value(Path, [_ | _] = List) ->
@@ -497,6 +589,14 @@ value(Path, Value) ->
         {error, einval} -> invalid(Path, "expected text, a number, an atom, an IP address, a list or a map", []);
         Address -> list_to_binary(Address)
     end.
+
+entry(_, Key, []) ->
+    case lists:member(Key, ?TABLES) of
+        true -> #{};
+        false -> []
+    end;
+entry(Path, Key, Value) ->
+    value(Path ++ [Key], Value).
 
 %% Returns whether a term is a binary in UTF-8.
 -spec is_text(term()) -> boolean().

@@ -19,7 +19,8 @@
 %% as quick as usual, because a node also refuses for a moment while it starts or stops.
 -define(REFUSED_MS, 6000).
 %% Functions that are known to use the Erlang distribution.
--define(DISTRIBUTION, [{net_kernel, connect_node, []}, {net_kernel, hidden_connect_node, []}, {'Elixir.Node', connect, []}]).
+-define(DISTRIBUTION,
+        [{net_kernel, connect_node, []}, {net_kernel, hidden_connect_node, []}, {'Elixir.Node', connect, []}]).
 
 %% Carries out a request of cluster-host with the functions of its topology, and returns the result.
 %%
@@ -70,7 +71,8 @@ operate(#{<<"type">> := Type}, _) ->
 disconnect_if_dead(Node, Disconnect) ->
     case cluster_host_probe:is_machine_dead(Node) of
         true ->
-            Format = "cluster-host: connection closed node=~ts reason=\"its source has dropped it, and its machine does not answer\"",
+            Format = "cluster-host: connection closed node=~ts "
+                     "reason=\"its source has dropped it, and its machine does not answer\"",
             ?LOG_WARNING(Format, [Node], #{node => atom_to_binary(Node, utf8)}),
             close(Node, Disconnect);
         false ->
@@ -97,7 +99,8 @@ probe_and_connect(Node, Connect, Request) ->
     end.
 
 %% A refusal from another address came from an earlier run of the node.
-connect_unless_refused(Node, Connect, Address, #{address := Address, count := Count, at := At, error := Error} = Refusal) ->
+connect_unless_refused(Node, Connect, Address, #{address := Address} = Refusal) ->
+    #{count := Count, at := At, error := Error} = Refusal,
     case Count > 1 andalso erlang:monotonic_time(millisecond) - At < ?REFUSED_MS of
         true -> #{error => Error, refusal => Refusal};
         false -> shake_hands(Node, Connect, Address, Count)
@@ -108,7 +111,8 @@ connect_unless_refused(Node, Connect, Address, _) ->
 shake_hands(Node, Connect, Address, Refusals) ->
     case connect(Node, Connect, {answered, Address}) of
         #{error := Error} = Result ->
-            Result#{refusal => #{address => Address, count => Refusals + 1, at => erlang:monotonic_time(millisecond), error => Error}};
+            Now = erlang:monotonic_time(millisecond),
+            Result#{refusal => #{address => Address, count => Refusals + 1, at => Now, error => Error}};
         Result ->
             Result
     end.
@@ -117,7 +121,9 @@ connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
     case {call(Connect, [Node]), Probed} of
         {true, _} -> #{};
         {false, _} when Probed =/= unknown -> #{error => unreachable_reason(Node, Probed)};
-        {Other, _} -> #{error => text("~ts returned ~ts", [function_name(Module, Function, [Node | Arguments]), tag(Other)])}
+        {Other, _} ->
+            Name = function_name(Module, Function, [Node | Arguments]),
+            #{error => text("~ts returned ~ts", [Name, tag(Other)])}
     end.
 
 node_name(#{<<"node">> := Node}) ->
@@ -139,7 +145,8 @@ prevents_partitions() ->
 unreachable_reason(Node, Probed) ->
     case {is_long(Node) =:= is_long(node()), Probed} of
         {false, _} ->
-            text("~ts has a short host name and the other node a long one, or the reverse; start all nodes with --name", [node()]);
+            text("~ts has a short host name and the other node a long one, or the reverse; start all nodes with --name",
+                 [node()]);
         {true, {absent, Reason}} ->
             text("~ts", [Reason]);
         {true, {answered, Address}} ->

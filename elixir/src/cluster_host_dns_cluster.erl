@@ -6,7 +6,8 @@
 %% is logged. `prune` is the option of libcluster's `DNSPoll`.
 -spec take_topologies(map()) -> {[{dns_cluster, map()}], map()}.
 take_topologies(#{resolver := _}) ->
-    cluster_host_config:invalid([resolver], "is not supported; remove it, or use the strategy \"dns\" with `nameservers`", []);
+    Problem = "is not supported; remove it, or use the strategy \"dns\" with `nameservers`",
+    cluster_host_config:invalid([resolver], Problem, []);
 take_topologies(#{query := Query} = Options) ->
     Topology = #{
         strategy => dns,
@@ -18,9 +19,16 @@ take_topologies(#{query := Query} = Options) ->
             polling_interval => maps:get(interval, Options, nil),
             prune => maps:get(prune, Options, nil)
         },
-        opts => #{deadline => case maps:get(connect_timeout, Options, nil) of infinity -> nil; Timeout -> Timeout end}
+        opts => #{deadline => deadline(maps:get(connect_timeout, Options, nil))}
     },
-    {[{dns_cluster, Topology} || queries(Query) =/= []], maps:without([query, resource_types, interval, connect_timeout, log, prune], Options)}.
+    Rest = maps:without([query, resource_types, interval, connect_timeout, log, prune], Options),
+    case queries(Query) of
+        [] -> {[], Rest};
+        _ -> {[{dns_cluster, Topology}], Rest}
+    end.
+
+deadline(infinity) -> nil;
+deadline(Timeout) -> Timeout.
 
 queries(Nothing) when Nothing =:= ignore; Nothing =:= nil; Nothing =:= <<>>; Nothing =:= [] ->
     [];

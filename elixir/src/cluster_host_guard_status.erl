@@ -33,13 +33,18 @@ set_obstacles(_, _, off) ->
 set_obstacles(Sent, Telemetry, #{obstacles := Before} = State) ->
     Obstacles = obstacles(Sent),
     New = State#{obstacles := Obstacles},
-    Obstacles =:= Before orelse
-        cluster_host_telemetry:notify(Telemetry, disconnect_status, #{obstacles => length(Obstacles)}, status(New)),
+    case Obstacles of
+        Before ->
+            ok;
+        _ ->
+            cluster_host_telemetry:notify(Telemetry, disconnect_status, #{obstacles => length(Obstacles)}, status(New))
+    end,
     New.
 
 obstacles(not_running) ->
     Reason = <<"its failure detector is starting, has ended or hangs">>,
-    [#{node => node(), reason_code => not_running, reason => Reason, help => <<"if this lasts, see the log of this node">>}];
+    Help = <<"if this lasts, see the log of this node">>,
+    [#{node => node(), reason_code => not_running, reason => Reason, help => Help}];
 obstacles(Sent) ->
     lists:map(fun cluster_host_event:obstacle/1, Sent).
 
@@ -47,8 +52,11 @@ obstacles(Sent) ->
 -spec warn(state()) -> state().
 warn(#{warned := Warned} = State) ->
     New = lists:filter(fun applies/1, [mnesia, distributed] -- Warned),
-    [?LOG_WARNING("cluster-host: disconnect_after ~ts; remove the option, or " ?GUIDE, [harm(Risk)]) || Risk <- New],
+    lists:foreach(fun log_risk/1, New),
     State#{warned := New ++ Warned}.
+
+log_risk(Risk) ->
+    ?LOG_WARNING("cluster-host: disconnect_after ~ts; remove the option, or " ?GUIDE, [harm(Risk)]).
 
 %% The schema is a replicated table too. Without a running Mnesia, the call would read the disk.
 applies(mnesia) ->
@@ -61,5 +69,7 @@ applies(mnesia) ->
 applies(distributed) ->
     is_pid(whereis(dist_ac)) orelse application:get_env(kernel, distributed, []) =/= [].
 
-harm(mnesia) -> "can split Mnesia: its replicas stay apart after an outage of seconds, and the repair can lose committed writes";
-harm(distributed) -> "can duplicate the applications in kernel.distributed: two copies keep running after an outage of seconds".
+harm(mnesia) ->
+    "can split Mnesia: its replicas stay apart after an outage of seconds, and the repair can lose committed writes";
+harm(distributed) ->
+    "can duplicate the applications in kernel.distributed: two copies keep running after an outage of seconds".

@@ -23,14 +23,19 @@ start_link(Argument) ->
     try checked_options(cluster_host_secret:reveal(Argument)) of
         #{start_timeout := Timeout} = Options ->
             Deadline = erlang:monotonic_time(millisecond) + Timeout,
-            cluster_host_start:as_newcomer(Options, fun() ->
-                Started = start_supervisor(maps:get(name, Options, nil), cluster_host_secret:hide(Options)),
-                [cluster_host_start:await(Instance, Options, Deadline) || {ok, Instance} <- [Started]],
-                Started
-            end)
+            cluster_host_start:as_newcomer(Options, fun() -> start_and_await(Options, Deadline) end)
     catch
         throw:{invalid, Text} -> {error, {invalid_configuration, unicode:characters_to_binary(Text)}};
         throw:{no_program, Text} -> {error, {no_program, unicode:characters_to_binary(Text)}}
+    end.
+
+start_and_await(Options, Deadline) ->
+    case start_supervisor(maps:get(name, Options, nil), cluster_host_secret:hide(Options)) of
+        {ok, Instance} ->
+            cluster_host_start:await(Instance, Options, Deadline),
+            {ok, Instance};
+        Failure ->
+            Failure
     end.
 
 start_supervisor(Name, Hidden) when Name =:= nil; Name =:= cluster_host -> supervisor:start_link(?MODULE, Hidden);
@@ -63,24 +68,39 @@ started(Starter) ->
 
 init(Hidden) ->
     #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
-    Readiness = [#{id => readiness, start => {cluster_host_readiness, start_link, []}} || #{readiness := true} <- [Options]],
-    Sources = [
-        #{id => {source, Name}, start => {cluster_host_source, start_link, [cluster_host_secret:hide(Source), Timeout]}}
-     || #{name := Name} = Source <- cluster_host_config:sources(Options)
-    ],
+    Readiness =
+        case Options of
+            #{readiness := true} -> [#{id => readiness, start => {cluster_host_readiness, start_link, []}}];
+            #{} -> []
+        end,
+    Sources = [source_spec(Source, Timeout) || Source <- cluster_host_config:sources(Options)],
     Server = #{id => cluster_host, start => {?MODULE, start_server, [Hidden]}, modules => [cluster_host]},
-    Libcluster = #{id => libcluster, start => {?MODULE, start_libcluster, [Hidden]}, type => supervisor},
+    Libcluster =
+        case cluster_host_config:delegated(Options) of
+            [] -> [];
+            _ -> [#{id => libcluster, start => {?MODULE, start_libcluster, [Hidden]}, type => supervisor}]
+        end,
+
     %% The server starts after these children, so the node is marked as not ready before it connects to anyone, and
     %% cluster-host finds each source's list. A restarted source is empty, so its strategy has to start over too.
-    Children = Readiness ++ Sources ++ [Server | [Libcluster || cluster_host_config:delegated(Options) =/= []]],
+    Children = Readiness ++ Sources ++ [Server | Libcluster],
     {ok, {#{strategy => rest_for_one, intensity => 3, period => 5}, Children}}.
+
+source_spec(#{name := Name} = Source, Timeout) ->
+    #{id => {source, Name}, start => {cluster_host_source, start_link, [cluster_host_secret:hide(Source), Timeout]}}.
 
 start_server(Hidden) ->
     #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
     Starter = alias([reply]),
     Started = start_with_free_name(1, {Hidden, Starter}),
-    [introduce(Pid, Options) || {ok, Pid} <- [Started]],
-    [await_first_round(Pid, Starter, Timeout) || {ok, Pid} <- [Started]],
+    case Started of
+        {ok, Pid} ->
+            introduce(Pid, Options),
+            await_first_round(Pid, Starter, Timeout);
+        _ ->
+            ok
+    end,
+
     unalias(Starter),
     receive {Starter, started} -> ok after 0 -> ok end,
     Started.
@@ -95,8 +115,11 @@ server_name(1) -> cluster_host;
 server_name(Number) -> list_to_atom(?SERVER_PREFIX ++ integer_to_list(Number)).
 
 introduce(Server, Options) ->
-    [cluster_host_readiness:follow(Server) || #{readiness := true} <- [Options]],
-    [cluster_host_source:follow(Source, Server) || Source <- cluster_host_config:sources(Options)].
+    case Options of
+        #{readiness := true} -> cluster_host_readiness:follow(Server);
+        #{} -> ok
+    end,
+    lists:foreach(fun(Source) -> cluster_host_source:follow(Source, Server) end, cluster_host_config:sources(Options)).
 
 %% `cluster_host_start` logs the warning if this uses up `start_timeout`.
 await_first_round(Server, Starter, Timeout) ->
@@ -121,27 +144,22 @@ checked_options(Argument) ->
     Errors =:= [] orelse throw({invalid, lists:join($\n, Errors)}),
     cluster_host_config:check_functions_exist(Options),
     cluster_host_config:check_readiness(Options),
-    [?LOG_WARNING("cluster-host: ~ts", [Warning]) || Warning <- cluster_host_config:warnings(Options)],
+    Warnings = cluster_host_config:warnings(Options),
+    lists:foreach(fun(Warning) -> ?LOG_WARNING("cluster-host: ~ts", [Warning]) end, Warnings),
     Options.
 
 %% Returns the errors that cluster-host finds.
 check(Options) ->
-    Line = [cluster_host_json:encode((cluster_host_config:start_message(Options))#{check => true, incarnation => 0}), $\n],
+    Start = cluster_host_config:start_message(Options),
+    Line = [cluster_host_json:encode(Start#{check => true, incarnation => 0}), $\n],
     {Program, Arguments} = cluster_host_config:program(Options),
     %% The end of a port must not end the caller, or leave messages in its mailbox.
-    {Pid, Monitor} = spawn_monitor(fun() ->
-        try open_port({spawn_executable, Program}, [{args, Arguments}, binary, exit_status]) of
-            Port ->
-                Port ! {self(), {command, Line}},
-                exit(output(Port, []))
-        catch
-            error:Reason -> exit({failed, file:format_error(Reason)})
-        end
-    end),
+    {Pid, Monitor} = spawn_monitor(fun() -> run_and_exit(Program, Arguments, Line) end),
     receive
         {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun(Output) -> errors(Output, Options) end, Lines);
         {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->
-            Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- lists:map(fun message/1, Lines)],
+            Messages = lists:map(fun message/1, Lines),
+            Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- Messages],
             %% An error of the program has its own fix.
             Details =
                 case Logged of
@@ -158,12 +176,22 @@ check(Options) ->
         []
     end.
 
+-spec run_and_exit(file:filename_all(), [file:filename_all()], iodata()) -> no_return().
+run_and_exit(Program, Arguments, Line) ->
+    try open_port({spawn_executable, Program}, [{args, Arguments}, binary, exit_status]) of
+        Port ->
+            Port ! {self(), {command, Line}},
+            exit(output(Port, []))
+    catch
+        error:Reason -> exit({failed, file:format_error(Reason)})
+    end.
+
 %% Returns the fix for a program that doesn't run on this machine.
 platform_help(Program) ->
     case cluster_host_config:dynamic_program() of
         Program ->
-            "; plugin files need glibc 2.28 or newer, which Alpine lacks; use a system such as Debian, or remove the plugin "
-            "files; if this system has glibc, build the release on the platform where it runs";
+            "; plugin files need glibc 2.28 or newer, which Alpine lacks; use a system such as Debian, or remove the "
+            "plugin files; if this system has glibc, build the release on the platform where it runs";
         _ ->
             ?PLATFORM_HELP
     end.
@@ -171,14 +199,20 @@ platform_help(Program) ->
 %% A node with a name would stay alone unnoticed. Tests and development must also work on other platforms.
 no_program(Options, Reason) ->
     {Program, _} = cluster_host_config:program(Options),
-    cluster_host_config:is_alone(Options) orelse
-        throw({no_program, io_lib:format("cannot run ~ts on ~s: ~ts", [Program, erlang:system_info(system_architecture), Reason])}),
-    [].
+    case cluster_host_config:is_alone(Options) of
+        true ->
+            [];
+        false ->
+            Platform = erlang:system_info(system_architecture),
+            throw({no_program, io_lib:format("cannot run ~ts on ~s: ~ts", [Program, Platform, Reason])})
+    end.
 
 output(Port, Output) ->
     receive
-        {Port, {data, Data}} -> output(Port, [Output | Data]);
-        {Port, {exit_status, Status}} -> {ended, Status, binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])}
+        {Port, {data, Data}} ->
+            output(Port, [Output | Data]);
+        {Port, {exit_status, Status}} ->
+            {ended, Status, binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])}
     end.
 
 errors(Line, Options) ->

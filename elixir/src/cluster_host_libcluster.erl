@@ -9,13 +9,16 @@
 -import(cluster_host_config, [table/2, text/1, is_text/1, invalid/3]).
 
 -define(GOSSIP, [port, if_addr, multicast_if, multicast_addr, multicast_ttl, broadcast_only, secret]).
--define(KUBERNETES, [
-    kubernetes_node_basename, kubernetes_selector, kubernetes_namespace, kubernetes_service_name, kubernetes_master,
-    kubernetes_cluster_name, kubernetes_service_account_path, kubernetes_ip_lookup_mode, kubernetes_trusted_peer_cert_file, mode
+-define(KUBERNETES,
+    [
+    kubernetes_node_basename, kubernetes_selector, kubernetes_namespace, kubernetes_service_name,
+    kubernetes_master, kubernetes_cluster_name, kubernetes_service_account_path, kubernetes_ip_lookup_mode,
+    kubernetes_trusted_peer_cert_file, mode
 ]).
 %% The modules that are translated, each with its strategy and with the options that decide which nodes it
 %% finds.
--define(MODULES, #{
+-define(MODULES,
+    #{
     'Elixir.Cluster.Strategy.Gossip' => {gossip, ?GOSSIP},
     'Elixir.Cluster.Strategy.AuthenticatedGossip' => {authenticated_gossip, [max_clock_skew | ?GOSSIP]},
     'Elixir.Cluster.Strategy.Epmd' => {epmd, [hosts]},
@@ -92,7 +95,10 @@ is_json(Value) ->
 %% errors there too.
 wrong_intervals(Strategy, Config) ->
     Polls = lists:member(Strategy, [dns, kubernetes, kubernetes_dns, kubernetes_dns_srv]),
-    [polling_interval || Polls, not is_integer(maps:get(polling_interval, Config, nil))].
+    case Polls andalso not is_integer(maps:get(polling_interval, Config, nil)) of
+        true -> [polling_interval];
+        false -> []
+    end.
 
 ignored([]) -> [];
 ignored(Keys) -> [["options are ignored: ", lists:join(", ", lists:map(fun cluster_host_config:text/1, Keys))]].
@@ -102,10 +108,7 @@ delegate(Path, _, #{source_prefix := nil}) ->
     invalid(Path, "needs a directory for its list of nodes, but neither /tmp nor /dev/shm is writable; set TMPDIR", []);
 delegate([topologies, Name] = Path, Written, #{source_prefix := Prefix}) ->
     Topology = table(Path, Written),
-    Connect = maps:get(connect, Topology, nil),
-    Connect =:= nil orelse is_tuple(Connect) orelse invalid(Path ++ [connect], "expected {module, function, arguments}", []),
-    [invalid(Path ++ [Key], "does not work with a strategy that libcluster runs; remove it, or use a built-in strategy", [])
-     || Key <- [seeds, allow], not lists:member(maps:get(Key, Topology, nil), [nil, false])],
+    check_delegated(Path, Topology),
     Directory = <<Prefix/binary, "-", (name(Name))/binary>>,
     {Own, Optional, Warnings} = optional(Topology, ?TOPOLOGY_KEYS),
     #{
@@ -120,38 +123,63 @@ delegate([topologies, Name] = Path, Written, #{source_prefix := Prefix}) ->
 delegate(_, Written, _) ->
     #{delegated => Written}.
 
+check_delegated(Path, #{connect := Connect}) when Connect =/= nil, not is_tuple(Connect) ->
+    invalid(Path ++ [connect], "expected {module, function, arguments}", []);
+check_delegated(Path, Topology) ->
+    IsSet = fun(Key) -> not lists:member(maps:get(Key, Topology, nil), [nil, false]) end,
+    case lists:filter(IsSet, [seeds, allow]) of
+        [] ->
+            ok;
+        [Unsupported | _] ->
+            Problem = "does not work with a strategy that libcluster runs; remove it, or use a built-in strategy",
+            invalid(Path ++ [Unsupported], Problem, [])
+    end.
+
 check_modules(Path, Module) ->
     <<"Elixir.", Name/binary>> = text(Module),
-    Similar = [Pair || not is_map_key(Module, ?MODULES), {Score, _} = Pair <- similarities(Name), Score > ?SIMILARITY_MIN],
+    Similar =
+        case is_map_key(Module, ?MODULES) of
+            true -> [];
+            false -> [Pair || {Score, _} = Pair <- similarities(Name), Score > ?SIMILARITY_MIN]
+        end,
     case {code:ensure_loaded('Elixir.Cluster.Supervisor'), code:ensure_loaded(Module)} of
         {{module, _}, {module, _}} ->
             ok;
         {_, {error, _}} when Similar =/= [] ->
             invalid(Path, "the module ~ts does not exist; did you mean ~ts?", [Name, element(2, lists:max(Similar))]);
         {{module, _}, _} ->
-            invalid(Path, "needs the module ~ts, which does not exist; check its name, or add its package to your dependencies", [Name]);
+            Fix = "check its name, or add its package to your dependencies",
+            invalid(Path, "needs the module ~ts, which does not exist; ~s", [Name, Fix]);
         _ ->
-            invalid(Path, "only libcluster can run ~ts with this configuration; check it, or add libcluster to your dependencies", [Name])
+            Fix = "check it, or add libcluster to your dependencies",
+            invalid(Path, "only libcluster can run ~ts with this configuration; ~s", [Name, Fix])
     end.
 
 %% Returns the Jaro similarity of a name to each translated module. Erlang has no function for it before OTP 27.
 similarities(Name) ->
     Known = [Other || <<"Elixir.", Other/binary>> <- lists:map(fun cluster_host_config:text/1, maps:keys(?MODULES))],
-    [{String:jaro_distance(Name, Other), Other} || {module, String} <- [code:ensure_loaded('Elixir.String')], Other <- Known].
+    case code:ensure_loaded('Elixir.String') of
+        {module, String} -> [{String:jaro_distance(Name, Other), Other} || Other <- Known];
+        {error, _} -> []
+    end.
 
 config(Strategy, #{resolver := Resolver}, _) when
-    is_function(Resolver), Strategy =:= dns orelse Strategy =:= kubernetes_dns orelse Strategy =:= kubernetes_dns_srv
+    is_function(Resolver),
+    Strategy =:= dns orelse Strategy =:= kubernetes_dns orelse Strategy =:= kubernetes_dns_srv
 ->
     {delegate, resolver};
 config(epmd, #{hosts := Hosts} = Config, _) when is_list(Hosts) ->
     {Good, Bad} = lists:partition(fun is_reachable/1, Hosts),
-    Warnings = [io_lib:format("host \"~ts\" is ignored: ~ts cannot connect to a node with this name", [text(Host), node()]) || Host <- Bad],
+    Format = "host \"~ts\" is ignored: ~ts cannot connect to a node with this name",
+    Warnings = [io_lib:format(Format, [text(Host), node()]) || Host <- Bad],
     case Good of
         [] -> {idle, Warnings};
         _ -> {run, Config#{hosts := Good}, Warnings}
     end;
+config(epmd, Config, _) when map_size(Config) =:= 0 ->
+    {idle, []};
 config(epmd, Config, _) when not is_map_key(hosts, Config) ->
-    {idle, ["hosts is not set, so the topology is idle" || map_size(Config) > 0]};
+    {idle, ["hosts is not set, so the topology is idle"]};
 config(dns, Config, _) when not is_map_key(query, Config), not is_map_key(node_basename, Config) ->
     idle(query);
 config(dns, Config, _) ->
@@ -172,7 +200,11 @@ config(kubernetes, #{kubernetes_namespace := Empty} = Config, Options) when Empt
     config(kubernetes, Config#{kubernetes_namespace := <<"*">>}, Options);
 config(kubernetes, Config, _) ->
     IsNamespace = fun(Value) -> not is_binary(Value) orelse matches(Value, "[a-z0-9-]+|\\*") end,
-    Service = [{kubernetes_service_name, fun is_domain/1} || maps:get(mode, Config, ip) =:= hostname],
+    Service =
+        case Config of
+            #{mode := hostname} -> [{kubernetes_service_name, fun is_domain/1}];
+            #{} -> []
+        end,
     Checks = [{kubernetes_node_basename, fun is_name/1}, {kubernetes_namespace, IsNamespace} | Service],
     run_if(Checks, domain(os:getenv("CLUSTER_DOMAIN"), Config));
 config(http, #{node_basename := Name} = Config, _) ->
@@ -237,9 +269,14 @@ matches(Value, Pattern) ->
 domain(Domain, Config) when Domain =:= false; Domain =:= ""; is_map_key(cluster_domain, Config) ->
     Config;
 domain(Domain, Config) ->
-    Cluster = case maps:get(kubernetes_cluster_name, Config, nil) of nil -> <<"cluster">>; Name -> text(Name) end,
+    Cluster =
+        case maps:get(kubernetes_cluster_name, Config, nil) of
+            nil -> <<"cluster">>;
+            Name -> text(Name)
+        end,
     Master = master(maps:get(kubernetes_master, Config, nil), text(Domain)),
-    maps:remove(kubernetes_cluster_name, Config#{cluster_domain => <<Cluster/binary, ".local">>, kubernetes_master => Master}).
+    Rest = maps:remove(kubernetes_cluster_name, Config),
+    Rest#{cluster_domain => <<Cluster/binary, ".local">>, kubernetes_master => Master}.
 
 %% cluster-host appends no domain to a name that has a port or a dot at its end.
 master(Host, Domain) when is_binary(Host) ->
@@ -258,9 +295,12 @@ broadcast(Config) ->
     IsOnly = not lists:member(maps:get(broadcast_only, Config, nil), [nil, false]),
     Rest = maps:without([multicast_if, multicast_ttl], Config),
     case is_broadcast(maps:get(multicast_addr, Config, nil)) of
-        true -> {run, Rest#{broadcast_only => true}, []};
-        false when IsOnly -> {run, Rest#{broadcast_only := false}, ["broadcast_only is ignored: multicast_addr is a multicast group"]};
-        false -> {run, Config, []}
+        true ->
+            {run, Rest#{broadcast_only => true}, []};
+        false when IsOnly ->
+            {run, Rest#{broadcast_only := false}, ["broadcast_only is ignored: multicast_addr is a multicast group"]};
+        false ->
+            {run, Config, []}
     end.
 
 is_broadcast({First, _, _, _}) ->

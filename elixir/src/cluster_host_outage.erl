@@ -35,8 +35,8 @@ start(Port) ->
 %% Closes connections at once. `erlang:disconnect_node/1` can block `net_kernel` (OTP 29.0.1).
 -spec close([node()]) -> ok.
 close(Nodes) ->
-    [exit(Controller, kill) || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
-    ok.
+    Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
+    lists:foreach(fun(Controller) -> exit(Controller, kill) end, Controllers).
 
 %% A process that hibernates refers to no code. So an upgrade neither waits for it, nor kills it.
 -spec watch(port(), #{pid() => #check{}}) -> ok.

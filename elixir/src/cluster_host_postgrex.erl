@@ -6,12 +6,16 @@
 -import(cluster_host_config, [text/1]).
 
 %% Options that are translated, and options of the strategy that stay as they are.
--define(TRANSLATED, [
-    channel_name, hostname, port, socket, socket_dir, username, password, database, parameters, ssl, ssl_opts, socket_options
+-define(TRANSLATED,
+    [
+    channel_name, hostname, port, socket, socket_dir, username, password, database, parameters, ssl, ssl_opts,
+    socket_options
 ]).
 -define(KEPT, [cluster, heartbeat_interval, table, sslmode, ca_file, client_cert, client_key]).
 %% Options of `ssl` that are translated, or that cannot make the verification of the server stricter.
--define(SSL, [verify, cacertfile, cacerts, certfile, keyfile, server_name_indication, customize_hostname_check, versions, depth]).
+-define(SSL,
+        [verify, cacertfile, cacerts, certfile, keyfile, server_name_indication, customize_hostname_check,
+         versions, depth]).
 
 %% Returns the options of the strategy and the keys that have no effect, or the option that only Postgrex can
 %% follow.
@@ -21,7 +25,7 @@ translate(Written, Cookie) ->
     Channel = maps:get(channel_name, Config, re:replace(text(Cookie), "\\W", "_", [global, {return, binary}])),
     Connection = #{
         url => url(Config),
-        password => case option(password, "PGPASSWORD", <<>>, Config) of <<>> -> nil; Password -> Password end,
+        password => password(Config),
         channel_name => Channel,
         %% The channel separates the clusters of one database. It can be the cookie, so the table has only a
         %% short hash of it.
@@ -33,6 +37,12 @@ translate(Written, Cookie) ->
         Tls ->
             Postgres = maps:merge(maps:merge(Connection, Tls), maps:with(?KEPT, Config)),
             {run, Postgres, maps:keys(maps:without(?TRANSLATED ++ ?KEPT, Config))}
+    end.
+
+password(Config) ->
+    case option(password, "PGPASSWORD", <<>>, Config) of
+        <<>> -> nil;
+        Password -> Password
     end.
 
 %% https://www.postgresql.org/docs/current/libpq-connect.html#LIBPQ-CONNSTRING-KEYWORD-VALUE
@@ -51,13 +61,17 @@ url(Config) ->
         {application_name, maps:get(application_name, Parameters, "")},
         {options, iolist_to_binary(lists:join(" ", Settings))}
     ],
-    iolist_to_binary([[text(Key), "='", escape(text(Value), "[\\\\']"), "' "] || {Key, Value} <- Pairs, text(Value) =/= <<>>]).
+    iolist_to_binary([quoted_pair(Key, Value) || {Key, Value} <- Pairs, text(Value) =/= <<>>]).
+
+quoted_pair(Key, Value) ->
+    [text(Key), "='", escape(text(Value), "[\\\\']"), "' "].
 
 %% The socket of PostgreSQL is the file `.s.PGSQL.PORT` in a directory.
 address(#{socket := Socket}) ->
     {filename:dirname(text(Socket)), string:trim(filename:extension(text(Socket)), leading, ".")};
 address(Config) ->
-    {maps:get(socket_dir, Config, option(hostname, "PGHOST", "localhost", Config)), option(port, "PGPORT", 5432, Config)}.
+    Host = maps:get(socket_dir, Config, option(hostname, "PGHOST", "localhost", Config)),
+    {Host, option(port, "PGPORT", 5432, Config)}.
 
 option(Key, Variable, Default, Config) ->
     case {Config, os:getenv(Variable)} of
@@ -82,10 +96,15 @@ tls(#{ssl := List}) when is_list(List) ->
         end,
     case map_size(maps:without(?SSL, Ssl)) =:= 0 andalso has_authorities(Mode, Ssl) of
         true ->
+            Authorities =
+                case Mode of
+                    require -> nil;
+                    _ -> maps:get(cacertfile, Ssl, nil)
+                end,
             Certificate = maps:get(certfile, Ssl, nil),
             #{
                 sslmode => Mode,
-                ca_file => case Mode of require -> nil; _ -> maps:get(cacertfile, Ssl, nil) end,
+                ca_file => Authorities,
                 client_cert => Certificate,
                 client_key => maps:get(keyfile, Ssl, Certificate)
             };

@@ -74,8 +74,11 @@ others(Names, Host) ->
     Listed = [Name ++ "@" ++ Host || Name <- Names, io_lib:printable_unicode_list(Name)],
     case lists:sort(Listed -- lists:map(fun atom_to_list/1, nodes([this, connected]))) of
         [] -> [];
-        Others -> ["; registered there: " | lists:join(", ", lists:sublist(Others, ?NAMES_MAX) ++ ["..." || length(Others) > ?NAMES_MAX])]
+        Others -> ["; registered there: " | lists:join(", ", shortened(Others))]
     end.
+
+shortened(Names) when length(Names) > ?NAMES_MAX -> lists:sublist(Names, ?NAMES_MAX) ++ ["..."];
+shortened(Names) -> Names.
 
 probe_port(Address) ->
     Closed = with_socket(Address, fun(Socket) ->
@@ -91,9 +94,12 @@ probe_port(Address) ->
 
 unresolvable(Host, Family) ->
     case {Family, inet:parse_ipv6strict_address(Host)} of
-        {inet, {ok, _}} -> [Host, " is an IPv6 address, but this node uses IPv4; start all nodes with -proto_dist inet6_tcp"];
-        {inet, _} -> ["cannot resolve ", Host, " to an IPv4 address"];
-        {inet6, _} -> ["cannot resolve ", Host, " to an IPv6 address"]
+        {inet, {ok, _}} ->
+            [Host, " is an IPv6 address, but this node uses IPv4; start all nodes with -proto_dist inet6_tcp"];
+        {inet, _} ->
+            ["cannot resolve ", Host, " to an IPv4 address"];
+        {inet6, _} ->
+            ["cannot resolve ", Host, " to an IPv6 address"]
     end.
 
 %% Returns why a node that answers at this address is not connected.
@@ -102,12 +108,16 @@ refusal(Node, Address) ->
     Expected = atom_to_binary(Node, utf8),
     case transport() of
         {_, tls} ->
-            [format(Address), " refuses this node; compare the node names, the certificates and the cookies, and read both logs"];
+            Fix = "compare the node names, the certificates and the cookies, and read both logs",
+            [format(Address), " refuses this node; ", Fix];
         {_, tcp} ->
             case with_socket(Address, fun ask_name/1) of
-                {ok, {name, Expected}} -> "the node rejected this node; compare the cookies, and read its log";
-                {ok, {name, Found}} -> [Found, " answers at ", format(Address), " instead; the strategy must report this name"];
-                _ -> [format(Address), " refuses the handshake; the node may require TLS, or allow only some nodes"]
+                {ok, {name, Expected}} ->
+                    "the node rejected this node; compare the cookies, and read its log";
+                {ok, {name, Found}} ->
+                    [Found, " answers at ", format(Address), " instead; the strategy must report this name"];
+                _ ->
+                    [format(Address), " refuses the handshake; the node may require TLS, or allow only some nodes"]
             end
     end.
 
@@ -145,18 +155,24 @@ is_silent(Node, Ip, PeerPort) ->
     Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
     Attempts = [
         fun() -> answers({Ip, PeerPort}) end,
-        fun() -> is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, ?EPMD_REQUEST) end)) end,
+        fun() -> answers_at_epmd(Ip) end,
         fun() -> answers_at_own_port(Node, Ip) end
     ],
-    IsSilent = is_silent_for(?PROMPT_MS_MAX, Tag) andalso
-        begin
-            [listen(Tag, Attempt) || Attempt <- Attempts],
-            is_silent_for(?MACHINE_MS_MAX, Tag)
+    IsSilent =
+        case is_silent_for(?PROMPT_MS_MAX, Tag) of
+            true ->
+                lists:foreach(fun(Attempt) -> listen(Tag, Attempt) end, Attempts),
+                is_silent_for(?MACHINE_MS_MAX, Tag);
+            false ->
+                false
         end,
     %% The attempts have their own time limits.
     unlink(Ping),
     exit(Ping, kill),
     IsSilent.
+
+answers_at_epmd(Ip) ->
+    is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, ?EPMD_REQUEST) end)).
 
 is_silent_for(Ms, Tag) ->
     receive
@@ -188,7 +204,12 @@ answers_at_own_port(Node, Ip) ->
     end.
 
 custom_port(Name, Host, Ip) ->
-    case epmd(address_please, [Name, Host, case tuple_size(Ip) of 4 -> inet; 8 -> inet6 end]) of
+    Family =
+        case tuple_size(Ip) of
+            4 -> inet;
+            8 -> inet6
+        end,
+    case epmd(address_please, [Name, Host, Family]) of
         {ok, _, Port, _Version} ->
             {port, Port};
         _ ->
@@ -206,7 +227,11 @@ epmd_port() ->
 %% Returns `false` if a new TCP connection times out, or has no route. On Linux, a reset replaces the last packet of the
 %% handshake, so that our own checks don't fill a paused node's backlog.
 answers(Address) ->
-    DelayedAck = [{raw, ?IPPROTO_TCP, ?TCP_QUICKACK, <<0:32>>} || os:type() =:= {unix, linux}],
+    DelayedAck =
+        case os:type() of
+            {unix, linux} -> [{raw, ?IPPROTO_TCP, ?TCP_QUICKACK, <<0:32>>}];
+            _ -> []
+        end,
     is_answer(with_socket(Address, [{linger, {true, 0}} | DelayedAck], fun(_) -> ok end)).
 
 is_answer(Result) ->
@@ -216,7 +241,8 @@ with_socket(Address, Function) ->
     with_socket(Address, [], Function).
 
 with_socket({Ip, Port}, More, Function) ->
-    Options = application:get_env(kernel, inet_dist_connect_options, []) ++ [binary, {packet, 2}, {active, false} | More],
+    Configured = application:get_env(kernel, inet_dist_connect_options, []),
+    Options = Configured ++ [binary, {packet, 2}, {active, false} | More],
     case gen_tcp:connect(Ip, Port, Options, ?TIMEOUT_MS) of
         {ok, Socket} ->
             Result = Function(Socket),

@@ -46,7 +46,8 @@ ready_nodes() ->
     try
         ets:lookup_element(?MODULE, nodes, 2)
     catch
-        error:badarg -> error({no_readiness, <<"ready_nodes() needs a running ClusterHost with the option `readiness: true`">>})
+        error:badarg ->
+            error({no_readiness, <<"ready_nodes() needs a running ClusterHost with the option `readiness: true`">>})
     end.
 
 %% Waits until each connected node has answered. There is no time limit.
@@ -105,7 +106,8 @@ handle_info({nodedown, Node}, #state{ready = Ready} = State) ->
 %% Other nodes send this message, so its form may not change.
 handle_info({ask, Node}, State) ->
     {noreply, ask(Node, State)};
-handle_info({answer, Node, Pid, Answer}, #state{asking = Asking, ready = Ready} = State) when map_get(Node, Asking) =:= Pid ->
+handle_info({answer, Node, Pid, Answer}, #state{asking = Asking, ready = Ready} = State)
+  when map_get(Node, Asking) =:= Pid ->
     Answer =:= booting andalso erlang:send_after(?BOOTING_MS, self(), {ask, Node}),
     {noreply, publish(State#state{asking = maps:remove(Node, Asking), ready = set_answer(Node, Answer, Ready)})};
 handle_info({'DOWN', Monitor, _, _, _}, #state{child = Monitor} = State) ->
@@ -149,8 +151,13 @@ ask(Node, State) ->
     end.
 
 stop_asking(Node, #state{asking = Asking} = State) ->
-    [exit(Pid, kill) || #{Node := Pid} <- [Asking]],
-    State#state{asking = maps:remove(Node, Asking)}.
+    case maps:take(Node, Asking) of
+        {Pid, Rest} ->
+            exit(Pid, kill),
+            State#state{asking = Rest};
+        error ->
+            State
+    end.
 
 %% A member without an answer of its own is ready once it has booted. Before that, it may just not have started
 %% `ClusterHost` yet. The boot is checked first, because the term can appear between the two calls.
@@ -176,7 +183,11 @@ set_answer(Node, _, Ready) -> maps:remove(Node, Ready).
 publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
     IsReady = Child =/= undefined andalso not is_map_key(node(), Unfit),
     Others = [Node || Node <- maps:keys(Ready), runs_application(Node, State), not is_map_key(Node, Unfit)],
-    Nodes = lists:sort([node() || IsReady] ++ Others),
+    Nodes =
+        case IsReady of
+            true -> lists:sort([node() | Others]);
+            false -> lists:sort(Others)
+        end,
     case ready_nodes() of
         Nodes ->
             ok;

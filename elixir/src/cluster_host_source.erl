@@ -61,8 +61,10 @@ directory_prefix() ->
     Candidates = [os:getenv("TMPDIR", ""), os:getenv("TEMP", ""), "/tmp", "/dev/shm"],
     {Random, _} = rand:uniform_s(1 bsl 56, rand:seed_s(exsss)),
     case lists:filter(fun is_writable/1, Candidates) of
-        [] -> nil;
-        [Parent | _] -> unicode:characters_to_binary([filename:absname(Parent), "/cluster_host-", integer_to_list(Random, 36)])
+        [] ->
+            nil;
+        [Parent | _] ->
+            unicode:characters_to_binary([filename:absname(Parent), "/cluster_host-", integer_to_list(Random, 36)])
     end.
 
 is_writable(Directory) ->
@@ -195,7 +197,12 @@ handle_call({follow, Server}, _From, State) ->
 handle_call(end_init, _From, #state{presuming = Presuming, start_timeout = Timeout} = State) ->
     %% Usually `await_attempts` ends the start, but nobody calls it after a restart of this process.
     erlang:send_after(Timeout, self(), end_start),
-    {reply, ok, presume(nodes(), State#state{presuming = case Presuming of later -> yes; _ -> Presuming end})};
+    Next =
+        case Presuming of
+            later -> yes;
+            _ -> Presuming
+        end,
+    {reply, ok, presume(nodes(), State#state{presuming = Next})};
 handle_call(await_attempts, _From, #state{server = Server, seen = Seen} = State) ->
     {reply, {Server, listed(Seen, now_ms())}, State#state{start = over}};
 handle_call({known, Nodes}, _From, #state{seen = Seen} = State) ->
@@ -269,13 +276,19 @@ listed(Seen, Now) ->
 publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = Before} = State) ->
     #{name := Name, directory := Directory} = cluster_host_secret:reveal(Hidden),
     %% cluster-host takes an empty list for a broken source, and would keep the last member for minutes.
-    Nodes = [node() || is_alive()] ++ listed(Seen, now_ms()) ++ Presumed,
+    Local =
+        case is_alive() of
+            true -> [node()];
+            false -> []
+        end,
+    Nodes = Local ++ listed(Seen, now_ms()) ++ Presumed,
     Result = write(Directory, cluster_host_json:encode([atom_to_binary(Node, utf8) || Node <- Nodes])),
     case Result of
         Before ->
             ok;
         ok ->
-            ?LOG_INFO("cluster-host: topologies.~ts: the list of nodes can be written again", [Name], #{topology => Name});
+            Format = "cluster-host: topologies.~ts: the list of nodes can be written again",
+            ?LOG_INFO(Format, [Name], #{topology => Name});
         {error, Reason} ->
             Format = "cluster-host: topologies.~ts: cannot write the list of nodes in ~ts: ~ts; new nodes are not "
                 "connected until you repair this directory, or set TMPDIR to another one",

@@ -12,7 +12,8 @@
 -define(NEWCOMER, cluster_host_awaits_peer).
 -define(UNTRIED, "each node was tried").
 -define(UNSYNCHRONIZED,
-    "global had synchronized, so a global name may be registered twice; look for a connected node that is paused or unreachable"
+    "global had synchronized, so a global name may be registered twice; "
+    "look for a connected node that is paused or unreachable"
 ).
 
 %% Runs the start. While it awaits a peer, this node doesn't count as one, or two newcomers would satisfy each other.
@@ -37,8 +38,10 @@ await(Instance, #{start_timeout := Timeout} = Options, FirstDeadline) ->
         {fun() -> await_readiness(Options) end, "each node had said whether it is ready"}
     ],
     case lists:dropwhile(fun({Step, _}) -> finishes(Step, Deadline) end, Steps) of
-        [] -> ok;
-        [{_, Goal} | _] -> ?LOG_WARNING("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
+        [] ->
+            ok;
+        [{_, Goal} | _] ->
+            ?LOG_WARNING("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
     end.
 
 %% A strategy that only announces this node lists nobody, so only time can tell a first node from one that the others
@@ -84,7 +87,10 @@ await_strategies(Instance, Options) ->
     case Sources =/= [] andalso not cluster_host_config:is_alone(Options) of
         true ->
             timer:sleep(?STRATEGY_MS),
-            [await_callbacks(Pid) || {libcluster, Pid, _, _} <- supervisor:which_children(Instance), is_pid(Pid)],
+            case lists:keyfind(libcluster, 1, supervisor:which_children(Instance)) of
+                {libcluster, Pid, _, _} when is_pid(Pid) -> await_callbacks(Pid);
+                _ -> ok
+            end,
             lists:foreach(fun cluster_host_source:await_attempts/1, Sources);
         false ->
             ok
@@ -94,9 +100,17 @@ await_strategies(Instance, Options) ->
 %% finished. Other kinds of processes might never answer.
 await_callbacks(Pid) ->
     case proc_lib:translate_initial_call(Pid) of
-        {supervisor, _, _} -> [await_callbacks(Child) || {_, Child, _, _} <- supervisor:which_children(Pid), is_pid(Child)];
-        {_, init, 1} -> try sys:statistics(Pid, get, infinity) catch exit:_ -> ended end;
-        _ -> unknown
+        {supervisor, _, _} ->
+            Children = [Child || {_, Child, _, _} <- supervisor:which_children(Pid), is_pid(Child)],
+            lists:foreach(fun await_callbacks/1, Children);
+        {_, init, 1} ->
+            try
+                sys:statistics(Pid, get, infinity)
+            catch
+                exit:_ -> ended
+            end;
+        _ ->
+            unknown
     end.
 
 %% Until `global` has exchanged names with the cluster, it lets this node register names that already have an owner, and
@@ -108,7 +122,11 @@ sync_global() ->
             true;
         Peers ->
             %% Only `sync/0` leaves out the nodes of other global groups.
-            _ = case Peers of Nodes -> global:sync(); _ -> global:sync(Peers) end,
+            _ =
+                case Peers of
+                    Nodes -> global:sync();
+                    _ -> global:sync(Peers)
+                end,
             nodes() -- Nodes =:= [] orelse sync_global()
     end.
 

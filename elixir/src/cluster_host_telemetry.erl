@@ -30,8 +30,10 @@ notify(Pid, Name, Measurements, Metadata) ->
 loop(Monitor) ->
     receive
         {event, Name, Measurements, Metadata} ->
-            erlang:function_exported(telemetry, execute, 3) andalso
-                apply(telemetry, execute, [[cluster_host, Name], Measurements, Metadata]),
+            case erlang:function_exported(telemetry, execute, 3) of
+                true -> apply(telemetry, execute, [[cluster_host, Name], Measurements, Metadata]);
+                false -> ok
+            end,
             ?MODULE:loop(Monitor);
         {'DOWN', Monitor, _, _, _} ->
             ok;

@@ -20,7 +20,8 @@ log(Node, Members) ->
     Format =
         "cluster-host: connection closed by global node=~ts visitor=~ts reason=\"the visitor is no member, and "
         "reaches only some nodes\" help=\"start it as a hidden node, with --hidden\"",
-    Visitors = [Visitor || Visitor <- reporters([Node, node()]), not is_map_key(atom_to_binary(Visitor, utf8), Members)],
+    IsVisitor = fun(Reporter) -> not is_map_key(atom_to_binary(Reporter, utf8), Members) end,
+    Visitors = lists:filter(IsVisitor, reporters([Node, node()])),
     Metadata = #{node => atom_to_binary(Node, utf8)},
     Log = fun(Visitor) -> has_package(Visitor) orelse ?LOG_WARNING(Format, [Node, Visitor], Metadata) end,
     lists:foreach(fun(Visitor) -> spawn(fun() -> Log(Visitor) end) end, lists:usort(Visitors)).
@@ -32,8 +33,8 @@ has_package(Node) ->
 %% No function returns the reports, so this reads a table of OTP 25 to 29. With another layout, nothing is logged.
 reporters(Lost) ->
     try
-        [Reporter || Node <- Lost, [Reporter, Timer] <- ets:match(global_lost_connections, {{'$1', Node}, {'_', '_', '$2'}}),
-            is_recent(erlang:read_timer(Timer))]
+        ReportsOf = fun(Node) -> ets:match(global_lost_connections, {{'$1', Node}, {'_', '_', '$2'}}) end,
+        [Reporter || [Reporter, Timer] <- lists:flatmap(ReportsOf, Lost), is_recent(erlang:read_timer(Timer))]
     catch
         error:badarg -> []
     end.
