@@ -66,7 +66,7 @@ elixir: ## Build the package for Elixir and Erlang, into dist/cluster_host/
 test: test-unmarked test-demo test-smoke ## Run the tests for each commit
 
 .PHONY: lint
-lint: fmt clippy doc deny ## Check the format, Clippy, rustdoc and licences
+lint: fmt erlang-format clippy doc deny ## Check the format, Clippy, rustdoc and licences
 
 .PHONY: test-all
 test-all: test lint test-long test-real sim ## Run test and lint, then long tests, real servers and simulations

@@ -15,6 +15,7 @@
 %% CA certificates of Debian and Alpine, of Fedora, and of macOS. OTP 25 and newer find them without this list.
 -define(CA_FILES, ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"]).
 
+
 main([Application]) ->
     %% The error of a download already contains the alert of TLS.
     logger:set_primary_config(level, error),
@@ -29,8 +30,9 @@ main([Application]) ->
             halt(1)
     end.
 
+
 install(Priv, #{sha256 := Checksums} = Downloads) ->
-    Names = [Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name)],
+    Names = [ Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name) ],
     Platforms = lists:join(", ", lists:sort(Names)),
     {Origin, Platform} = target(),
     case variable(["CLUSTER_HOST_PROGRAM"], unset) of
@@ -54,12 +56,14 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
             fail("~s: there is no program for \"~ts\", only for ~ts; ~s", [Origin, Platform, Platforms, Fix])
     end.
 
+
 check_included(Path) ->
     Fix = "replace " ++ filename:absname(Path) ++ " with a cluster-host-bundle for that platform",
     case file:read_file(Path) of
         {ok, Program} -> check_platform(Program, "the program in this package", Fix);
         {error, _} -> ok
     end.
+
 
 %% Refuses a program that is known not to run on the platform that the build asks for.
 check_platform(Program, Description, Fix) ->
@@ -71,6 +75,7 @@ check_platform(Program, Description, Fix) ->
         false -> ok
     end.
 
+
 %% Reads the processor from an ELF header's `e_machine`, or from a Mach-O header's `cputype`. Linux has the OS ABI 0 or 3.
 program_platform(<<16#7F, "ELF", _:3/binary, Abi, _/binary>>) when Abi =/= 0, Abi =/= 3 -> unknown;
 program_platform(<<16#7F, "ELF", _:14/binary, 62:16/little, _/binary>>) -> "x86_64-linux";
@@ -78,6 +83,7 @@ program_platform(<<16#7F, "ELF", _:14/binary, 183:16/little, _/binary>>) -> "aar
 program_platform(<<16#FEEDFACF:32/little, 16#01000007:32/little, _/binary>>) -> "x86_64-macos";
 program_platform(<<16#FEEDFACF:32/little, 16#0100000C:32/little, _/binary>>) -> "aarch64-macos";
 program_platform(_) -> unknown.
+
 
 %% Returns the suffix of each archive that a platform needs, with its directory in `priv`.
 %%
@@ -89,6 +95,7 @@ archives(Platform) ->
         true -> [{Platform, ""}, {Platform ++ "-dynamic", "dynamic/"}];
         false -> [{Platform, ""}]
     end.
+
 
 %% Returns what has chosen the platform of the build, and that platform. Nerves and other cross builds set TARGET_ARCH and
 %% TARGET_OS. They also set TARGET_ABI, but the programs for Linux are static by default, so the C library doesn't matter.
@@ -102,6 +109,7 @@ target() ->
         {Chosen, _} -> {"CLUSTER_HOST_PLATFORM", Chosen}
     end.
 
+
 platform(Processor, "darwin") -> platform(Processor, "macos");
 platform(Processor, "nt") -> platform(Processor, "windows");
 platform("arm", "macos") -> platform("aarch64", "macos");
@@ -109,16 +117,18 @@ platform("arm64", System) -> platform("aarch64", System);
 platform("amd64", System) -> platform("x86_64", System);
 platform(Processor, System) -> Processor ++ "-" ++ System.
 
+
 install_archives(Priv, Archives, #{sha256 := Checksums} = Downloads) ->
-    Wanted = iolist_to_binary([[maps:get(Suffix, Checksums), $\n] || {Suffix, _} <- Archives]),
+    Wanted = iolist_to_binary([ [maps:get(Suffix, Checksums), $\n] || {Suffix, _} <- Archives ]),
     case file:read_file(filename:join(Priv, "archive.sha256")) of
         {ok, Wanted} ->
             ok;
         _ ->
-            Files = lists:append([unpack(Suffix, Directory, Downloads) || {Suffix, Directory} <- Archives]),
+            Files = lists:append([ unpack(Suffix, Directory, Downloads) || {Suffix, Directory} <- Archives ]),
             %% The checksums are written last, so that an interrupted installation is repeated.
             replace(Priv, Files ++ [{"archive.sha256", Wanted}])
     end.
+
 
 %% Returns the path in `priv` and the content of each file in an archive.
 unpack(Suffix, Directory, #{version := Version, repository := Repository, sha256 := Checksums}) ->
@@ -127,12 +137,13 @@ unpack(Suffix, Directory, #{version := Version, repository := Repository, sha256
     Mirror = variable(["CLUSTER_HOST_MIRROR"], Repository ++ "/releases/download/v" ++ Version),
     Archive = archive(string:trim(Mirror, trailing, "/"), Name ++ ".tar.gz", Checksum),
     {ok, Entries} = erl_tar:extract({binary, Archive}, [compressed, memory]),
-    [{Directory ++ string:prefix(Path, Name ++ "/"), Content} || {Path, Content} <- Entries].
+    [ {Directory ++ string:prefix(Path, Name ++ "/"), Content} || {Path, Content} <- Entries ].
+
 
 %% Returns the verified content of an archive.
 archive(Mirror, File, Checksum) ->
     Cache = cache(File),
-    Cached = [Content || Content <- read_existing(Cache), sha256(Content) =:= Checksum],
+    Cached = [ Content || Content <- read_existing(Cache), sha256(Content) =:= Checksum ],
     Source = Mirror ++ "/" ++ File,
     case {Cached, re:run(Source, "^https?://")} of
         {[Archive], _} ->
@@ -146,9 +157,11 @@ archive(Mirror, File, Checksum) ->
             Archive
     end.
 
+
 %% Returns the contents of those files that can be read.
 read_existing(Paths) ->
-    [Content || {ok, Content} <- lists:map(fun file:read_file/1, Paths)].
+    [ Content || {ok, Content} <- lists:map(fun file:read_file/1, Paths) ].
+
 
 %% Returns a list with the path of a file in the cache. The list is empty for a user without a home directory.
 cache(File) ->
@@ -157,6 +170,7 @@ cache(File) ->
     catch
         error:_ -> []
     end.
+
 
 verified(Archive, Source, Expected) ->
     case sha256(Archive) of
@@ -168,9 +182,11 @@ verified(Archive, Source, Expected) ->
             fail(Format, [without_password(Source), Actual, Expected])
     end.
 
+
 sha256(Content) ->
     start(crypto),
     string:lowercase(binary:encode_hex(crypto:hash(sha256, Content))).
+
 
 download(Url) ->
     lists:foreach(fun start/1, [ssl, inets]),
@@ -185,18 +201,21 @@ download(Url) ->
             fail("cannot download ~ts: ~ts; ~ts", [without_password(Url), reason(Failure), Fix])
     end.
 
+
 reason({ok, {{_, Status, _}, _, _}}) -> io_lib:format("the HTTP status is ~b", [Status]);
 reason({error, {failed_connect, [_, {_, _, Reason} | _]}}) -> reason({error, Reason});
 reason({error, {tls_alert, {Alert, _}}}) -> io_lib:format("TLS failed with ~s", [Alert]);
 reason({error, Reason}) -> io_lib:format("~0tP", [Reason, 12]).
+
 
 tls_options() ->
     %% Without this function, a certificate for `*.example.com` matches no host.
     Wildcards = [{match_fun, public_key:pkix_verify_hostname_match_fun(https)}],
     [{verify, verify_peer}, {cacerts, ca_certificates()}, {depth, 10}, {customize_hostname_check, Wildcards}].
 
+
 ca_certificates() ->
-    Decode = fun(Pem) -> [Der || {'Certificate', Der, _} <- public_key:pem_decode(Pem)] end,
+    Decode = fun(Pem) -> [ Der || {'Certificate', Der, _} <- public_key:pem_decode(Pem) ] end,
     case variable(["HEX_CACERTS_PATH", "SSL_CERT_FILE"], unset) of
         unset ->
             try
@@ -207,6 +226,7 @@ ca_certificates() ->
         Path ->
             Decode(read("HEX_CACERTS_PATH or SSL_CERT_FILE", Path))
     end.
+
 
 %% Configures the proxy for the scheme of a URL, and returns the options of the request.
 use_proxy(Url) ->
@@ -232,18 +252,22 @@ use_proxy(Url) ->
             end
     end.
 
+
 %% Each name of NO_PROXY includes its subdomains, for which httpc needs the form `*.NAME`.
 direct_hosts() ->
     Entries = string:lexemes(variable(["no_proxy", "NO_PROXY"], ""), ", "),
-    Names = [string:trim(Entry, leading, "*.") || Entry <- Entries],
-    [Prefix ++ Name || Name <- Names, Name =/= "", Prefix <- ["", "*."]].
+    Names = [ string:trim(Entry, leading, "*.") || Entry <- Entries ],
+    [ Prefix ++ Name || Name <- Names, Name =/= "", Prefix <- ["", "*."] ].
+
 
 percent_decode(Text) ->
     #{path := Decoded} = uri_string:percent_decode(#{path => Text}),
     Decoded.
 
+
 without_password(Url) ->
     re:replace(Url, "://[^/]*@", "://", [unicode, {return, list}]).
+
 
 start(Application) ->
     case application:ensure_all_started(Application) of
@@ -254,11 +278,13 @@ start(Application) ->
             fail(Format, [Application, Application])
     end.
 
+
 %% Old files are removed and not overwritten, because the program may be running.
 replace(Priv, Files) ->
     _ = file:del_dir_r(Priv),
     check_written(Priv, filelib:ensure_dir(filename:join([Priv, "plugins", "any"]))),
     lists:foreach(fun({Name, Content}) -> install_file(Priv, Name, Content) end, Files).
+
 
 install_file(Priv, Name, Content) ->
     Path = filename:join(Priv, Name),
@@ -270,16 +296,19 @@ install_file(Priv, Name, Content) ->
     check_written(Priv, write(Path, Content)),
     check_written(Priv, file:change_mode(Path, Mode)).
 
+
 check_written(_, ok) ->
     ok;
 check_written(Priv, {error, Reason}) ->
     fail("cannot write to ~ts: ~ts; check its permissions and the free space", [Priv, file:format_error(Reason)]).
+
 
 write(Path, Content) ->
     case filelib:ensure_dir(Path) of
         ok -> file:write_file(Path, Content);
         Error -> Error
     end.
+
 
 %% This script runs in the directory of the package, where a relative path would not mean what its author expects.
 read(Variable, Path) ->
@@ -292,6 +321,7 @@ read(Variable, Path) ->
         {error, Reason} -> fail("cannot read ~ts: ~ts; correct ~s", [Path, file:format_error(Reason), Variable])
     end.
 
+
 %% Returns the value of the first variable that is not empty.
 variable([], Default) ->
     Default;
@@ -300,6 +330,7 @@ variable([Name | Rest], Default) ->
         "" -> variable(Rest, Default);
         Value -> Value
     end.
+
 
 fail(Format, Arguments) ->
     throw({failed, io_lib:format(Format, Arguments)}).

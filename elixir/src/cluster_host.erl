@@ -20,46 +20,46 @@
 -type instance() :: supervisor:sup_ref().
 %% Members and events have the keys of the HTTP API. Times are text in RFC 3339.
 -type member() :: #{
-    name := node(),
-    self := boolean(),
-    state := discovered | up | down | leaving,
-    since := binary(),
-    incarnation := non_neg_integer() | nil,
-    addresses := [binary()],
-    attributes := #{binary() => binary()},
-    topologies := [member_topology()],
-    reason := binary() | nil,
-    reason_code => atom(),
-    help => binary(),
-    evidence => #{binary() => term()}
-}.
+                    name := node(),
+                    self := boolean(),
+                    state := discovered | up | down | leaving,
+                    since := binary(),
+                    incarnation := non_neg_integer() | nil,
+                    addresses := [binary()],
+                    attributes := #{binary() => binary()},
+                    topologies := [member_topology()],
+                    reason := binary() | nil,
+                    reason_code => atom(),
+                    help => binary(),
+                    evidence => #{binary() => term()}
+                   }.
 -type member_topology() :: #{
-    name := binary(),
-    connection := binary(),
-    since := binary(),
-    removed_at := binary() | nil,
-    reason := binary() | nil,
-    reason_code => atom(),
-    help => binary(),
-    readiness => binary(),
-    silent => boolean()
-}.
+                             name := binary(),
+                             connection := binary(),
+                             since := binary(),
+                             removed_at := binary() | nil,
+                             reason := binary() | nil,
+                             reason_code => atom(),
+                             help => binary(),
+                             readiness => binary(),
+                             silent => boolean()
+                            }.
 -type event_type() :: node_discovered | node_up | node_down | node_updated | node_left | connect_failed.
 -type event() :: #{
-    type := event_type(),
-    node := node(),
-    member := member() | nil,
-    reason := binary() | nil,
-    reason_code => atom(),
-    help => binary(),
-    changed => [binary()],
-    topology => binary() | nil,
-    isolated => boolean(),
-    at => binary(),
-    epoch => binary(),
-    cursor => binary(),
-    revision => non_neg_integer()
-}.
+                   type := event_type(),
+                   node := node(),
+                   member := member() | nil,
+                   reason := binary() | nil,
+                   reason_code => atom(),
+                   help => binary(),
+                   changed => [binary()],
+                   topology => binary() | nil,
+                   isolated => boolean(),
+                   at => binary(),
+                   epoch => binary(),
+                   cursor => binary(),
+                   revision => non_neg_integer()
+                  }.
 -type ready_event() :: #{type := ready_changed, nodes := [node()]}.
 
 %% Longest piece of a line that the port delivers.
@@ -71,80 +71,86 @@
 -define(LEAVE_MS_MAX, 4000).
 %% The process receives a ping with each tick, and hangs if it does not answer for this number of ticks. Ticks
 %% are counted instead of time, so that a pause of the whole machine is not taken for a hang.
--define(TICK_MS, 1000).
+-define(TICK_MS,              1000).
 -define(UNANSWERED_TICKS_MAX, 10).
 %% After this number, its last status of `disconnect_after` is out of date.
--define(STATUS_TICKS_MAX, 3).
+-define(STATUS_TICKS_MAX,  3).
 -define(AWAIT_INTERVAL_MS, 50).
 %% Callers of `explain` that wait for an answer. Earlier ones have exceeded their time limit.
 -define(EXPLAINING_MAX, 100).
--define(NOT_RUNNING, <<"cluster-host does not run: see the log of this node">>).
+-define(NOT_RUNNING,    <<"cluster-host does not run: see the log of this node">>).
 
 %% For hot upgrades, `code_change/3` must convert each change of this record, in both directions.
 -record(state, {
-    options :: cluster_host_secret:hidden(options()),
-    functions :: cluster_host_secret:hidden(map()),
-    %% Status of the option `disconnect_after`.
-    guard = off :: cluster_host_guard_status:state(),
-    port :: port() | undefined,
-    %% Name of this node at the last start of the process.
-    local :: node() | undefined,
-    unanswered_ticks = 0 :: non_neg_integer(),
-    %% Time of the last tick, and of the last one that was late because this node was paused.
-    ticked = erlang:monotonic_time(millisecond) :: integer(),
-    continued :: integer() | undefined,
-    %% Running requests by their processes.
-    requests = #{} :: #{pid() => map()},
-    %% What the next attempt to connect a member has to know. `true` means that the member may be paused, because its
-    %% connection was lost or the last attempt got no answer.
-    setbacks = #{} :: #{binary() => true | cluster_host_connector:refusal()},
-    %% Members that stopped in an orderly way, and have not connected since.
-    stopped = #{} :: #{binary() => true},
-    telemetry :: pid(),
-    %% Beginning of an incomplete line.
-    line = [] :: iodata(),
-    %% Time of the last start, and number of restarts in a row.
-    started = 0 :: integer(),
-    restarts = 0 :: non_neg_integer(),
-    %% Members by name, as cluster-host sends them.
-    members = #{} :: #{binary() => map()},
-    %% Process that waits for the first connection attempts.
-    starter :: reference(),
-    %% The cookie, if the configuration of the process contains it.
-    cookie :: cluster_host_secret:hidden(atom()) | undefined,
-    %% Directory of this version of the package at the last start of the process.
-    directory :: file:filename() | {error, bad_name} | undefined,
-    %% Monitors of the subscribers.
-    subscribers = #{} :: #{pid() => reference()},
-    %% Callers of `explain` by the name of the node.
-    explaining = [] :: [{binary(), gen_server:from()}],
-    %% Changes of this node that the process has accepted, for its next start.
-    update = #{draining => false, attributes => #{}} :: map(),
-    %% Changes without an answer, oldest first. Each caller waits for its answer.
-    updating = [] :: [{map(), gen_server:from()}]
-}).
+          options :: cluster_host_secret:hidden(options()),
+          functions :: cluster_host_secret:hidden(map()),
+          %% Status of the option `disconnect_after`.
+          guard = off :: cluster_host_guard_status:state(),
+          port :: port() | undefined,
+          %% Name of this node at the last start of the process.
+          local :: node() | undefined,
+          unanswered_ticks = 0 :: non_neg_integer(),
+          %% Time of the last tick, and of the last one that was late because this node was paused.
+          ticked = erlang:monotonic_time(millisecond) :: integer(),
+          continued :: integer() | undefined,
+          %% Running requests by their processes.
+          requests = #{} :: #{pid() => map()},
+          %% What the next attempt to connect a member has to know. `true` means that the member may be paused, because its
+          %% connection was lost or the last attempt got no answer.
+          setbacks = #{} :: #{binary() => true | cluster_host_connector:refusal()},
+          %% Members that stopped in an orderly way, and have not connected since.
+          stopped = #{} :: #{binary() => true},
+          telemetry :: pid(),
+          %% Beginning of an incomplete line.
+          line = [] :: iodata(),
+          %% Time of the last start, and number of restarts in a row.
+          started = 0 :: integer(),
+          restarts = 0 :: non_neg_integer(),
+          %% Members by name, as cluster-host sends them.
+          members = #{} :: #{binary() => map()},
+          %% Process that waits for the first connection attempts.
+          starter :: reference(),
+          %% The cookie, if the configuration of the process contains it.
+          cookie :: cluster_host_secret:hidden(atom()) | undefined,
+          %% Directory of this version of the package at the last start of the process.
+          directory :: file:filename() | {error, bad_name} | undefined,
+          %% Monitors of the subscribers.
+          subscribers = #{} :: #{pid() => reference()},
+          %% Callers of `explain` by the name of the node.
+          explaining = [] :: [{binary(), gen_server:from()}],
+          %% Changes of this node that the process has accepted, for its next start.
+          update = #{draining => false, attributes => #{}} :: map(),
+          %% Changes without an answer, oldest first. Each caller waits for its answer.
+          updating = [] :: [{map(), gen_server:from()}]
+         }).
+
 
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(Options) ->
     Start = {?MODULE, start_link, [cluster_host_secret:hide(Options)]},
     #{id => ?MODULE, start => Start, type => supervisor, modules => [cluster_host_instance]}.
 
+
 -spec start_link(options()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
 start_link(Options) ->
     cluster_host_instance:start_link(Options).
+
 
 -spec members() -> [member()].
 members() ->
     members(?MODULE).
 
+
 -spec members(instance()) -> [member()].
 members(Instance) ->
     gen_server:call(cluster_host_instance:server(Instance), members).
+
 
 %% Returns a monitor of this server. Its `DOWN` message means that the subscription has ended.
 -spec subscribe() -> reference().
 subscribe() ->
     subscribe(?MODULE).
+
 
 -spec subscribe(instance()) -> reference().
 subscribe(Instance) ->
@@ -153,16 +159,19 @@ subscribe(Instance) ->
     ok = gen_server:call(Server, subscribe),
     Monitor.
 
+
 -spec await_members(pos_integer(), non_neg_integer()) -> ok | {error, timeout}.
 await_members(Count, Timeout) ->
     await_members(?MODULE, Count, Timeout).
+
 
 -spec await_members(instance(), pos_integer(), non_neg_integer()) -> ok | {error, timeout}.
 await_members(Instance, Count, Timeout) ->
     await_until(Instance, Count, erlang:monotonic_time(millisecond) + Timeout).
 
+
 await_until(Instance, Count, Deadline) ->
-    Up = [Name || #{name := Name, state := up} <- members(Instance)],
+    Up = [ Name || #{name := Name, state := up} <- members(Instance) ],
     case erlang:monotonic_time(millisecond) < Deadline of
         _ when length(Up) >= Count ->
             ok;
@@ -173,9 +182,11 @@ await_until(Instance, Count, Deadline) ->
             {error, timeout}
     end.
 
+
 -spec explain(node()) -> binary().
 explain(Node) ->
     explain(?MODULE, Node).
+
 
 -spec explain(instance(), node()) -> binary().
 explain(Instance, Node) ->
@@ -185,54 +196,64 @@ explain(Instance, Node) ->
         exit:{timeout, _} -> <<"cluster-host does not answer: it is started again if this lasts">>
     end.
 
+
 %% Returns whether `disconnect_after` is in effect, or which nodes prevent it. The result is up to a second old.
 -spec disconnect_status() -> cluster_host_guard_status:status().
 disconnect_status() ->
     disconnect_status(?MODULE).
 
+
 -spec disconnect_status(instance()) -> cluster_host_guard_status:status().
 disconnect_status(Instance) ->
     gen_server:call(cluster_host_instance:server(Instance), disconnect_status).
+
 
 %% Returns the nodes that are ready for requests, in sorted order. It needs the option `readiness`, and calls no process.
 -spec ready_nodes() -> [node()].
 ready_nodes() ->
     cluster_host_readiness:ready_nodes().
 
+
 -spec drain() -> ok | {error, binary()}.
 drain() ->
     drain(?MODULE).
+
 
 -spec drain(instance()) -> ok | {error, binary()}.
 drain(Instance) ->
     update(Instance, #{draining => true}).
 
+
 -spec cancel_drain() -> ok | {error, binary()}.
 cancel_drain() ->
     cancel_drain(?MODULE).
 
+
 -spec cancel_drain(instance()) -> ok | {error, binary()}.
 cancel_drain(Instance) ->
     update(Instance, #{draining => false}).
+
 
 %% The value `nil` removes an attribute.
 -spec set_attributes(map() | [{term(), term()}]) -> ok | {error, binary()}.
 set_attributes(Attributes) ->
     set_attributes(?MODULE, Attributes).
 
+
 -spec set_attributes(instance(), map() | [{term(), term()}]) -> ok | {error, binary()}.
 set_attributes(Instance, Attributes) when is_map(Attributes) ->
     set_attributes(Instance, maps:to_list(Attributes));
 set_attributes(Instance, Attributes) ->
-    Pair = fun
-        ({Key, nil}) -> {cluster_host_config:text(Key), nil};
-        ({Key, Value}) -> {cluster_host_config:text(Key), cluster_host_config:text(Value)}
-    end,
+    Pair = fun({Key, nil}) -> {cluster_host_config:text(Key), nil};
+              ({Key, Value}) -> {cluster_host_config:text(Key), cluster_host_config:text(Value)}
+           end,
     update(Instance, #{attributes => maps:from_list(lists:map(Pair, Attributes))}).
+
 
 %% A process that hangs is ended, so the call returns.
 update(Instance, Update) ->
     gen_server:call(cluster_host_instance:server(Instance), {update, Update}, infinity).
+
 
 init({Given, Starter}) ->
     Options = cluster_host_secret:reveal(Given),
@@ -246,11 +267,12 @@ init({Given, Starter}) ->
     end,
     self() ! start,
     {ok, #state{
-        starter = Starter,
-        options = cluster_host_secret:hide(Options),
-        functions = cluster_host_secret:hide(cluster_host_config:functions(Options)),
-        telemetry = cluster_host_telemetry:start_link()
-    }}.
+           starter = Starter,
+           options = cluster_host_secret:hide(Options),
+           functions = cluster_host_secret:hide(cluster_host_config:functions(Options)),
+           telemetry = cluster_host_telemetry:start_link()
+          }}.
+
 
 handle_call(members, _From, #state{members = Members} = State) ->
     {reply, correct(lists:map(fun cluster_host_event:member/1, maps:values(Members)), State), State};
@@ -273,6 +295,7 @@ handle_call({update, Update}, From, #state{updating = Updating} = State) ->
 handle_call(_, _From, State) ->
     {reply, {error, unknown_call}, State}.
 
+
 handle_cast({result, Pid, Result}, State) ->
     {noreply, finish_request(Pid, Result, State)};
 handle_cast({stopping, Node}, #state{members = Members, stopped = Stopped} = State) when is_map_key(Node, Members) ->
@@ -282,6 +305,7 @@ handle_cast({ready_changed, Nodes}, State) ->
     {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
+
 
 handle_info(start, #state{port = undefined} = State) ->
     case is_stopping() of
@@ -337,8 +361,10 @@ handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = St
 handle_info(_, State) ->
     {noreply, State}.
 
+
 code_change(_Version, State, _Extra) ->
     {ok, State}.
+
 
 terminate(_Reason, #state{port = Port} = State) ->
     case is_port(Port) andalso is_stopping() of
@@ -348,12 +374,15 @@ terminate(_Reason, #state{port = Port} = State) ->
             send(#{type => leave}, State),
             receive
                 {Port, {exit_status, _}} -> ok
-            after ?LEAVE_MS_MAX -> kill(Port)
+            after
+                ?LEAVE_MS_MAX ->
+                    kill(Port)
             end;
         false ->
             ok
     end,
     close(State).
+
 
 %% While the process does not answer, its members can be out of date. If all topologies have the usual
 %% functions, the connections of Erlang show which members are no longer up.
@@ -372,19 +401,23 @@ correct(Members, #state{functions = Hidden}) ->
         end,
     lists:map(Correct, Members).
 
+
 %% LiveDashboard shows only what is measured while its page is open, so the counts are sent even if they haven't changed.
 report_counts(#state{members = Members, options = Options, telemetry = Telemetry}) ->
-    States = [MemberState || #{<<"state">> := MemberState} <- maps:values(Members)],
-    Count = fun(Name) -> length([same || MemberState <- States, MemberState =:= atom_to_binary(Name, utf8)]) end,
-    Counts = maps:from_list([{Name, Count(Name)} || Name <- [discovered, up, down, leaving]]),
+    States = [ MemberState || #{<<"state">> := MemberState} <- maps:values(Members) ],
+    Count = fun(Name) -> length([ same || MemberState <- States, MemberState =:= atom_to_binary(Name, utf8) ]) end,
+    Counts = maps:from_list([ {Name, Count(Name)} || Name <- [discovered, up, down, leaving] ]),
     Instance = maps:get(name, cluster_host_secret:reveal(Options), ?MODULE),
     cluster_host_telemetry:notify(Telemetry, members, Counts#{total => length(States)}, #{name => Instance}).
+
 
 is_alone(#state{options = Options}) ->
     cluster_host_config:is_alone(cluster_host_secret:reveal(Options)).
 
+
 is_stopping() ->
     element(1, init:get_status()) =:= stopping.
+
 
 start(#state{members = Members} = State) ->
     Options = cluster_host_config:in_use(cluster_host_secret:reveal(State#state.options)),
@@ -400,12 +433,12 @@ start(#state{members = Members} = State) ->
             {true, Earlier} -> Earlier
         end,
     Started = renew_guard(State#state{
-        started = erlang:monotonic_time(millisecond),
-        local = node(),
-        cookie = Cookie,
-        directory = code:lib_dir(cluster_host),
-        guard = Guard
-    }),
+                            started = erlang:monotonic_time(millisecond),
+                            local = node(),
+                            cookie = Cookie,
+                            directory = code:lib_dir(cluster_host),
+                            guard = Guard
+                           }),
     {Program, Arguments} = cluster_host_config:program(Options),
     %% Without limits, sending neither waits nor loses a message. The queue ends with a process that hangs.
     Unlimited = [{busy_limits_port, disabled}, {busy_limits_msgq, disabled}],
@@ -426,6 +459,7 @@ start(#state{members = Members} = State) ->
             restart("cannot start cluster-host: ~tp", [Reason], Started)
     end.
 
+
 %% Where nothing closes connections, a node finds them intact after an outage, and closing one could split Mnesia.
 watch_for_outages(Port, Options) ->
     case cluster_host_connector:prevents_partitions() andalso cluster_host_config:closes_connections(Options) of
@@ -433,9 +467,11 @@ watch_for_outages(Port, Options) ->
         false -> ok
     end.
 
+
 rename(#state{members = Members} = State) ->
     self() ! start,
     lists:foldl(fun handle_event/2, close(State), cluster_host_event:differences(Members, #{})).
+
 
 renew_guard(#state{guard = off} = State) ->
     State;
@@ -447,17 +483,21 @@ renew_guard(#state{guard = Guard} = State) ->
         false -> set_obstacles(#{}, Warned)
     end.
 
+
 set_obstacles(Message, #state{guard = Guard, telemetry = Telemetry} = State) ->
     Obstacles = maps:get(<<"disconnect_obstacles">>, Message, not_running),
     State#state{guard = cluster_host_guard_status:set_obstacles(Obstacles, Telemetry, Guard)}.
 
+
 send_visible_nodes(Nodes, State) ->
     State#state.guard =/= off andalso send(#{type => visible_nodes, nodes => Nodes}, State).
+
 
 %% Returns the time when this node started, which is a number that grows with each start.
 incarnation() ->
     Start = erlang:system_info(start_time) + erlang:time_offset(),
     erlang:convert_time_unit(Start, native, millisecond).
+
 
 restart(Format, Arguments, #state{started = Started, restarts = Previous} = State) ->
     HasRun = erlang:monotonic_time(millisecond) - Started > ?RESTART_MS_MAX,
@@ -476,6 +516,7 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
     erlang:send_after(Wait, self(), start),
     close(State#state{restarts = Restarts + 1}).
 
+
 %% Closes the standard input of the process, and ends all work for it.
 close(#state{port = Port, requests = Requests, explaining = Explaining} = State) ->
     try port_close(Port) catch error:badarg -> false end,
@@ -486,8 +527,10 @@ close(#state{port = Port, requests = Requests, explaining = Explaining} = State)
     Idle = State#state{requests = #{}, explaining = [], updating = []},
     set_obstacles(#{}, Idle#state{port = undefined, line = [], unanswered_ticks = 0}).
 
+
 reply_to_all(Waiting, Reply) ->
     lists:foreach(fun({_, From}) -> gen_server:reply(From, Reply) end, Waiting).
+
 
 %% Starts the process again if it has an old cookie, or is the program from before an upgrade of the package. No message
 %% reports these changes. The wait lets the old process release its ports.
@@ -503,6 +546,7 @@ follow_environment(#state{port = Port, cookie = Cookie, directory = Directory} =
 follow_environment(State) ->
     State.
 
+
 watch(#state{port = undefined} = State) ->
     State;
 watch(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = State) ->
@@ -512,6 +556,7 @@ watch(#state{unanswered_ticks = Ticks} = State) ->
     send(#{type => ping}, State),
     State#state{unanswered_ticks = Ticks + 1}.
 
+
 %% The program of a port leads a process group. The group also contains cluster-host if the program is a
 %% script.
 kill(Port) ->
@@ -520,10 +565,12 @@ kill(Port) ->
         undefined -> ok
     end.
 
+
 send(_, #state{port = undefined}) ->
     false;
 send(Message, #state{port = Port}) ->
     send_to(Port, Message).
+
 
 send_to(Port, Message) ->
     try
@@ -533,6 +580,7 @@ send_to(Port, Message) ->
         error:badarg -> false
     end.
 
+
 handle_line(Line, State) ->
     try
         handle_message(cluster_host_json:decode(Line), State)
@@ -541,6 +589,7 @@ handle_line(Line, State) ->
             ?LOG_ERROR("cannot handle a message of cluster-host: ~tp: ~ts", [Reason, Line]),
             State
     end.
+
 
 handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Text} = Line, State) ->
     Node = maps:get(<<"node">>, Line, nil),
@@ -581,13 +630,13 @@ handle_message(#{<<"type">> := <<"started">>} = Message, #state{starter = Starte
     cluster_host_instance:started(Starter),
     set_obstacles(Message, State);
 handle_message(#{<<"type">> := <<"resync">>, <<"members">> := List}, #state{members = Members} = State) ->
-    New = maps:from_list([{Name, Member} || #{<<"name">> := Name} = Member <- List]),
+    New = maps:from_list([ {Name, Member} || #{<<"name">> := Name} = Member <- List ]),
     lists:foldl(fun handle_event/2, State, cluster_host_event:differences(Members, New));
 handle_message(#{<<"type">> := <<"close_connections">>, <<"nodes">> := Nodes}, State) ->
     spawn_opt(cluster_host_guard, close, [lists:map(fun cluster_host_event:atom/1, Nodes)], [{priority, high}]),
     State;
 handle_message(#{<<"type">> := <<"cancel">>, <<"id">> := Id}, #state{requests = Requests} = State) ->
-    Cancelled = [Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id],
+    Cancelled = [ Pid || {Pid, #{<<"id">> := Other}} <- maps:to_list(Requests), Other =:= Id ],
     lists:foreach(fun(Pid) -> exit(Pid, kill) end, Cancelled),
     State#state{requests = maps:without(Cancelled, Requests)};
 handle_message(#{<<"type">> := Type, <<"member">> := Member} = Event, State) ->
@@ -605,6 +654,7 @@ handle_message(#{<<"id">> := _} = Request, #state{requests = Requests} = State) 
 handle_message(_, State) ->
     State.
 
+
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
     broadcast(cluster_host_event:new(Event), State),
     case Member of
@@ -612,9 +662,11 @@ handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{membe
         _ -> State#state{members = Members#{Node => Member}}
     end.
 
+
 broadcast(#{type := Type} = Event, #state{subscribers = Subscribers, telemetry = Telemetry}) ->
     lists:foreach(fun(Pid) -> Pid ! {?MODULE, Event} end, maps:keys(Subscribers)),
     cluster_host_telemetry:notify(Telemetry, Type, #{}, Event).
+
 
 finish_request(Pid, Result, State) ->
     case maps:take(Pid, State#state.requests) of
@@ -631,15 +683,18 @@ finish_request(Pid, Result, State) ->
             State
     end.
 
+
 %% Forgets how the last connection of a node ended.
 forget(Node, #state{stopped = Stopped} = State) ->
     set_setback(Node, false, State#state{stopped = maps:remove(Node, Stopped)}).
+
 
 set_setback(Node, Setback, #state{members = Members, setbacks = Setbacks} = State)
   when Setback =/= false, is_map_key(Node, Members) ->
     State#state{setbacks = Setbacks#{Node => Setback}};
 set_setback(Node, _, #state{setbacks = Setbacks} = State) ->
     State#state{setbacks = maps:remove(Node, Setbacks)}.
+
 
 %% Tells the connector whether either node may have just continued after a pause, and whether the other one has refused us.
 with_setback(Request, #state{setbacks = Setbacks} = State) ->
@@ -650,6 +705,7 @@ with_setback(Request, #state{setbacks = Setbacks} = State) ->
         Refusal -> Request#{suspect => HasContinued, refusal => Refusal}
     end.
 
+
 %% Returns when this node last continued after a pause. If the next tick is overdue, that is now.
 continued(#state{ticked = Ticked, continued = Continued}) ->
     case erlang:monotonic_time(millisecond) of
@@ -657,15 +713,17 @@ continued(#state{ticked = Ticked, continued = Continued}) ->
         _ -> Continued
     end.
 
+
 reason(killed, #state{guard = Guard}) when Guard =/= off -> <<"closed because the node was unreachable">>;
 reason(Reason, _) -> unicode:characters_to_binary(io_lib:format("~0tP", [Reason, 10])).
+
 
 %% Names stay text, because a line can be about any name that a stranger has sent, and atoms are never freed. A line
 %% doesn't say which topology it's about, so that is known only if there is just one candidate.
 log_metadata(Node, #state{members = Members, functions = Functions}) ->
     Topologies =
         case Members of
-            #{Node := #{<<"topologies">> := [_ | _] = Own}} -> [Name || #{<<"name">> := Name} <- Own];
+            #{Node := #{<<"topologies">> := [_ | _] = Own}} -> [ Name || #{<<"name">> := Name} <- Own ];
             #{} -> maps:keys(cluster_host_secret:reveal(Functions)) -- [nil]
         end,
     Metadata =
@@ -677,6 +735,7 @@ log_metadata(Node, #state{members = Members, functions = Functions}) ->
         nil -> Metadata;
         _ -> Metadata#{node => Node}
     end.
+
 
 log_level(Level) when Level =:= <<"trace">>; Level =:= <<"debug">> -> debug;
 log_level(<<"warn">>) -> warning;

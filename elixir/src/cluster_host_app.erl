@@ -4,11 +4,14 @@
 -behaviour(supervisor).
 -export([start/2, stop/1, init/1]).
 
+
 start(_Type, _Args) ->
     supervisor:start_link(?MODULE, []).
 
+
 stop(_State) ->
     ok.
+
 
 init([]) ->
     Options = application:get_all_env(cluster_host),

@@ -10,73 +10,66 @@
 
 %% A topology that libcluster runs also has a `source`, which decides whether a node may be connected.
 -type functions() :: #{
-    connect | list_nodes => {module(), atom(), list()},
-    disconnect => {module(), atom(), list()} | never,
-    source => cluster_host_source:source()
-}.
+                       connect | list_nodes => {module(), atom(), list()},
+                       disconnect => {module(), atom(), list()} | never,
+                       source => cluster_host_source:source()
+                      }.
 %% Keys that lead to an option.
 -type path() :: [term()].
 %% What becomes of one topology. Without `topology` and `delegated`, it is idle.
 -type translation() :: #{
-    %% The topology for cluster-host, its name there, and its options that are left out if they cause an
-    %% error.
-    topology => map(),
-    name => binary(),
-    optional => [path()],
-    %% The topology for the supervisor of libcluster, and the directory in which its source lists the nodes.
-    delegated => term(),
-    directory => binary(),
-    warnings => [unicode:chardata()]
-}.
+                         %% The topology for cluster-host, its name there, and its options that are left out if they cause an
+                         %% error.
+                         topology => map(),
+                         name => binary(),
+                         optional => [path()],
+                         %% The topology for the supervisor of libcluster, and the directory in which its source lists the nodes.
+                         delegated => term(),
+                         directory => binary(),
+                         warnings => [unicode:chardata()]
+                        }.
 
 %% Versions of the protocol on standard input and output that this package supports.
 -define(PROTOCOLS, [1]).
 %% Functions that connect nodes. The name of the node is added to the arguments of the first two.
 -define(FUNCTIONS,
-    #{
-    connect => {net_kernel, connect_node, []},
-    disconnect => {erlang, disconnect_node, []},
-    list_nodes => {erlang, nodes, [connected]}
-}).
+        #{
+          connect => {net_kernel, connect_node, []},
+          disconnect => {erlang, disconnect_node, []},
+          list_nodes => {erlang, nodes, [connected]}
+         }).
 %% The functions in libcluster's original README, with their successors. OTP has removed the first one, and the second
 %% is the undocumented implementation of its successor.
 -define(RENAMED_FUNCTIONS,
-    #{
-    {net_kernel, connect, []} => {net_kernel, connect_node, []},
-    {net_kernel, disconnect, []} => {erlang, disconnect_node, []}
-}).
+        #{
+          {net_kernel, connect, []} => {net_kernel, connect_node, []},
+          {net_kernel, disconnect, []} => {erlang, disconnect_node, []}
+         }).
 %% Functions that are known to close an Erlang connection. A user's own often exists to keep it open.
 -define(CLOSING_FUNCTIONS, [{erlang, disconnect_node, []}, {'Elixir.Node', disconnect, []}]).
 %% Strategies that don't drop a dead machine: static lists keep it, and to the others it has only gone silent.
 -define(KEEPING_STRATEGIES,
-    [
-    <<"epmd">>, <<"erlang_hosts">>, <<"local_epmd">>, <<"gossip">>, <<"authenticated_gossip">>, <<"postgres">>
-]).
+        [<<"epmd">>, <<"erlang_hosts">>, <<"local_epmd">>, <<"gossip">>, <<"authenticated_gossip">>, <<"postgres">>]).
 %% Options of this package, which cluster-host does not receive.
 -define(OWN_OPTIONS,
-    [
-    await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie,
-    source_prefix
-]).
+        [await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie,
+         source_prefix]).
 %% Options that libcluster passes to `Supervisor.start_link/3`, and that have no effect on the cluster.
 -define(SUPERVISOR_OPTIONS, [strategy, max_restarts, max_seconds, restart, timeout, debug, spawn_opt, hibernate_after]).
 %% Options of a whole `ClusterHost`, which `ClusterHost.Strategy` takes from the `config` of its topology.
 -define(INSTANCE_OPTIONS,
-    [
-    api, await_peer, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness,
-    secret, start_timeout
-]).
+        [api, await_peer, cluster, dns, failure_detector, name, node, plugin_directory, plugins, program, readiness,
+         secret, start_timeout]).
 %% Options whose loss would stay unnoticed until a machine dies.
 -define(DETECTOR_KEYS, [failure_detector, disconnect_after]).
 %% Options for which `[]` is an empty table, and no empty list.
 -define(TABLES,
-    [
-    api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune,
-    ready, reload, retry, state, stdio, tls
-]).
+        [api, attributes, check, config, env, erlang, failure_detector, headers, node, opts, plugins, process, prune,
+         ready, reload, retry, state, stdio, tls]).
 %% Default of `start_timeout`: longer than the 6 s that the first answer takes if a DNS server drops AAAA
 %% queries.
 -define(START_TIMEOUT_MS, 10000).
+
 
 %% Returns the options as a map. The argument can also be that of libcluster's supervisor, or that of
 %% dns_cluster.
@@ -92,10 +85,10 @@ options([Topologies, Supervisor]) when not is_tuple(Topologies) ->
     options(Options#{topologies => Topologies, restart_limits => Limits});
 options(Argument) ->
     Defaults = #{
-        start_timeout => ?START_TIMEOUT_MS,
-        start_cookie => erlang:get_cookie(),
-        source_prefix => cluster_host_source:directory_prefix()
-    },
+                 start_timeout => ?START_TIMEOUT_MS,
+                 start_cookie => erlang:get_cookie(),
+                 source_prefix => cluster_host_source:directory_prefix()
+                },
     IsSet = fun(Key, Value) -> Value =/= nil orelse not lists:member(Key, ?OWN_OPTIONS) end,
     Given = maps:filter(IsSet, table([options], Argument)),
     maps:foreach(fun check_option/2, Given),
@@ -113,6 +106,7 @@ options(Argument) ->
             Options
     end.
 
+
 %% cluster-host puts the top-level `seeds` into the topology `default`, which needs our connector like any other.
 with_default_topology(#{seeds := Seeds} = Options) when Seeds =/= nil ->
     Topologies = topologies(Options),
@@ -123,6 +117,7 @@ with_default_topology(#{seeds := Seeds} = Options) when Seeds =/= nil ->
     end;
 with_default_topology(Options) ->
     Options.
+
 
 check_option(Key, _) when not is_atom(Key) ->
     invalid([Key], "expected an atom as the key", []);
@@ -139,15 +134,17 @@ check_option(Key, Path) when Key =:= program; Key =:= plugin_directory ->
 check_option(_, _) ->
     true.
 
+
 check_await_peer(#{await_peer := Ms, start_timeout := 0}) when Ms > 0 ->
     invalid([await_peer], "has no effect with `start_timeout: 0`, which skips every wait; remove one of the two", []);
 check_await_peer(_) ->
     ok.
 
+
 %% The application environment is only read if it starts a cluster by itself.
 check_environment(Given) ->
     Environment = application:get_all_env(cluster_host),
-    Differing = [Key || {Key, Value} <- Environment, Value =/= nil, maps:get(Key, Given, nil) =/= Value],
+    Differing = [ Key || {Key, Value} <- Environment, Value =/= nil, maps:get(Key, Given, nil) =/= Value ],
     case {has_source(Environment), Differing} of
         {false, [Ignored | _]} ->
             Problem = "has no effect in the environment of cluster_host without `topologies`, `seeds` or `query`; "
@@ -157,25 +154,30 @@ check_environment(Given) ->
             ok
     end.
 
+
 %% Returns the options of `Cluster.Supervisor` that are not ours.
 -spec supervisor_options() -> [atom()].
 supervisor_options() ->
     [name | ?SUPERVISOR_OPTIONS].
+
 
 %% Returns the options that belong to `ClusterHost`, and not to one of its topologies.
 -spec instance_options() -> [atom()].
 instance_options() ->
     ?INSTANCE_OPTIONS.
 
+
 %% Returns whether an application environment starts a cluster.
 -spec has_source([{atom(), term()}]) -> boolean().
 has_source(Environment) ->
     lists:any(fun(Key) -> lists:keymember(Key, 1, Environment) end, [topologies, seeds, query]).
 
+
 %% Returns whether the node is a cluster of one, as in tests and development. `options/1` removes each other `query`.
 -spec is_alone(map()) -> boolean().
 is_alone(Options) ->
     not is_alive() orelse is_map_key(query, Options) andalso failure_detector(Options) =:= nil.
+
 
 %% Returns the options that apply now. A cluster of one opens no socket, and runs no check or hook.
 -spec in_use(map()) -> map().
@@ -188,10 +190,12 @@ in_use(Options) ->
         false -> Options
     end.
 
+
 only(Keys, Options) ->
     Node = table([node], maps:get(node, Options, [])),
     Kept = maps:with(Keys, Options),
     Kept#{node => maps:remove(check, Node)}.
+
 
 %% Returns the program and its arguments. The program of this package has the plugins of cluster-host, and an
 %% installed program finds its own.
@@ -215,12 +219,14 @@ program(Options) ->
         Found -> {Found, Arguments}
     end.
 
+
 %% On Linux, the Hex package has two programs. Only the dynamic one can load plugin files, but it needs glibc.
 included_program(Options) ->
     case has_plugin_files(Options) andalso filelib:is_regular(dynamic_program()) of
         true -> dynamic_program();
         false -> filename:join(priv_directory(), "cluster-host")
     end.
+
 
 has_plugin_files(#{plugin_directory := Directory}) ->
     case file:list_dir(Directory) of
@@ -232,20 +238,24 @@ has_plugin_files(#{plugin_directory := Directory}) ->
 has_plugin_files(_) ->
     false.
 
+
 %% `cluster-host plugins install` appends the hash to the name of a pinned version.
 is_plugin_file(Name) ->
     re:run(Name, "\\.(so|dylib)(\\.[0-9a-f]{64})?$", [unicode]) =/= nomatch.
+
 
 %% Returns where `install.escript` puts the dynamically linked program for Linux.
 -spec dynamic_program() -> file:filename_all().
 dynamic_program() ->
     filename:join([priv_directory(), "dynamic", "cluster-host"]).
 
+
 priv_directory() ->
     case code:priv_dir(cluster_host) of
         {error, bad_name} -> "priv";
         Directory -> Directory
     end.
+
 
 %% Returns the keys `protocols`, `config` and `optional` of the first message, for the current name and cookie
 %% of this node.
@@ -254,27 +264,30 @@ start_message(Options) ->
     Running = running(Options),
     Detector = failure_detector(Options),
     Node = table([node], maps:get(node, Options, [])),
-    Topologies = [{Name, topology(Translation, Options)} || #{name := Name} = Translation <- Running],
+    Topologies = [ {Name, topology(Translation, Options)} || #{name := Name} = Translation <- Running ],
 
     Derived = #{failure_detector => Detector, node => Node#{name => node()}, topologies => maps:from_list(Topologies)},
     Config = maps:merge(maps:without([query | ?OWN_OPTIONS], Options), Derived),
     #{
-        protocols => ?PROTOCOLS,
-        config => value([], Config),
-        optional => [[topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths]
-    }.
+      protocols => ?PROTOCOLS,
+      config => value([], Config),
+      optional => [ [topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths ]
+     }.
+
 
 %% Returns the functions of each topology by its name, and the usual ones as `nil`.
 -spec functions(cluster_host:options()) -> #{binary() | nil => functions()}.
 functions(Options) ->
     Running = running(table([options], Options)),
-    Named = [{Name, connector_functions(Translation)} || #{name := Name} = Translation <- Running],
+    Named = [ {Name, connector_functions(Translation)} || #{name := Name} = Translation <- Running ],
     maps:from_list([{nil, ?FUNCTIONS} | Named]).
+
 
 connector_functions(#{topology := Topology, directory := _} = Translation) ->
     (functions_of(Topology))#{source => source(Translation)};
 connector_functions(#{topology := Topology}) ->
     functions_of(Topology).
+
 
 %% Returns a line for each topology that is idle, and for each option that the translation leaves out.
 -spec warnings(map()) -> [unicode:chardata()].
@@ -286,13 +299,16 @@ warnings(Options) ->
         false -> Warnings
     end.
 
+
 topology_warnings({Name, Translation}) ->
-    [[path([topologies, Name]), ": ", Text] || Text <- maps:get(warnings, Translation, [])].
+    [ [path([topologies, Name]), ": ", Text] || Text <- maps:get(warnings, Translation, []) ].
+
 
 %% Returns the topologies that only libcluster can run, each with the functions of its source.
 -spec delegated(map()) -> [{term(), term()}].
 delegated(Options) ->
-    [{Name, wrapped(Translation)} || {Name, #{delegated := _} = Translation} <- translations(Options)].
+    [ {Name, wrapped(Translation)} || {Name, #{delegated := _} = Translation} <- translations(Options) ].
+
 
 wrapped(#{delegated := Written, directory := _} = Translation) ->
     Rest = maps:without(maps:keys(?FUNCTIONS), table([], Written)),
@@ -300,23 +316,28 @@ wrapped(#{delegated := Written, directory := _} = Translation) ->
 wrapped(#{delegated := Written}) ->
     Written.
 
+
 %% Returns the source of each topology that only libcluster can run.
 -spec sources(map()) -> [cluster_host_source:source()].
 sources(Options) ->
-    [source(Translation) || #{directory := _} = Translation <- running(Options)].
+    [ source(Translation) || #{directory := _} = Translation <- running(Options) ].
+
 
 source(#{name := Name, directory := Directory, topology := Topology}) ->
     #{name => Name, directory => Directory, functions => functions_of(Topology)}.
+
 
 %% Throws unless each topology's functions exist. Otherwise, the node would start and stay alone.
 -spec check_functions_exist(map()) -> ok.
 check_functions_exist(Options) ->
     lists:foreach(fun check_topology_functions/1, translations(Options)).
 
+
 check_topology_functions({Name, #{topology := Topology}}) ->
     maps:foreach(fun(Key, Function) -> check_exists(Name, Key, Function) end, functions_of(Topology));
 check_topology_functions(_Idle) ->
     ok.
+
 
 check_exists(Name, Key, {Module, Function, Arguments}) ->
     {Arity, Hint} =
@@ -337,10 +358,11 @@ check_exists(Name, Key, {Module, Function, Arguments}) ->
 check_exists(_, _, _NotAFunction) ->
     ok.
 
+
 %% Throws if the option `readiness` cannot work. It travels over visible Erlang connections, and is kept once per node.
 -spec check_readiness(map()) -> true.
 check_readiness(#{readiness := true} = Options) ->
-    Functions = [functions_of(Topology) || #{topology := Topology} <- running(Options)],
+    Functions = [ functions_of(Topology) || #{topology := Topology} <- running(Options) ],
     IsHidden = init:get_argument(hidden) =/= error,
     IsReachable = Functions =:= [] orelse lists:any(fun makes_visible_connections/1, Functions),
     IsTaken = whereis(cluster_host_readiness) =/= undefined,
@@ -359,12 +381,14 @@ check_readiness(#{readiness := true} = Options) ->
 check_readiness(_) ->
     true.
 
+
 %% A function of the user's own often just wraps Erlang's, so it's `list_nodes` that gives another transport away.
 makes_visible_connections(#{connect := {_, Connect, _}, list_nodes := {Module, _, Arguments}}) ->
     ListsErlangNodes = lists:member(Module, [erlang, 'Elixir.Node']),
     ListsErlangNodes andalso Connect =/= hidden_connect_node andalso Arguments =/= [hidden];
 makes_visible_connections(_) ->
     false.
+
 
 %% Returns whether a change of the cookie changes the configuration.
 -spec uses_cookie(map()) -> boolean().
@@ -375,6 +399,7 @@ uses_cookie(Options) ->
         _ -> lists:any(fun(#{topology := Topology}) -> is_keyed_by_cookie(Topology, Options) end, running(Options))
     end.
 
+
 %% Returns whether the option `disconnect_after` is set.
 -spec is_guarded(map()) -> boolean().
 is_guarded(Options) ->
@@ -383,11 +408,13 @@ is_guarded(Options) ->
         Table -> lists:member(<<"disconnect_after">>, lists:map(fun text/1, maps:keys(Table)))
     end.
 
+
 %% Returns whether these options let anything but Erlang's tick close the connection to a dead machine.
 -spec closes_connections(map()) -> boolean().
 closes_connections(Options) ->
     Closes = fun(#{topology := Topology}) -> drops_dead_machines(Topology) andalso disconnects(Topology) end,
     is_guarded(Options) orelse lists:any(Closes, running(Options)).
+
 
 drops_dead_machines(#{config := Config} = Topology) ->
     Strategy = maps:get(strategy, Topology, nil),
@@ -397,10 +424,12 @@ drops_dead_machines(#{config := Config} = Topology) ->
     AlwaysKeeps = lists:member(text(Strategy), ?KEEPING_STRATEGIES),
     not (HasOnlySeeds orelse NeverPrunes orelse HasPartialAnswers orelse AlwaysKeeps).
 
+
 %% A `connect` that isn't a function names one of cluster-host's connectors, which doesn't call `disconnect`.
 disconnects(Topology) ->
     #{connect := Connect, disconnect := Disconnect} = functions_of(Topology),
     is_tuple(Connect) andalso lists:member(Disconnect, ?CLOSING_FUNCTIONS).
+
 
 %% Returns the table of the failure detector, or `nil`. Without the option `secret`, its default secret is the cookie,
 %% which cluster-host cannot read.
@@ -425,36 +454,42 @@ failure_detector(Options) ->
             maps:merge(Default, without_nil(table([failure_detector], Given)))
     end.
 
+
 without_nil(Map) ->
     maps:filter(fun(_, Value) -> Value =/= nil end, Map).
+
 
 %% Returns the keys of the attributes in the options.
 -spec attribute_keys(map()) -> [binary()].
 attribute_keys(Options) ->
     Node = table([node], maps:get(node, Options, [])),
-    [text(Key) || Key <- maps:keys(table([node, attributes], maps:get(attributes, Node, [])))].
+    [ text(Key) || Key <- maps:keys(table([node, attributes], maps:get(attributes, Node, []))) ].
+
 
 running(Options) ->
-    [Translation || {_, #{topology := _} = Translation} <- translations(Options)].
+    [ Translation || {_, #{topology := _} = Translation} <- translations(Options) ].
+
 
 -spec translations(map()) -> [{term(), translation()}].
 translations(Options) ->
     Topologies = topologies(Options),
-    Names = [text(Name) || {Name, _} <- Topologies],
+    Names = [ text(Name) || {Name, _} <- Topologies ],
     case Names -- lists:usort(Names) of
-        [] -> [{Name, translation(Name, Topology, Options)} || {Name, Topology} <- Topologies];
+        [] -> [ {Name, translation(Name, Topology, Options)} || {Name, Topology} <- Topologies ];
         [Repeated | _] -> invalid([topologies, Repeated], "is defined twice; give each topology its own name", [])
     end.
+
 
 topologies(#{topologies := Map}) when is_map(Map) ->
     maps:to_list(Map);
 topologies(#{topologies := List}) when is_list(List) ->
     %% An `if` without `else` leaves `nil` in a list.
-    pairs([topologies], [Item || Item <- List, Item =/= nil, Item =/= false]);
+    pairs([topologies], [ Item || Item <- List, Item =/= nil, Item =/= false ]);
 topologies(#{topologies := Other}) ->
     pairs([topologies], Other);
 topologies(_) ->
     [].
+
 
 translation(Name, Written, Options) ->
     Path = [topologies, Name],
@@ -473,6 +508,7 @@ translation(Name, Written, Options) ->
             #{name => text(Name), topology => Table#{config => table(Path ++ [config], maps:get(config, Table, []))}}
     end.
 
+
 %% libcluster ignores unknown options of a topology. In a topology, `failure_detector` can only turn it off.
 check_detector_place(Path, Topology, Options) ->
     Allowed =
@@ -480,18 +516,21 @@ check_detector_place(Path, Topology, Options) ->
             nil -> [nil, false];
             _ -> [nil, false, true]
         end,
-    reject_misplaced(Path, [Key || Key <- ?DETECTOR_KEYS, not lists:member(maps:get(Key, Topology, nil), Allowed)]),
+    reject_misplaced(Path, [ Key || Key <- ?DETECTOR_KEYS, not lists:member(maps:get(Key, Topology, nil), Allowed) ]),
 
     Config = maps:get(config, Topology, []),
-    reject_misplaced(Path ++ [config], [Key || Key <- ?DETECTOR_KEYS, has_key(Key, Config)]).
+    reject_misplaced(Path ++ [config], [ Key || Key <- ?DETECTOR_KEYS, has_key(Key, Config) ]).
+
 
 %% A custom strategy's `config` can be any term.
 has_key(Key, Map) when is_map(Map) -> is_map_key(Key, Map);
 has_key(Key, List) when is_list(List) -> lists:keymember(Key, 1, List);
 has_key(_, _) -> false.
 
+
 reject_misplaced(_, []) -> ok;
 reject_misplaced(Path, [Key | _]) -> misplaced(Path ++ [Key]).
+
 
 -spec misplaced(path()) -> no_return().
 misplaced(Path) ->
@@ -502,10 +541,12 @@ misplaced(Path) ->
         end,
     invalid(Path, "has no effect here; write {ClusterHost, topologies: ..., ~s}", [Example]).
 
+
 functions_of(Topology) ->
     Given = without_nil(maps:with(maps:keys(?FUNCTIONS), Topology)),
     Renamed = maps:map(fun(_, Function) -> maps:get(Function, ?RENAMED_FUNCTIONS, Function) end, Given),
     maps:merge(?FUNCTIONS, Renamed).
+
 
 topology(#{name := Name, topology := #{config := Config} = Topology} = Translation, Options) ->
     HasSource = is_map_key(directory, Translation),
@@ -527,10 +568,12 @@ topology(#{name := Name, topology := #{config := Config} = Topology} = Translati
         end,
     (maps:without([disconnect, list_nodes], Topology))#{connect => Connect, config := maps:merge(Config, Secret)}.
 
+
 check_function(_, _, {Module, Function, Arguments}) when is_atom(Module), is_atom(Function), is_list(Arguments) -> ok;
 check_function([topologies, <<"dns_cluster">>], disconnect, never) -> ok;
 check_function(_, connect, Connector) when not is_tuple(Connector), not is_function(Connector) -> ok;
 check_function(Path, Key, _) -> invalid(Path ++ [Key], "expected {module, function, arguments}", []).
+
 
 %% The key of this strategy is made from the cookie if it has no secret, and cluster-host cannot read the
 %% cookie of this node.
@@ -539,6 +582,7 @@ is_keyed_by_cookie(#{config := Config} = Topology, Options) ->
     HasOwnKey = lists:any(fun(Key) -> maps:get(Key, Config, nil) =/= nil end, [secret, cookie_file, cookie_env]),
     IsGossip andalso not HasOwnKey andalso not has_secret(Options).
 
+
 %% A node without a name has no cookie, and its options are only checked. `nocookie` would be reported as a short secret.
 cookie() ->
     case erlang:get_cookie() of
@@ -546,7 +590,9 @@ cookie() ->
         Cookie -> Cookie
     end.
 
+
 has_secret(Options) -> maps:get(secret, Options, nil) =/= nil.
+
 
 %% JSON has no type for bytes.
 secret(Secret) ->
@@ -555,11 +601,13 @@ secret(Secret) ->
         false -> #{}
     end.
 
+
 %% Returns a keyword list as a map. As in `Keyword.get/2`, the first value of a key counts.
 -spec table(path(), term()) -> map().
 table(_, Map) when is_map(Map) -> Map;
 table(_, nil) -> #{};
 table(Path, List) -> maps:from_list(lists:reverse(pairs(Path, List))).
+
 
 pairs(Path, List) ->
     IsPair = fun(Item) -> is_tuple(Item) andalso tuple_size(Item) =:= 2 end,
@@ -568,16 +616,17 @@ pairs(Path, List) ->
         false -> invalid(Path, "expected a keyword list or a map", [])
     end.
 
+
 %% Translates a value to one of JSON. A key with the value `nil` is left out, as if it was not set.
 -spec value(path(), term()) -> term().
 value(Path, Map) when is_map(Map) ->
-    maps:from_list([{text(Key), entry(Path, Key, Value)} || {Key, Value} <- maps:to_list(without_nil(Map))]);
+    maps:from_list([ {text(Key), entry(Path, Key, Value)} || {Key, Value} <- maps:to_list(without_nil(Map)) ]);
 value(Path, [{_, _} | _] = List) ->
     value(Path, table(Path, List));
 value(Path, [_ | _] = List) ->
     case io_lib:printable_unicode_list(List) of
         true -> text(List);
-        false -> [value(Path, Item) || Item <- List]
+        false -> [ value(Path, Item) || Item <- List ]
     end;
 value(Path, Binary) when is_binary(Binary) ->
     is_text(Binary) orelse invalid(Path, "expected text in UTF-8", []),
@@ -590,6 +639,7 @@ value(Path, Value) ->
         Address -> list_to_binary(Address)
     end.
 
+
 entry(_, Key, []) ->
     case lists:member(Key, ?TABLES) of
         true -> #{};
@@ -598,10 +648,12 @@ entry(_, Key, []) ->
 entry(Path, Key, Value) ->
     value(Path ++ [Key], Value).
 
+
 %% Returns whether a term is a binary in UTF-8.
 -spec is_text(term()) -> boolean().
 is_text(Term) ->
     is_binary(Term) andalso unicode:characters_to_binary(Term) =:= Term.
+
 
 %% Returns a key or a name as text.
 -spec text(term()) -> binary().
@@ -613,10 +665,12 @@ text(Term) ->
         false -> unicode:characters_to_binary(io_lib:format("~0tp", [Term]))
     end.
 
+
 %% Throws the error of an option. The text must not contain a value that can be secret.
 -spec invalid(path(), io:format(), [term()]) -> no_return().
 invalid(Path, Format, Arguments) ->
     throw({invalid, [path(Path), ": ", io_lib:format(Format, Arguments)]}).
+
 
 path(Path) ->
     lists:join($., lists:map(fun text/1, Path)).

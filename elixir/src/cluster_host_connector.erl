@@ -22,6 +22,7 @@
 -define(DISTRIBUTION,
         [{net_kernel, connect_node, []}, {net_kernel, hidden_connect_node, []}, {'Elixir.Node', connect, []}]).
 
+
 %% Carries out a request of cluster-host with the functions of its topology, and returns the result.
 %%
 %% `suspect => true` in a request to connect means that one of the two nodes may have been paused. The result
@@ -34,6 +35,7 @@ run(Request, Functions) ->
     catch
         Class:Reason:Stack -> #{error => failure(Class, Reason, Stack)}
     end.
+
 
 operate(#{<<"type">> := <<"connect">>} = Request, #{source := Source} = Functions) ->
     case cluster_host_source:is_wanted(Source, node_name(Request)) of
@@ -67,6 +69,7 @@ operate(#{<<"type">> := <<"test_connections">>, <<"timeout_ms">> := Timeout}, _)
 operate(#{<<"type">> := Type}, _) ->
     #{error => text("this version of the package cluster_host has no request ~ts", [Type])}.
 
+
 %% `global` then has the other nodes close their connections to the node as well. That does no harm, since it's dead.
 disconnect_if_dead(Node, Disconnect) ->
     case cluster_host_probe:is_machine_dead(Node) of
@@ -79,10 +82,12 @@ disconnect_if_dead(Node, Disconnect) ->
             ok
     end.
 
+
 close(Node, {erlang, disconnect_node, []}) ->
     cluster_host_outage:close([Node]);
 close(Node, Disconnect) ->
     call(Disconnect, [Node]).
+
 
 probe_and_connect(Node, Connect, Request) ->
     IsSuspect = maps:get(suspect, Request, false),
@@ -98,6 +103,7 @@ probe_and_connect(Node, Connect, Request) ->
             connect(Node, Connect, Probed)
     end.
 
+
 %% A refusal from another address came from an earlier run of the node.
 connect_unless_refused(Node, Connect, Address, #{address := Address} = Refusal) ->
     #{count := Count, at := At, error := Error} = Refusal,
@@ -108,6 +114,7 @@ connect_unless_refused(Node, Connect, Address, #{address := Address} = Refusal) 
 connect_unless_refused(Node, Connect, Address, _) ->
     shake_hands(Node, Connect, Address, 0).
 
+
 shake_hands(Node, Connect, Address, Refusals) ->
     case connect(Node, Connect, {answered, Address}) of
         #{error := Error} = Result ->
@@ -116,6 +123,7 @@ shake_hands(Node, Connect, Address, Refusals) ->
         Result ->
             Result
     end.
+
 
 connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
     case {call(Connect, [Node]), Probed} of
@@ -126,20 +134,24 @@ connect(Node, {Module, Function, Arguments} = Connect, Probed) ->
             #{error => text("~ts returned ~ts", [Name, tag(Other)])}
     end.
 
+
 node_name(#{<<"node">> := Node}) ->
     cluster_host_event:atom(Node).
+
 
 %% Calls one of a topology's functions, with further arguments.
 -spec call({module(), atom(), list()}, list()) -> term().
 call({Module, Function, Arguments}, More) ->
     apply(Module, Function, Arguments ++ More).
 
+
 %% Whether `global` would close further connections if one is closed.
 -spec prevents_partitions() -> boolean().
 prevents_partitions() ->
     Default = list_to_integer(erlang:system_info(otp_release)) >= 25,
     application:get_env(kernel, prevent_overlapping_partitions, Default) andalso
-        application:get_env(kernel, connect_all, true).
+    application:get_env(kernel, connect_all, true).
+
 
 %% Finds out why Erlang returned `false`.
 unreachable_reason(Node, Probed) ->
@@ -153,6 +165,7 @@ unreachable_reason(Node, Probed) ->
             text("~ts", [cluster_host_probe:refusal(Node, Address)])
     end.
 
+
 %% Describes an exception. The arguments of functions are left out, because they can be secrets.
 failure(error, undef, [{Module, Function, Arguments, _} | _]) ->
     text("the function ~ts does not exist", [function_name(Module, Function, Arguments)]);
@@ -160,6 +173,7 @@ failure(Class, Reason, [{Module, Function, Arguments, _} | _]) ->
     text("~ts failed: ~ts ~ts", [function_name(Module, Function, Arguments), Class, tag(Reason)]);
 failure(Class, Reason, _) ->
     text("~ts ~ts", [Class, tag(Reason)]).
+
 
 %% Returns the tag of a reason, or the name of an exception of Elixir. The rest can contain the arguments of a
 %% function.
@@ -170,11 +184,13 @@ tag(Tuple) when tuple_size(Tuple) > 0 -> tag(element(1, Tuple));
 tag(Atom) when is_atom(Atom) -> atom_to_binary(Atom, utf8);
 tag(_) -> <<"(value not shown)">>.
 
+
 module_name(Module) ->
     case atom_to_binary(Module, utf8) of
         <<"Elixir.", Name/binary>> -> Name;
         Name -> Name
     end.
+
 
 %% Returns a function's name as its own language writes it.
 -spec function_name(module(), atom(), list() | arity()) -> binary().
@@ -186,9 +202,11 @@ function_name(Module, Function, Arity) ->
         Name -> text("~ts:~ts/~b", [Name, Function, Arity])
     end.
 
+
 %% Long host names have a dot, or are IPv6 addresses.
 is_long(Node) ->
     re:run(atom_to_list(Node), "@.*[.:]", [{capture, none}]) =:= match.
+
 
 text(Format, Arguments) ->
     unicode:characters_to_binary(io_lib:format(Format, Arguments)).

@@ -2,6 +2,7 @@
 -module(cluster_host_dns_cluster).
 -export([take_topologies/1]).
 
+
 %% Returns the topology, unless there is no query, and the other options. `log` has no effect: each connection
 %% is logged. `prune` is the option of libcluster's `DNSPoll`.
 -spec take_topologies(map()) -> {[{dns_cluster, map()}], map()}.
@@ -10,25 +11,27 @@ take_topologies(#{resolver := _}) ->
     cluster_host_config:invalid([resolver], Problem, []);
 take_topologies(#{query := Query} = Options) ->
     Topology = #{
-        strategy => dns,
-        %% dns_cluster never disconnects a node.
-        disconnect => never,
-        config => #{
-            query => queries(Query),
-            resource_types => maps:get(resource_types, Options, nil),
-            polling_interval => maps:get(interval, Options, nil),
-            prune => maps:get(prune, Options, nil)
-        },
-        opts => #{deadline => deadline(maps:get(connect_timeout, Options, nil))}
-    },
+                 strategy => dns,
+                 %% dns_cluster never disconnects a node.
+                 disconnect => never,
+                 config => #{
+                             query => queries(Query),
+                             resource_types => maps:get(resource_types, Options, nil),
+                             polling_interval => maps:get(interval, Options, nil),
+                             prune => maps:get(prune, Options, nil)
+                            },
+                 opts => #{deadline => deadline(maps:get(connect_timeout, Options, nil))}
+                },
     Rest = maps:without([query, resource_types, interval, connect_timeout, log, prune], Options),
     case queries(Query) of
         [] -> {[], Rest};
         _ -> {[{dns_cluster, Topology}], Rest}
     end.
 
+
 deadline(infinity) -> nil;
 deadline(Timeout) -> Timeout.
+
 
 queries(Nothing) when Nothing =:= ignore; Nothing =:= nil; Nothing =:= <<>>; Nothing =:= [] ->
     [];

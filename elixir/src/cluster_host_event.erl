@@ -6,29 +6,34 @@
 %% Atoms are never freed, and the VM ends when their table is full.
 -define(ATOMS_PERCENT_MAX, 90).
 
+
 -spec new(map()) -> cluster_host:event().
 new(#{<<"type">> := Type, <<"node">> := Node, <<"member">> := Member} = Event) ->
     (atom_keys(Event))#{type := atom(Type), node := atom(Node), member := member(Member)}.
+
 
 -spec member(map()) -> cluster_host:member(); (nil) -> nil.
 member(nil) ->
     nil;
 member(#{<<"name">> := Name, <<"state">> := State, <<"topologies">> := Topologies} = Member) ->
     (atom_keys(Member))#{
-        name := atom(Name),
-        state := atom(State),
-        topologies := [atom_keys(Topology) || Topology <- Topologies]
-    }.
+      name := atom(Name),
+      state := atom(State),
+      topologies := [ atom_keys(Topology) || Topology <- Topologies ]
+     }.
+
 
 -spec obstacle(map()) -> map().
 obstacle(#{<<"node">> := Node} = Obstacle) ->
     (atom_keys(Obstacle))#{node := atom(Node)}.
 
+
 %% Returns the events that lead from one member list to another. Both are maps of members by their names.
 -spec differences(map(), map()) -> [map()].
 differences(Old, New) ->
     Names = maps:keys(maps:without(maps:keys(New), Old)) ++ maps:keys(New),
-    lists:append([difference(maps:get(Name, Old, nil), maps:get(Name, New, nil)) || Name <- Names]).
+    lists:append([ difference(maps:get(Name, Old, nil), maps:get(Name, New, nil)) || Name <- Names ]).
+
 
 difference(Member, Member) ->
     [];
@@ -48,17 +53,21 @@ difference(Old, #{<<"name">> := Name, <<"state">> := State} = New) ->
         end,
     [event(Type, Name, New)].
 
+
 event(Type, Name, nil) ->
     #{<<"type">> => Type, <<"node">> => Name, <<"member">> => nil, <<"reason">> => nil};
 event(Type, Name, Member) ->
     Reason = maps:with([<<"reason">>, <<"reason_code">>], Member),
     maps:merge((event(Type, Name, nil))#{<<"member">> := Member}, Reason).
 
+
 atom_keys(Map) ->
-    maps:from_list([{atom(Key), value(Key, Value)} || {Key, Value} <- maps:to_list(Map)]).
+    maps:from_list([ {atom(Key), value(Key, Value)} || {Key, Value} <- maps:to_list(Map) ]).
+
 
 value(<<"reason_code">>, Code) -> atom(Code);
 value(_, Value) -> Value.
+
 
 %% Returns an atom, if the table has room for it.
 -spec atom(binary()) -> atom().

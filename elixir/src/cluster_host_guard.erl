@@ -9,6 +9,7 @@
 %% Time limit for the list of the peers of a new node.
 -define(PEERS_MS_MAX, 5000).
 
+
 %% Keeps messages, calls and monitors from opening a lost connection. Returns whether that has succeeded.
 %%
 %% Call it regularly, because `release_handler` resets the parameter. Erlang reads it when a connection ends.
@@ -18,6 +19,7 @@ enable() ->
         Mode when Mode =:= once; Mode =:= never -> true;
         _ -> run(fun() -> application:set_env(kernel, dist_auto_connect, once) end, ?UNREAD_MS) =:= {ok, ok}
     end.
+
 
 %% Pings each visible node, and then each node that only a peer is connected to. Each step has the time limit.
 -spec test(non_neg_integer()) -> #{nodes := [node()], silent := [node()]} | #{error := binary()}.
@@ -33,18 +35,21 @@ test(Timeout) ->
         _ -> #{nodes => nodes(), silent => lists:usort(Silent)}
     end.
 
+
 silent_nodes(Peers, Timeout) ->
     Answers = run_each(fun peers_of/1, Peers, Timeout),
-    SilentPeers = [Peer || {Peer, failed} <- Answers],
+    SilentPeers = [ Peer || {Peer, failed} <- Answers ],
 
-    Routes = [{Peer, Node} || {Peer, {ok, Theirs}} <- Answers, Node <- Theirs -- [node() | Peers]],
+    Routes = [ {Peer, Node} || {Peer, {ok, Theirs}} <- Answers, Node <- Theirs -- [node() | Peers] ],
     PingThrough = fun({Peer, Node}) -> erpc:call(Peer, erpc, call, [Node, erlang, node, [], Timeout]) end,
-    SilentOthers = [Node || {{_, Node}, failed} <- run_each(PingThrough, Routes, Timeout)],
+    SilentOthers = [ Node || {{_, Node}, failed} <- run_each(PingThrough, Routes, Timeout) ],
 
     SilentPeers ++ SilentOthers.
 
+
 peers_of(Node) ->
     erpc:call(Node, erlang, nodes, []).
+
 
 %% Closes connections. If a node returns now, it reports the first closing to the nodes that still listen to it. So
 %% all nodes stop reading first, which sends no packet. The function avoids `net_kernel`, which hung in tests with OTP 29.0.1.
@@ -54,8 +59,8 @@ close(Nodes) ->
     Global = whereis(global_name_server),
     erlang:suspend_process(Global, [asynchronous]),
 
-    Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
-    Sockets = lists:append([Found || {_, {ok, Found}} <- run_each(fun sockets/1, Controllers, ?UNREAD_MS)]),
+    Controllers = [ Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes) ],
+    Sockets = lists:append([ Found || {_, {ok, Found}} <- run_each(fun sockets/1, Controllers, ?UNREAD_MS) ]),
     _ = run_each(fun stop_reading/1, Sockets, ?UNREAD_MS),
     timer:sleep(?UNREAD_MS),
 
@@ -67,9 +72,11 @@ close(Nodes) ->
     erlang:resume_process(Global),
     ok.
 
+
 %% With lingering, the kernel would deliver the reports of these losses after the outage.
 stop_reading(Socket) ->
     inet:setopts(Socket, [{active, false}, {linger, {true, 0}}]).
+
 
 kill(Target) ->
     Monitor =
@@ -80,6 +87,7 @@ kill(Target) ->
     exit(Target, kill),
     {Target, Monitor}.
 
+
 %% Returns a connection's sockets. With TLS, its controller is a process, and another child of its supervisor owns them.
 -spec sockets(port() | pid()) -> [port()].
 sockets(Controller) when is_port(Controller) ->
@@ -87,12 +95,14 @@ sockets(Controller) when is_port(Controller) ->
 sockets(Controller) ->
     {tls_sender, _, _} = proc_lib:translate_initial_call(Controller),
     {parent, Supervisor} = process_info(Controller, parent),
-    Children = [Child || {_, Child, _, _} <- supervisor:which_children(Supervisor)],
+    Children = [ Child || {_, Child, _, _} <- supervisor:which_children(Supervisor) ],
     lists:flatmap(fun linked_ports/1, Children).
+
 
 linked_ports(Pid) ->
     {links, Links} = process_info(Pid, links),
     lists:filter(fun erlang:is_port/1, Links).
+
 
 %% Connects the peers of a new peer. `global` expects this, and `once` prevents it for nodes that were lost.
 -spec complete_mesh(node()) -> ok.
@@ -102,10 +112,12 @@ complete_mesh(Node) ->
         false -> ok
     end.
 
+
 is_guarded_mesh() ->
     application:get_env(kernel, dist_auto_connect) =:= {ok, once} andalso
-        application:get_env(kernel, connect_all, true) =:= true andalso
-        application:get_env(kernel, global_groups, []) =:= [].
+    application:get_env(kernel, connect_all, true) =:= true andalso
+    application:get_env(kernel, global_groups, []) =:= [].
+
 
 connect_peers_of(Node) ->
     case run(fun() -> peers_of(Node) end, ?PEERS_MS_MAX) of
@@ -116,20 +128,24 @@ connect_peers_of(Node) ->
             ok
     end.
 
+
 %% Returns `{ok, Result}`, or `failed` if the function raises or takes too long.
 run(Function, Timeout) ->
     Deadline = erlang:monotonic_time(millisecond) + Timeout,
     await(start(Function, []), Deadline).
 
+
 %% Like `run/2`, for all items at the same time. Returns each item with its outcome.
 run_each(Function, Items, Timeout) ->
     Deadline = erlang:monotonic_time(millisecond) + Timeout,
-    Running = [{Item, start(Function, [Item])} || Item <- Items],
-    [{Item, await(Process, Deadline)} || {Item, Process} <- Running].
+    Running = [ {Item, start(Function, [Item])} || Item <- Items ],
+    [ {Item, await(Process, Deadline)} || {Item, Process} <- Running ].
+
 
 %% Each call gets a process of its own, because a full connection suspends the sender.
 start(Function, Arguments) ->
     spawn_monitor(fun() -> exit(outcome(Function, Arguments)) end).
+
 
 outcome(Function, Arguments) ->
     try
@@ -138,11 +154,13 @@ outcome(Function, Arguments) ->
         _:_ -> failed
     end.
 
+
 await({Pid, Monitor}, Deadline) ->
     receive
         {'DOWN', Monitor, _, _, Result} -> Result
-    after max(0, Deadline - erlang:monotonic_time(millisecond)) ->
-        demonitor(Monitor, [flush]),
-        exit(Pid, kill),
-        failed
+    after
+        max(0, Deadline - erlang:monotonic_time(millisecond)) ->
+            demonitor(Monitor, [flush]),
+            exit(Pid, kill),
+            failed
     end.

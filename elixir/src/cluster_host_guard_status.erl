@@ -12,19 +12,23 @@
 
 -define(GUIDE, "see https://hexdocs.pm/cluster_host/dead-machines.html#what-recovers").
 
+
 -spec new() -> state().
 new() ->
     #{obstacles => obstacles(not_running), warned => []}.
+
 
 -spec status(state()) -> status().
 status(off) -> #{status => off, obstacles => []};
 status(#{obstacles := []}) -> #{status => in_effect, obstacles => []};
 status(#{obstacles := Obstacles}) -> #{status => prevented, obstacles => Obstacles}.
 
+
 %% Returns whether the nodes can vote on closing a connection. `unreachable` means that they have voted to keep one.
 -spec is_deciding(state()) -> boolean().
 is_deciding(off) -> false;
 is_deciding(#{obstacles := Obstacles}) -> lists:all(fun(#{reason_code := Code}) -> Code =:= unreachable end, Obstacles).
+
 
 %% Sets the obstacles that cluster-host has sent. A change is a telemetry event.
 -spec set_obstacles([map()] | not_running, pid(), state()) -> state().
@@ -41,12 +45,14 @@ set_obstacles(Sent, Telemetry, #{obstacles := Before} = State) ->
     end,
     New.
 
+
 obstacles(not_running) ->
     Reason = <<"its failure detector is starting, has ended or hangs">>,
     Help = <<"if this lasts, see the log of this node">>,
     [#{node => node(), reason_code => not_running, reason => Reason, help => Help}];
 obstacles(Sent) ->
     lists:map(fun cluster_host_event:obstacle/1, Sent).
+
 
 %% Logs each risk once. Mnesia can start at any time, so call this regularly.
 -spec warn(state()) -> state().
@@ -55,8 +61,10 @@ warn(#{warned := Warned} = State) ->
     lists:foreach(fun log_risk/1, New),
     State#{warned := New ++ Warned}.
 
+
 log_risk(Risk) ->
     ?LOG_WARNING("cluster-host: disconnect_after ~ts; remove the option, or " ?GUIDE, [harm(Risk)]).
+
 
 %% The schema is a replicated table too. Without a running Mnesia, the call would read the disk.
 applies(mnesia) ->
@@ -68,6 +76,7 @@ applies(mnesia) ->
 %% The controller also serves applications that `application:load/2` distributes.
 applies(distributed) ->
     is_pid(whereis(dist_ac)) orelse application:get_env(kernel, distributed, []) =/= [].
+
 
 harm(mnesia) ->
     "can split Mnesia: its replicas stay apart after an outage of seconds, and the repair can lose committed writes";

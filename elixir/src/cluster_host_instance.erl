@@ -13,9 +13,9 @@
 %% The first server is registered as `cluster_host`, and each further one with this prefix and a number.
 -define(SERVER_PREFIX, "cluster_host_server_").
 -define(PLATFORM_HELP,
-    "; the package has programs for Linux and macOS on x86_64 and aarch64: "
-    "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`"
-).
+        "; the package has programs for Linux and macOS on x86_64 and aarch64: "
+        "build the release on the platform where it runs, or with CLUSTER_HOST_PLATFORM, or set the option `program`").
+
 
 %% Checks the options, and returns once the first connection attempts are over and `global` has synchronized.
 -spec start_link(term()) -> {ok, pid()} | {error, {invalid_configuration | no_program, binary()} | term()}.
@@ -29,6 +29,7 @@ start_link(Argument) ->
         throw:{no_program, Text} -> {error, {no_program, unicode:characters_to_binary(Text)}}
     end.
 
+
 start_and_await(Options, Deadline) ->
     case start_supervisor(maps:get(name, Options, nil), cluster_host_secret:hide(Options)) of
         {ok, Instance} ->
@@ -38,9 +39,11 @@ start_and_await(Options, Deadline) ->
             Failure
     end.
 
+
 start_supervisor(Name, Hidden) when Name =:= nil; Name =:= cluster_host -> supervisor:start_link(?MODULE, Hidden);
 start_supervisor(Name, Hidden) when is_atom(Name) -> supervisor:start_link({local, Name}, ?MODULE, Hidden);
 start_supervisor(Name, Hidden) -> supervisor:start_link(Name, ?MODULE, Hidden).
+
 
 %% Returns the server of an instance. `cluster_host` stands for the first instance, or for the next one if that has stopped.
 -spec server(supervisor:sup_ref()) -> pid() | atom().
@@ -53,18 +56,21 @@ server(Instance) ->
     {cluster_host, Pid, _, _} = lists:keyfind(cluster_host, 1, supervisor:which_children(Instance)),
     Pid.
 
+
 %% If there is none, the caller exits with `noproc`, as for any server that isn't running.
 next_server() ->
-    case lists:sort([Name || Name <- registered(), lists:prefix(?SERVER_PREFIX, atom_to_list(Name))]) of
+    case lists:sort([ Name || Name <- registered(), lists:prefix(?SERVER_PREFIX, atom_to_list(Name)) ]) of
         [] -> cluster_host;
         [Name | _] -> Name
     end.
+
 
 %% Ends the wait of `start_link`. Further calls have no effect.
 -spec started(reference()) -> ok.
 started(Starter) ->
     Starter ! {Starter, started},
     ok.
+
 
 init(Hidden) ->
     #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
@@ -73,7 +79,7 @@ init(Hidden) ->
             #{readiness := true} -> [#{id => readiness, start => {cluster_host_readiness, start_link, []}}];
             #{} -> []
         end,
-    Sources = [source_spec(Source, Timeout) || Source <- cluster_host_config:sources(Options)],
+    Sources = [ source_spec(Source, Timeout) || Source <- cluster_host_config:sources(Options) ],
     Server = #{id => cluster_host, start => {?MODULE, start_server, [Hidden]}, modules => [cluster_host]},
     Libcluster =
         case cluster_host_config:delegated(Options) of
@@ -86,8 +92,10 @@ init(Hidden) ->
     Children = Readiness ++ Sources ++ [Server | Libcluster],
     {ok, {#{strategy => rest_for_one, intensity => 3, period => 5}, Children}}.
 
+
 source_spec(#{name := Name} = Source, Timeout) ->
     #{id => {source, Name}, start => {cluster_host_source, start_link, [cluster_host_secret:hide(Source), Timeout]}}.
+
 
 start_server(Hidden) ->
     #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
@@ -105,14 +113,17 @@ start_server(Hidden) ->
     receive {Starter, started} -> ok after 0 -> ok end,
     Started.
 
+
 start_with_free_name(Number, Argument) ->
     case gen_server:start_link({local, server_name(Number)}, cluster_host, Argument, []) of
         {error, {already_started, _}} -> start_with_free_name(Number + 1, Argument);
         Started -> Started
     end.
 
+
 server_name(1) -> cluster_host;
 server_name(Number) -> list_to_atom(?SERVER_PREFIX ++ integer_to_list(Number)).
+
 
 introduce(Server, Options) ->
     case Options of
@@ -121,15 +132,19 @@ introduce(Server, Options) ->
     end,
     lists:foreach(fun(Source) -> cluster_host_source:follow(Source, Server) end, cluster_host_config:sources(Options)).
 
+
 %% `cluster_host_start` logs the warning if this uses up `start_timeout`.
 await_first_round(Server, Starter, Timeout) ->
     Monitor = monitor(process, Server),
     receive
         {Starter, started} -> ok;
         {'DOWN', Monitor, _, _, _} -> ok
-    after Timeout -> ok
+    after
+        Timeout ->
+            ok
     end,
     demonitor(Monitor, [flush]).
+
 
 start_libcluster(Hidden) ->
     Options = cluster_host_secret:reveal(Hidden),
@@ -137,6 +152,7 @@ start_libcluster(Hidden) ->
     Started = apply('Elixir.Cluster.Supervisor', start_link, [Arguments]),
     lists:foreach(fun cluster_host_source:end_init/1, cluster_host_config:sources(Options)),
     Started.
+
 
 checked_options(Argument) ->
     Options = cluster_host_config:options(Argument),
@@ -147,6 +163,7 @@ checked_options(Argument) ->
     Warnings = cluster_host_config:warnings(Options),
     lists:foreach(fun(Warning) -> ?LOG_WARNING("cluster-host: ~ts", [Warning]) end, Warnings),
     Options.
+
 
 %% Returns the errors that cluster-host finds.
 check(Options) ->
@@ -159,7 +176,7 @@ check(Options) ->
         {'DOWN', Monitor, _, _, {ended, 0, Lines}} -> lists:flatmap(fun(Output) -> errors(Output, Options) end, Lines);
         {'DOWN', Monitor, _, _, {ended, Status, Lines}} ->
             Messages = lists:map(fun message/1, Lines),
-            Logged = [[": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- Messages],
+            Logged = [ [": ", Text] || #{<<"level">> := <<"error">>, <<"text">> := Text} <- Messages ],
             %% An error of the program has its own fix.
             Details =
                 case Logged of
@@ -170,11 +187,13 @@ check(Options) ->
         {'DOWN', Monitor, _, _, {failed, Reason}} -> no_program(Options, [Reason, platform_help(Program)]);
         %% The program ended before it had read its input.
         {'DOWN', Monitor, _, _, _} -> no_program(Options, ["it ended immediately", platform_help(Program)])
-    after ?CHECK_MS_MAX ->
-        exit(Pid, kill),
-        demonitor(Monitor, [flush]),
-        []
+    after
+        ?CHECK_MS_MAX ->
+            exit(Pid, kill),
+            demonitor(Monitor, [flush]),
+            []
     end.
+
 
 -spec run_and_exit(file:filename_all(), [file:filename_all()], iodata()) -> no_return().
 run_and_exit(Program, Arguments, Line) ->
@@ -186,6 +205,7 @@ run_and_exit(Program, Arguments, Line) ->
         error:Reason -> exit({failed, file:format_error(Reason)})
     end.
 
+
 %% Returns the fix for a program that doesn't run on this machine.
 platform_help(Program) ->
     case cluster_host_config:dynamic_program() of
@@ -195,6 +215,7 @@ platform_help(Program) ->
         _ ->
             ?PLATFORM_HELP
     end.
+
 
 %% A node with a name would stay alone unnoticed. Tests and development must also work on other platforms.
 no_program(Options, Reason) ->
@@ -207,6 +228,7 @@ no_program(Options, Reason) ->
             throw({no_program, io_lib:format("cannot run ~ts on ~s: ~ts", [Program, Platform, Reason])})
     end.
 
+
 output(Port, Output) ->
     receive
         {Port, {data, Data}} ->
@@ -214,6 +236,7 @@ output(Port, Output) ->
         {Port, {exit_status, Status}} ->
             {ended, Status, binary:split(iolist_to_binary(Output), <<"\n">>, [global, trim_all])}
     end.
+
 
 errors(Line, Options) ->
     case message(Line) of
@@ -226,6 +249,7 @@ errors(Line, Options) ->
         _ ->
             []
     end.
+
 
 message(Line) ->
     try cluster_host_json:decode(Line) catch error:_ -> #{} end.

@@ -6,10 +6,12 @@
 
 -define(INTERVAL_MS, 1000).
 
+
 %% Starts a process that ends after the port is closed.
 -spec start(port()) -> pid().
 start(Port) ->
     spawn_opt(?MODULE, send, [Port], [{priority, high}]).
+
 
 %% A process that hibernates refers to no code. So an upgrade neither waits for it, nor kills it.
 send(Port) ->

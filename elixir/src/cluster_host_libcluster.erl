@@ -8,35 +8,34 @@
 
 -import(cluster_host_config, [table/2, text/1, is_text/1, invalid/3]).
 
--define(GOSSIP, [port, if_addr, multicast_if, multicast_addr, multicast_ttl, broadcast_only, secret]).
+-define(GOSSIP,     [port, if_addr, multicast_if, multicast_addr, multicast_ttl, broadcast_only, secret]).
 -define(KUBERNETES,
-    [
-    kubernetes_node_basename, kubernetes_selector, kubernetes_namespace, kubernetes_service_name,
-    kubernetes_master, kubernetes_cluster_name, kubernetes_service_account_path, kubernetes_ip_lookup_mode,
-    kubernetes_trusted_peer_cert_file, mode
-]).
+        [kubernetes_node_basename, kubernetes_selector, kubernetes_namespace, kubernetes_service_name,
+         kubernetes_master, kubernetes_cluster_name, kubernetes_service_account_path, kubernetes_ip_lookup_mode,
+         kubernetes_trusted_peer_cert_file, mode]).
 %% The modules that are translated, each with its strategy and with the options that decide which nodes it
 %% finds.
 -define(MODULES,
-    #{
-    'Elixir.Cluster.Strategy.Gossip' => {gossip, ?GOSSIP},
-    'Elixir.Cluster.Strategy.AuthenticatedGossip' => {authenticated_gossip, [max_clock_skew | ?GOSSIP]},
-    'Elixir.Cluster.Strategy.Epmd' => {epmd, [hosts]},
-    'Elixir.Cluster.Strategy.LocalEpmd' => {local_epmd, []},
-    'Elixir.Cluster.Strategy.ErlangHosts' => {erlang_hosts, []},
-    'Elixir.Cluster.Strategy.Kubernetes' => {kubernetes, ?KUBERNETES},
-    'Elixir.Cluster.Strategy.Kubernetes.DNS' => {kubernetes_dns, [service, application_name]},
-    'Elixir.Cluster.Strategy.Kubernetes.DNSSRV' => {kubernetes_dns_srv, [service, namespace, application_name]},
-    'Elixir.Cluster.Strategy.DNSPoll' => {dns, [query, node_basename]},
-    'Elixir.Cluster.Strategy.Rancher' => {http, [url, headers, select, name_template]},
-    'Elixir.LibclusterPostgres.Strategy' =>
-        {postgres, [url, password, sslmode, ca_file, client_cert, client_key, channel_name, cluster]}
-}).
+        #{
+          'Elixir.Cluster.Strategy.Gossip' => {gossip, ?GOSSIP},
+          'Elixir.Cluster.Strategy.AuthenticatedGossip' => {authenticated_gossip, [max_clock_skew | ?GOSSIP]},
+          'Elixir.Cluster.Strategy.Epmd' => {epmd, [hosts]},
+          'Elixir.Cluster.Strategy.LocalEpmd' => {local_epmd, []},
+          'Elixir.Cluster.Strategy.ErlangHosts' => {erlang_hosts, []},
+          'Elixir.Cluster.Strategy.Kubernetes' => {kubernetes, ?KUBERNETES},
+          'Elixir.Cluster.Strategy.Kubernetes.DNS' => {kubernetes_dns, [service, application_name]},
+          'Elixir.Cluster.Strategy.Kubernetes.DNSSRV' => {kubernetes_dns_srv, [service, namespace, application_name]},
+          'Elixir.Cluster.Strategy.DNSPoll' => {dns, [query, node_basename]},
+          'Elixir.Cluster.Strategy.Rancher' => {http, [url, headers, select, name_template]},
+          'Elixir.LibclusterPostgres.Strategy' =>
+              {postgres, [url, password, sslmode, ca_file, client_cert, client_key, channel_name, cluster]}
+         }).
 %% Names of modules that are more similar differ in about one character.
 -define(SIMILARITY_MIN, 0.96).
--define(TOPOLOGY_KEYS, [strategy, config, seeds, allow, connect, disconnect, list_nodes]).
+-define(TOPOLOGY_KEYS,  [strategy, config, seeds, allow, connect, disconnect, list_nodes]).
 %% A selector for all objects, because none has this label. cluster-host refuses an empty selector.
 -define(ALL_OBJECTS, <<"!cluster-host/never-set">>).
+
 
 %% Translates the topology at a path, as the application wrote it.
 -spec translate(cluster_host_config:path(), term(), map()) -> cluster_host_config:translation().
@@ -49,11 +48,11 @@ translate([topologies, Name] = Path, Written, Options) ->
                     {Own, OwnOptional, OwnWarnings} = optional(Topology, ?TOPOLOGY_KEYS),
                     {Values, Optional, ValueWarnings} = optional(Config, wrong_intervals(Strategy, Config) ++ Required),
                     #{
-                        name => name(Name),
-                        topology => Own#{strategy := Strategy, config => Values},
-                        optional => [[Key] || Key <- OwnOptional] ++ [[config, Key] || Key <- Optional],
-                        warnings => Warnings ++ OwnWarnings ++ ValueWarnings
-                    };
+                      name => name(Name),
+                      topology => Own#{strategy := Strategy, config => Values},
+                      optional => [ [Key] || Key <- OwnOptional ] ++ [ [config, Key] || Key <- Optional ],
+                      warnings => Warnings ++ OwnWarnings ++ ValueWarnings
+                     };
                 {idle, Warnings} ->
                     #{warnings => Warnings};
                 {delegate, Key} ->
@@ -67,6 +66,7 @@ translate([topologies, Name] = Path, Written, Options) ->
             delegate(Path, Written, Options)
     end.
 
+
 %% libcluster accepts each term as the name of a topology.
 name(Name) ->
     Text = text(Name),
@@ -78,11 +78,13 @@ name(Name) ->
             <<(string:slice(Valid, 0, 54))/binary, "-", (integer_to_binary(erlang:phash2(Name)))/binary>>
     end.
 
+
 %% Returns a table without the optional values that JSON cannot hold, its optional keys, and warnings.
 optional(Table, Required) ->
     Keys = maps:keys(maps:without(Required, Table)),
     {Optional, Ignored} = lists:partition(fun(Key) -> is_json(map_get(Key, Table)) end, Keys),
-    {maps:without(Ignored, Table), [text(Key) || Key <- Optional], ignored(Ignored)}.
+    {maps:without(Ignored, Table), [ text(Key) || Key <- Optional ], ignored(Ignored)}.
+
 
 is_json(Value) ->
     try cluster_host_config:value([], Value) of
@@ -90,6 +92,7 @@ is_json(Value) ->
     catch
         throw:{invalid, _} -> false
     end.
+
 
 %% libcluster accepts each number as an interval, also one below the minimum of cluster-host. Other values are
 %% errors there too.
@@ -100,8 +103,10 @@ wrong_intervals(Strategy, Config) ->
         false -> []
     end.
 
+
 ignored([]) -> [];
 ignored(Keys) -> [["options are ignored: ", lists:join(", ", lists:map(fun cluster_host_config:text/1, Keys))]].
+
 
 %% libcluster runs the strategy, and cluster-host reads its nodes from a file. See `cluster_host_source`.
 delegate(Path, _, #{source_prefix := nil}) ->
@@ -112,16 +117,17 @@ delegate([topologies, Name] = Path, Written, #{source_prefix := Prefix}) ->
     Directory = <<Prefix/binary, "-", (name(Name))/binary>>,
     {Own, Optional, Warnings} = optional(Topology, ?TOPOLOGY_KEYS),
     #{
-        name => name(Name),
-        topology => Own#{strategy := file, config => #{path => cluster_host_source:file(Directory)}},
-        optional => [[Key] || Key <- Optional],
-        warnings => Warnings,
-        delegated => Written,
-        directory => Directory
-    };
+      name => name(Name),
+      topology => Own#{strategy := file, config => #{path => cluster_host_source:file(Directory)}},
+      optional => [ [Key] || Key <- Optional ],
+      warnings => Warnings,
+      delegated => Written,
+      directory => Directory
+     };
 %% After a hot upgrade from a version without sources, the strategy keeps its old functions until `ClusterHost` restarts.
 delegate(_, Written, _) ->
     #{delegated => Written}.
+
 
 check_delegated(Path, #{connect := Connect}) when Connect =/= nil, not is_tuple(Connect) ->
     invalid(Path ++ [connect], "expected {module, function, arguments}", []);
@@ -135,12 +141,13 @@ check_delegated(Path, Topology) ->
             invalid(Path ++ [Unsupported], Problem, [])
     end.
 
+
 check_modules(Path, Module) ->
     <<"Elixir.", Name/binary>> = text(Module),
     Similar =
         case is_map_key(Module, ?MODULES) of
             true -> [];
-            false -> [Pair || {Score, _} = Pair <- similarities(Name), Score > ?SIMILARITY_MIN]
+            false -> [ Pair || {Score, _} = Pair <- similarities(Name), Score > ?SIMILARITY_MIN ]
         end,
     case {code:ensure_loaded('Elixir.Cluster.Supervisor'), code:ensure_loaded(Module)} of
         {{module, _}, {module, _}} ->
@@ -155,23 +162,24 @@ check_modules(Path, Module) ->
             invalid(Path, "only libcluster can run ~ts with this configuration; ~s", [Name, Fix])
     end.
 
+
 %% Returns the Jaro similarity of a name to each translated module. Erlang has no function for it before OTP 27.
 similarities(Name) ->
-    Known = [Other || <<"Elixir.", Other/binary>> <- lists:map(fun cluster_host_config:text/1, maps:keys(?MODULES))],
+    Known = [ Other || <<"Elixir.", Other/binary>> <- lists:map(fun cluster_host_config:text/1, maps:keys(?MODULES)) ],
     case code:ensure_loaded('Elixir.String') of
-        {module, String} -> [{String:jaro_distance(Name, Other), Other} || Other <- Known];
+        {module, String} -> [ {String:jaro_distance(Name, Other), Other} || Other <- Known ];
         {error, _} -> []
     end.
 
-config(Strategy, #{resolver := Resolver}, _) when
-    is_function(Resolver),
-    Strategy =:= dns orelse Strategy =:= kubernetes_dns orelse Strategy =:= kubernetes_dns_srv
-->
+
+config(Strategy, #{resolver := Resolver}, _)
+  when is_function(Resolver),
+       Strategy =:= dns orelse Strategy =:= kubernetes_dns orelse Strategy =:= kubernetes_dns_srv ->
     {delegate, resolver};
 config(epmd, #{hosts := Hosts} = Config, _) when is_list(Hosts) ->
     {Good, Bad} = lists:partition(fun is_reachable/1, Hosts),
     Format = "host \"~ts\" is ignored: ~ts cannot connect to a node with this name",
-    Warnings = [io_lib:format(Format, [text(Host), node()]) || Host <- Bad],
+    Warnings = [ io_lib:format(Format, [text(Host), node()]) || Host <- Bad ],
     case Good of
         [] -> {idle, Warnings};
         _ -> {run, Config#{hosts := Good}, Warnings}
@@ -211,12 +219,12 @@ config(http, #{node_basename := Name} = Config, _) ->
     case is_binary(Name) andalso is_name(Name) of
         true ->
             Http = #{
-                url => <<"http://rancher-metadata/latest/self/service">>,
-                headers => #{'Accept' => <<"application/json">>},
-                select => <<"$.containers[*]">>,
-                name_template => <<Name/binary, "@{ips[0]}">>,
-                interval => maps:get(polling_interval, Config, 5000)
-            },
+                     url => <<"http://rancher-metadata/latest/self/service">>,
+                     headers => #{'Accept' => <<"application/json">>},
+                     select => <<"$.containers[*]">>,
+                     name_template => <<Name/binary, "@{ips[0]}">>,
+                     interval => maps:get(polling_interval, Config, 5000)
+                    },
             {run, Http, ignored(maps:keys(maps:without([node_basename, polling_interval], Config)))};
         false ->
             idle(node_basename)
@@ -236,34 +244,41 @@ config(Strategy, Config, _) when Strategy =:= gossip; Strategy =:= authenticated
 config(_, Config, _) ->
     {run, Config, []}.
 
+
 %% libcluster starts with other values too, which usually come from a variable that is not set, and connects
 %% no node.
 run_if(Checks, Config) ->
-    case [Key || {Key, IsValid} <- Checks, is_map_key(Key, Config), not IsValid(map_get(Key, Config))] of
+    case [ Key || {Key, IsValid} <- Checks, is_map_key(Key, Config), not IsValid(map_get(Key, Config)) ] of
         [] -> {run, Config, []};
         [Key | _] -> idle(Key)
     end.
 
+
 idle(Key) ->
     {idle, [[text(Key), " is not set to a valid name, so the topology is idle"]]}.
+
 
 %% Whether a value can be the first part of the name of a node.
 is_name(Value) ->
     matches(Value, "[^@\\s]+").
 
+
 %% A name of only digits and dots is an IP address.
 is_domain(Value) ->
     matches(Value, "[A-Za-z0-9_.-]+") andalso not matches(Value, "[0-9.]+").
+
 
 %% Erlang connects two nodes only if both have short host names, or both have long ones.
 is_reachable(Node) ->
     IsLong = fun(Name) -> matches(Name, ".*@.*[.:].*") end,
     matches(Node, "[^@\\s\"':]+@[^@\\s\"']+") andalso (not is_alive() orelse IsLong(Node) =:= IsLong(node())).
 
+
 %% Whether a value is an atom or a string that matches a pattern completely.
 matches(Value, Pattern) ->
     IsString = is_atom(Value) orelse is_text(Value) orelse io_lib:printable_unicode_list(Value),
     IsString andalso Value =/= nil andalso re:run(text(Value), ["\\A(", Pattern, ")\\z"], [unicode]) =/= nomatch.
+
 
 %% In libcluster, the variable changes only the name of the API server, and not the names of nodes.
 domain(Domain, Config) when Domain =:= false; Domain =:= ""; is_map_key(cluster_domain, Config) ->
@@ -278,6 +293,7 @@ domain(Domain, Config) ->
     Rest = maps:remove(kubernetes_cluster_name, Config),
     Rest#{cluster_domain => <<Cluster/binary, ".local">>, kubernetes_master => Master}.
 
+
 %% cluster-host appends no domain to a name that has a port or a dot at its end.
 master(Host, Domain) when is_binary(Host) ->
     Name = string:trim(Domain, both, "."),
@@ -288,6 +304,7 @@ master(Host, Domain) when is_binary(Host) ->
     end;
 master(Other, _) ->
     Other.
+
 
 %% libcluster always sends to `multicast_addr`, whether that is a group or a broadcast address.
 %% `broadcast_only` only decides whether it joins the group, and reads `multicast_if`.
@@ -302,6 +319,7 @@ broadcast(Config) ->
         false ->
             {run, Config, []}
     end.
+
 
 is_broadcast({First, _, _, _}) ->
     First < 224 orelse First > 239;

@@ -19,11 +19,12 @@
 
 %% A check lasts until its node answers, or its connection is lost.
 -record(check, {
-    node :: node(),
-    %% This identifies the connection, so that a new one to the same node is never closed in its place.
-    controller :: port() | pid(),
-    machine = unknown :: unknown | {dead, Sockets :: [port()]}
-}).
+          node :: node(),
+          %% This identifies the connection, so that a new one to the same node is never closed in its place.
+          controller :: port() | pid(),
+          machine = unknown :: unknown | {dead, Sockets :: [port()]}
+         }).
+
 
 %% Starts a process that ends after the port is closed. It has to be quicker than a handshake.
 -spec start(port()) -> pid().
@@ -32,11 +33,13 @@ start(Port) ->
     Watcher ! start,
     Watcher.
 
+
 %% Closes connections at once. `erlang:disconnect_node/1` can block `net_kernel` (OTP 29.0.1).
 -spec close([node()]) -> ok.
 close(Nodes) ->
-    Controllers = [Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes)],
+    Controllers = [ Controller || {Node, Controller} <- erlang:system_info(dist_ctrl), lists:member(Node, Nodes) ],
     lists:foreach(fun(Controller) -> exit(Controller, kill) end, Controllers).
+
 
 %% A process that hibernates refers to no code. So an upgrade neither waits for it, nor kills it.
 -spec watch(port(), #{pid() => #check{}}) -> ok.
@@ -46,6 +49,7 @@ watch(Port, Checks) ->
         undefined -> kill(maps:keys(Next));
         _ -> erlang:hibernate(?MODULE, watch, [Port, Next])
     end.
+
 
 handle(start, Checks) ->
     ok = net_kernel:monitor_nodes(true),
@@ -71,6 +75,7 @@ handle({nodedown, Node}, Checks) ->
 handle(_, Checks) ->
     Checks.
 
+
 %% With a single connection, there is no other one to close.
 new_checks(Nodes, _) when length(Nodes) < 2 ->
     #{};
@@ -80,18 +85,20 @@ new_checks(Nodes, Checks) when map_size(Checks) =:= 0 ->
     start_checks([Sample], ?INTERVAL_MS);
 %% A node has been silent for a whole interval, so others may be too.
 new_checks(Nodes, Checks) ->
-    Checked = [Node || #check{node = Node} <- maps:values(Checks)],
+    Checked = [ Node || #check{node = Node} <- maps:values(Checks) ],
     start_checks(Nodes -- Checked, 0).
+
 
 start_checks(Nodes, ProbeAfterMs) ->
     Watcher = self(),
     Start = fun(Node, Controller, Started) ->
-        Check = #check{node = Node, controller = Controller},
-        {Pid, _} = spawn_opt(fun() -> check(Watcher, Check, ProbeAfterMs) end, [monitor, {priority, high}]),
-        Started#{Pid => Check}
-    end,
+                    Check = #check{node = Node, controller = Controller},
+                    {Pid, _} = spawn_opt(fun() -> check(Watcher, Check, ProbeAfterMs) end, [monitor, {priority, high}]),
+                    Started#{Pid => Check}
+            end,
     Controllers = maps:with(Nodes, maps:from_list(erlang:system_info(dist_ctrl))),
     maps:fold(Start, #{}, Controllers).
+
 
 %% An answer to the ping ends this process, whether the probe is still running or not. Only the ping can clear a
 %% dead machine, because one that accepts new connections again may well have closed the old one.
@@ -103,6 +110,7 @@ check(Watcher, #check{node = Node, controller = Controller}, ProbeAfterMs) ->
     Watcher ! {dead, Check, sockets(Controller)},
     timer:sleep(infinity).
 
+
 ping(Node, Check) ->
     Monitor = monitor(process, {cluster_host_no_such_process, Node}),
     receive
@@ -110,6 +118,7 @@ ping(Node, Check) ->
         {'DOWN', Monitor, _, _, noconnection} -> ok;
         {'DOWN', Monitor, _, _, _} -> exit(Check, answered)
     end.
+
 
 %% Silence alone proves nothing. With TLS, a busy node takes seconds to answer.
 await_death(Node) ->
@@ -121,6 +130,7 @@ await_death(Node) ->
             await_death(Node)
     end.
 
+
 %% If a TLS connection's socket can't be found, killing its controller still closes it.
 sockets(Controller) ->
     try
@@ -129,24 +139,28 @@ sockets(Controller) ->
         _:_ -> []
     end.
 
+
 close_dead(Lost, Checks) ->
     Open = erlang:system_info(dist_ctrl),
     IsDead = fun(_, #check{node = Node, controller = Controller, machine = Machine}) ->
-        Machine =/= unknown andalso lists:member({Node, Controller}, Open)
-    end,
+                     Machine =/= unknown andalso lists:member({Node, Controller}, Open)
+             end,
     Dead = maps:filter(IsDead, Checks),
     lists:foreach(fun reset/1, maps:values(Dead)),
     lists:foreach(fun(#check{node = Node}) -> log(Node, Lost) end, maps:values(Dead)),
     kill(maps:keys(Dead)),
     maps:without(maps:keys(Dead), Checks).
 
+
 %% With lingering, the kernel would still deliver `global`'s report of the first loss.
 reset(#check{controller = Controller, machine = {dead, Sockets}}) ->
     lists:foreach(fun(Socket) -> inet:setopts(Socket, [{linger, {true, 0}}]) end, Sockets),
     kill([Controller | Sockets]).
 
+
 kill(ProcessesAndPorts) ->
     lists:foreach(fun(It) -> exit(It, kill) end, ProcessesAndPorts).
+
 
 log(Node, Lost) ->
     Format =

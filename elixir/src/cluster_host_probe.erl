@@ -25,12 +25,13 @@
 %% that takes several writes, as the list of names does.
 -define(EPMD_REQUEST, <<122, "cluster_host_probe">>).
 %% From Linux's headers.
--define(IPPROTO_TCP, 6).
+-define(IPPROTO_TCP,  6).
 -define(TCP_QUICKACK, 12).
 %% Limit of the names in a reason.
 -define(NAMES_MAX, 6).
 %% The capabilities that OTP 24 to 29 require, without the flag of a visible node.
 -define(FLAGS, 16#407070F94).
+
 
 %% Opens the port of a node, closes the sending side, and waits until the node closes too. The kernel accepts
 %% connections for a paused node, but does not close them. The node logs nothing, with and without TLS.
@@ -49,6 +50,7 @@ probe(Node) ->
             unknown
     end.
 
+
 probe_registered(Name, Host, Ip) ->
     case within(fun() -> look_up(Name, Ip) end, silent) of
         {port, Port} -> probe_port({Ip, Port});
@@ -58,39 +60,45 @@ probe_registered(Name, Host, Ip) ->
         unknown -> unknown
     end.
 
+
 look_up(Name, Ip) ->
     case epmd(port_please, [Name, Ip]) of
         {port, Port, _Version} ->
             {port, Port};
         _ ->
             case epmd(names, [Ip]) of
-                {ok, Names} -> {not_registered, [Other || {Other, _Port} <- Names]};
+                {ok, Names} -> {not_registered, [ Other || {Other, _Port} <- Names ]};
                 _ -> unreachable
             end
     end.
 
+
 %% Describes the unconnected nodes that epmd lists instead. A deployment can change a name, as on Fly.io.
 others(Names, Host) ->
-    Listed = [Name ++ "@" ++ Host || Name <- Names, io_lib:printable_unicode_list(Name)],
+    Listed = [ Name ++ "@" ++ Host || Name <- Names, io_lib:printable_unicode_list(Name) ],
     case lists:sort(Listed -- lists:map(fun atom_to_list/1, nodes([this, connected]))) of
         [] -> [];
         Others -> ["; registered there: " | lists:join(", ", shortened(Others))]
     end.
 
+
 shortened(Names) when length(Names) > ?NAMES_MAX -> lists:sublist(Names, ?NAMES_MAX) ++ ["..."];
 shortened(Names) -> Names.
 
+
 probe_port(Address) ->
-    Closed = with_socket(Address, fun(Socket) ->
-        _ = gen_tcp:shutdown(Socket, write),
-        gen_tcp:recv(Socket, 0, ?TIMEOUT_MS)
-    end),
+    Closed = with_socket(Address,
+                         fun(Socket) ->
+                                 _ = gen_tcp:shutdown(Socket, write),
+                                 gen_tcp:recv(Socket, 0, ?TIMEOUT_MS)
+                         end),
     case Closed of
         {ok, {error, timeout}} -> {silent, ["no response from ", format(Address), "; the node may be paused"]};
         {ok, _} -> {answered, Address};
         {error, timeout} -> {silent, ["no response from ", format(Address), " while connecting"]};
         {error, Reason} -> {absent, ["cannot connect to ", format(Address), ": ", inet:format_error(Reason)]}
     end.
+
 
 unresolvable(Host, Family) ->
     case {Family, inet:parse_ipv6strict_address(Host)} of
@@ -101,6 +109,7 @@ unresolvable(Host, Family) ->
         {inet6, _} ->
             ["cannot resolve ", Host, " to an IPv6 address"]
     end.
+
 
 %% Returns why a node that answers at this address is not connected.
 -spec refusal(node(), address()) -> unicode:chardata().
@@ -121,6 +130,7 @@ refusal(Node, Address) ->
             end
     end.
 
+
 %% Begins a handshake, in which a node sends its name before the cookies are compared. The own name is always
 %% the same, because the node stores each name indefinitely.
 ask_name(Socket) ->
@@ -132,6 +142,7 @@ ask_name(Socket) ->
         _ ->
             false
     end.
+
 
 %% Returns whether neither a connected node nor its machine answers. If we can't tell, the machine counts as alive.
 %%
@@ -148,16 +159,15 @@ is_machine_dead(Node) ->
             false
     end.
 
+
 %% The peer's port is the node's own only if we opened the connection. And a paused node's backlog fills up, after which
 %% its port looks dead. So we try epmd's port as well, where even a refusal is a sign of life.
 is_silent(Node, Ip, PeerPort) ->
     Tag = make_ref(),
     Ping = listen(Tag, fun() -> erpc:call(Node, erlang, node, []), true end),
-    Attempts = [
-        fun() -> answers({Ip, PeerPort}) end,
-        fun() -> answers_at_epmd(Ip) end,
-        fun() -> answers_at_own_port(Node, Ip) end
-    ],
+    Attempts = [fun() -> answers({Ip, PeerPort}) end,
+                fun() -> answers_at_epmd(Ip) end,
+                fun() -> answers_at_own_port(Node, Ip) end],
     IsSilent =
         case is_silent_for(?PROMPT_MS_MAX, Tag) of
             true ->
@@ -171,14 +181,19 @@ is_silent(Node, Ip, PeerPort) ->
     exit(Ping, kill),
     IsSilent.
 
+
 answers_at_epmd(Ip) ->
     is_answer(with_socket({Ip, epmd_port()}, fun(Socket) -> gen_tcp:send(Socket, ?EPMD_REQUEST) end)).
+
 
 is_silent_for(Ms, Tag) ->
     receive
         {Tag, answered} -> false
-    after Ms -> true
+    after
+        Ms ->
+            true
     end.
+
 
 %% Runs a function in a process of its own, and tells the caller if it finds a sign of life, or fails. At normal
 %% priority, a busy node could use up the time limit in its own run queue, and take a live machine for dead.
@@ -186,6 +201,7 @@ listen(Tag, Function) ->
     Caller = self(),
     Listen = fun() -> (try Function() catch _:_ -> true end) andalso (Caller ! {Tag, answered}) end,
     spawn_opt(Listen, [link, {priority, high}]).
+
 
 answers_at_own_port(Node, Ip) ->
     [Name, Host] = string:split(atom_to_list(Node), "@"),
@@ -203,6 +219,7 @@ answers_at_own_port(Node, Ip) ->
             end
     end.
 
+
 custom_port(Name, Host, Ip) ->
     Family =
         case tuple_size(Ip) of
@@ -217,12 +234,14 @@ custom_port(Name, Host, Ip) ->
             {port, Port}
     end.
 
+
 %% `erl` passes ERL_EPMD_PORT on as this argument.
 epmd_port() ->
     case init:get_argument(epmd_port) of
         {ok, [[Port | _] | _]} -> list_to_integer(Port);
         error -> 4369
     end.
+
 
 %% Returns `false` if a new TCP connection times out, or has no route. On Linux, a reset replaces the last packet of the
 %% handshake, so that our own checks don't fill a paused node's backlog.
@@ -234,11 +253,14 @@ answers(Address) ->
         end,
     is_answer(with_socket(Address, [{linger, {true, 0}} | DelayedAck], fun(_) -> ok end)).
 
+
 is_answer(Result) ->
     not lists:member(Result, [{error, timeout}, {error, ehostunreach}, {error, enetunreach}]).
 
+
 with_socket(Address, Function) ->
     with_socket(Address, [], Function).
+
 
 with_socket({Ip, Port}, More, Function) ->
     Configured = application:get_env(kernel, inet_dist_connect_options, []),
@@ -252,6 +274,7 @@ with_socket({Ip, Port}, More, Function) ->
             Error
     end.
 
+
 transport() ->
     case init:get_argument(proto_dist) of
         error -> {inet, tcp};
@@ -262,6 +285,7 @@ transport() ->
         _ -> unknown
     end.
 
+
 %% Calls the module of `-epmd_module`. As in OTP, a function that it lacks is taken from `erl_epmd`.
 epmd(Function, Arguments) ->
     Module = net_kernel:epmd_module(),
@@ -270,21 +294,25 @@ epmd(Function, Arguments) ->
         false -> apply(erl_epmd, Function, Arguments)
     end.
 
+
 %% Runs a function that has no time limit of its own. Returns `Late` after the limit, and `unknown` if the
 %% function fails.
 within(Function, Late) ->
     within(Function, Late, ?TIMEOUT_MS).
+
 
 within(Function, Late, Timeout) ->
     {Caller, Tag} = {self(), make_ref()},
     Pid = spawn_link(fun() -> Caller ! {Tag, try Function() catch _:_ -> unknown end} end),
     receive
         {Tag, Result} -> Result
-    after Timeout ->
-        unlink(Pid),
-        exit(Pid, kill),
-        Late
+    after
+        Timeout ->
+            unlink(Pid),
+            exit(Pid, kill),
+            Late
     end.
+
 
 format({Ip, Port}) when tuple_size(Ip) =:= 8 -> [$[, inet:ntoa(Ip), "]:", integer_to_list(Port)];
 format({Ip, Port}) -> [inet:ntoa(Ip), $:, integer_to_list(Port)].

@@ -17,29 +17,32 @@
 -define(CHILD, cluster_host_ready).
 %% A node that is still booting can't tell us when it has finished, so it is asked again at this interval.
 -define(BOOTING_MS, 250).
--define(POLL_MS, 5).
+-define(POLL_MS,    5).
 
 -record(state, {
-    %% Connected nodes whose last answer was that they are ready, or that they have booted without the option.
-    ready = #{} :: #{node() => true | booted},
-    members = #{} :: #{node() => true},
-    %% The process that is asking each node. Only the latest question counts.
-    asking = #{} :: #{node() => pid()},
-    %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
-    unfit = #{} :: #{node() => true},
-    child :: reference() | undefined,
-    %% The server `cluster_host`, which passes each new list on to its subscribers.
-    server :: pid() | undefined
-}).
+          %% Connected nodes whose last answer was that they are ready, or that they have booted without the option.
+          ready = #{} :: #{node() => true | booted},
+          members = #{} :: #{node() => true},
+          %% The process that is asking each node. Only the latest question counts.
+          asking = #{} :: #{node() => pid()},
+          %% Members that cluster-host advises against, such as dead or draining ones. This node can be one of them.
+          unfit = #{} :: #{node() => true},
+          child :: reference() | undefined,
+          %% The server `cluster_host`, which passes each new list on to its subscribers.
+          server :: pid() | undefined
+         }).
+
 
 -spec start_link() -> {ok, pid()} | {error, term()}.
 start_link() ->
     gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
 
+
 %% Subscribes to the members of a server that has just started, and tells it about each change of the list.
 -spec follow(pid()) -> ok.
 follow(Server) ->
     gen_server:call(?MODULE, {follow, Server}, infinity).
+
 
 -spec ready_nodes() -> [node()].
 ready_nodes() ->
@@ -49,6 +52,7 @@ ready_nodes() ->
         error:badarg ->
             error({no_readiness, <<"ready_nodes() needs a running ClusterHost with the option `readiness: true`">>})
     end.
+
 
 %% Waits until each connected node has answered. There is no time limit.
 -spec await_answers() -> ok.
@@ -61,6 +65,7 @@ await_answers() ->
             ok
     end.
 
+
 %% Announces that the child has registered its name, or has given it up.
 -spec child_changed() -> ok | {error, not_running}.
 child_changed() ->
@@ -69,6 +74,7 @@ child_changed() ->
     catch
         exit:_ -> {error, not_running}
     end.
+
 
 init([]) ->
     process_flag(trap_exit, true),
@@ -79,11 +85,12 @@ init([]) ->
     State = watch_child(#state{}),
     {ok, publish(lists:foldl(fun ask/2, State, nodes()))}.
 
+
 handle_call({follow, Server}, _From, State) ->
     ok = gen_server:call(Server, subscribe, infinity),
     Members = gen_server:call(Server, members, infinity),
-    Unfit = maps:from_keys([Node || #{name := Node} = Member <- Members, is_unfit(Member)], true),
-    Names = maps:from_keys([Node || #{name := Node} <- Members], true),
+    Unfit = maps:from_keys([ Node || #{name := Node} = Member <- Members, is_unfit(Member) ], true),
+    Names = maps:from_keys([ Node || #{name := Node} <- Members ], true),
     %% The server may already have subscribers, which have missed any change since its start.
     notify(Server, ready_nodes()),
     {reply, ok, publish(set_unfit(Unfit, State#state{server = Server, members = Names}))};
@@ -92,8 +99,10 @@ handle_call(is_asking, _From, #state{asking = Asking} = State) ->
 handle_call(child_changed, _From, State) ->
     {reply, ok, publish(watch_child(State))}.
 
+
 handle_cast(_, State) ->
     {noreply, State}.
+
 
 handle_info({cluster_host, #{node := Node, member := Member}}, #state{unfit = Unfit} = State) ->
     Members = set(Node, Member =/= nil, State#state.members),
@@ -115,9 +124,11 @@ handle_info({'DOWN', Monitor, _, _, _}, #state{child = Monitor} = State) ->
 handle_info(_, State) ->
     {noreply, State}.
 
+
 %% The term outlasts this process, so a node that is shutting down doesn't look like one without the option.
 terminate(_Reason, _State) ->
     announce(false).
+
 
 watch_child(#state{child = Earlier} = State) ->
     Earlier =:= undefined orelse demonitor(Earlier, [flush]),
@@ -126,16 +137,19 @@ watch_child(#state{child = Earlier} = State) ->
         Child -> State#state{child = monitor(process, Child)}
     end.
 
+
 is_unfit(#{state := State}) when State =:= down; State =:= leaving -> true;
 %% A member that has never been up stays `discovered`, whatever is wrong with it.
 is_unfit(#{reason_code := Code}) -> lists:member(Code, [check_failed, unreachable, frozen]);
 is_unfit(_) -> false.
 
+
 %% cluster-host also stops advising against a node when it forgets it, and a dead machine stays connected for a minute.
 %% So only a new answer can bring a node back.
 set_unfit(Unfit, #state{unfit = Before, ready = Ready} = State) ->
-    Cleared = [Node || Node <- maps:keys(Before), not is_map_key(Node, Unfit)],
+    Cleared = [ Node || Node <- maps:keys(Before), not is_map_key(Node, Unfit) ],
     lists:foldl(fun ask/2, State#state{unfit = Unfit, ready = maps:without(Cleared, Ready)}, Cleared).
+
 
 %% Each question has its own process, because a paused node or a full connection would block this one.
 ask(Node, State) ->
@@ -150,6 +164,7 @@ ask(Node, State) ->
             Stopped
     end.
 
+
 stop_asking(Node, #state{asking = Asking} = State) ->
     case maps:take(Node, Asking) of
         {Pid, Rest} ->
@@ -158,6 +173,7 @@ stop_asking(Node, #state{asking = Asking} = State) ->
         error ->
             State
     end.
+
 
 %% A member without an answer of its own is ready once it has booted. Before that, it may just not have started
 %% `ClusterHost` yet. The boot is checked first, because the term can appear between the two calls.
@@ -173,16 +189,19 @@ answer(Node) ->
             end
     end.
 
+
 answer_without_option({stopping, _}) -> false;
 answer_without_option({starting, Progress}) when Progress =/= started -> booting;
 answer_without_option(_) -> booted.
 
+
 set_answer(Node, Answer, Ready) when Answer =:= true; Answer =:= booted -> Ready#{Node => Answer};
 set_answer(Node, _, Ready) -> maps:remove(Node, Ready).
 
+
 publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
     IsReady = Child =/= undefined andalso not is_map_key(node(), Unfit),
-    Others = [Node || Node <- maps:keys(Ready), runs_application(Node, State), not is_map_key(Node, Unfit)],
+    Others = [ Node || Node <- maps:keys(Ready), runs_application(Node, State), not is_map_key(Node, Unfit) ],
     Nodes =
         case IsReady of
             true -> lists:sort([node() | Others]);
@@ -198,12 +217,15 @@ publish(#state{ready = Ready, unfit = Unfit, child = Child} = State) ->
     announce(IsReady),
     State.
 
+
 %% A shell or Livebook has booted too, so a node that can't speak for itself needs a source to vouch for it.
 runs_application(Node, #state{ready = Ready, members = Members}) ->
     map_get(Node, Ready) =:= true orelse is_map_key(Node, Members).
 
+
 notify(undefined, _) -> ok;
 notify(Server, Nodes) -> gen_server:cast(Server, {ready_changed, Nodes}).
+
 
 %% The message carries no answer, so it doesn't matter in which order two of them arrive.
 announce(IsReady) ->
@@ -215,6 +237,7 @@ announce(IsReady) ->
             Tell = fun(Node) -> spawn(erlang, send, [{?MODULE, Node}, {ask, node()}, [noconnect]]) end,
             lists:foreach(Tell, nodes())
     end.
+
 
 set(Node, true, Nodes) -> Nodes#{Node => true};
 set(Node, false, Nodes) -> maps:remove(Node, Nodes).

@@ -14,6 +14,7 @@
 
 -type options() :: [{grace_period, non_neg_integer()}].
 
+
 -spec child_spec(options()) -> supervisor:child_spec().
 child_spec(Options) ->
     Shutdown =
@@ -23,6 +24,7 @@ child_spec(Options) ->
             error -> ?SHUTDOWN_MARGIN_MS
         end,
     #{id => ?MODULE, start => {?MODULE, start_link, [Options]}, shutdown => Shutdown}.
+
 
 -spec start_link(options()) -> {ok, pid()} | {error, {invalid_configuration, binary()} | term()}.
 start_link(Options) ->
@@ -36,12 +38,15 @@ start_link(Options) ->
             gen_server:start_link({local, ?MODULE}, ?MODULE, GracePeriod, [])
     end.
 
+
 grace_period([]) -> {ok, ?GRACE_PERIOD_MS};
 grace_period([{grace_period, Ms}]) when is_integer(Ms), Ms >= 0 -> {ok, Ms};
 grace_period(_) -> error.
 
+
 invalid(Text) ->
     {error, {invalid_configuration, Text}}.
+
 
 init(GracePeriod) ->
     process_flag(trap_exit, true),
@@ -49,11 +54,14 @@ init(GracePeriod) ->
     _ = cluster_host_readiness:child_changed(),
     {ok, GracePeriod}.
 
+
 handle_call(_, _From, GracePeriod) ->
     {reply, {error, unknown_call}, GracePeriod}.
 
+
 handle_cast(_, GracePeriod) ->
     {noreply, GracePeriod}.
+
 
 terminate(_Reason, GracePeriod) ->
     unregister(?MODULE),

@@ -9,12 +9,14 @@
 
 -type hidden(Value) :: fun(() -> Value).
 
+
 -spec hide(Value) -> hidden(Value).
 hide(Value) ->
     Line = erl_anno:new(0),
     Expression = {'fun', Line, {clauses, [{clause, Line, [], [], [{var, Line, 'Value'}]}]}},
     {value, Hidden, _} = erl_eval:expr(Expression, erl_eval:add_binding('Value', Value, erl_eval:new_bindings())),
     Hidden.
+
 
 %% A value that is not hidden is returned as it is.
 -spec reveal(hidden(Value) | Value) -> Value.

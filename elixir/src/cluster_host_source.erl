@@ -26,33 +26,34 @@
 -define(LISTED_MS, 120000).
 %% Above this number, the nodes that are no longer listed are forgotten.
 -define(REMEMBERED_MAX, 10000).
--define(REFRESH_MS, 5000).
+-define(REFRESH_MS,     5000).
 %% How long `connect` waits for an outcome. This is cluster-host's default deadline for an attempt.
 -define(ATTEMPT_MS_MAX, 5000).
 %% During the start, all calls of `connect` together wait only this long. libcluster makes them one after the other, so
 %% a few dead nodes would otherwise use up `start_timeout` before the strategy has named a living one.
 -define(START_ATTEMPTS_MS_MAX, 1000).
--define(POLL_MS, 10).
+-define(POLL_MS,               10).
 
 -record(state, {
-    source :: cluster_host_secret:hidden(source()),
-    %% The server `cluster_host`, which starts after this process.
-    server :: pid() | undefined,
-    %% When each of the strategy's nodes was last connected or asked for. A node that is no longer listed stays in
-    %% here, so that it becomes a member again if it connects to us.
-    seen = #{} :: #{node() => integer()},
-    %% A strategy that compares its nodes with `Node.list()` never asks for one that connected to us first. So from the
-    %% end of its `init` until it calls our `list_nodes`, every node that connects is presumed to be one of its own.
-    presuming = later :: later | yes | no,
-    %% Such a node is a member for as long as its connection lasts. We never dial it, because the strategy may have
-    %% closed the connection itself.
-    presumed = [] :: [node()],
-    %% During the start: how long `connect` may wait, and from its first call on, until when.
-    start = over :: {budget, non_neg_integer()} | {deadline, integer()} | over,
-    start_timeout :: non_neg_integer(),
-    cleaner :: port() | undefined,
-    last_write = ok :: ok | {error, term()}
-}).
+          source :: cluster_host_secret:hidden(source()),
+          %% The server `cluster_host`, which starts after this process.
+          server :: pid() | undefined,
+          %% When each of the strategy's nodes was last connected or asked for. A node that is no longer listed stays in
+          %% here, so that it becomes a member again if it connects to us.
+          seen = #{} :: #{node() => integer()},
+          %% A strategy that compares its nodes with `Node.list()` never asks for one that connected to us first. So from the
+          %% end of its `init` until it calls our `list_nodes`, every node that connects is presumed to be one of its own.
+          presuming = later :: later | yes | no,
+          %% Such a node is a member for as long as its connection lasts. We never dial it, because the strategy may have
+          %% closed the connection itself.
+          presumed = [] :: [node()],
+          %% During the start: how long `connect` may wait, and from its first call on, until when.
+          start = over :: {budget, non_neg_integer()} | {deadline, integer()} | over,
+          start_timeout :: non_neg_integer(),
+          cleaner :: port() | undefined,
+          last_write = ok :: ok | {error, term()}
+         }).
+
 
 %% Returns the start of a unique path for the lists of one instance, or `nil` if no directory is writable. A container
 %% with a read-only root file system usually still has /dev/shm.
@@ -67,35 +68,42 @@ directory_prefix() ->
             unicode:characters_to_binary([filename:absname(Parent), "/cluster_host-", integer_to_list(Random, 36)])
     end.
 
+
 is_writable(Directory) ->
     case file:read_file_info(Directory) of
         {ok, #file_info{type = directory, access = read_write}} -> true;
         _ -> false
     end.
 
+
 %% Returns the path of the list in a source's directory.
 -spec file(binary()) -> binary().
 file(Directory) ->
     filename:join(Directory, "nodes.json").
 
+
 %% Returns the functions that the strategy receives.
 -spec wrap(source()) -> [{atom(), {module(), atom(), list()}}].
 wrap(Source) ->
-    [{Function, {?MODULE, Function, [Source]}} || Function <- [connect, disconnect, list_nodes]].
+    [ {Function, {?MODULE, Function, [Source]}} || Function <- [connect, disconnect, list_nodes] ].
+
 
 -spec start_link(cluster_host_secret:hidden(source()), non_neg_integer()) -> {ok, pid()} | {error, term()}.
 start_link(Hidden, StartTimeout) ->
     gen_server:start_link({local, process(cluster_host_secret:reveal(Hidden))}, ?MODULE, {Hidden, StartTimeout}, []).
+
 
 %% Tells the source which server knows the outcome of its attempts.
 -spec follow(source(), pid()) -> ok.
 follow(Source, Server) ->
     gen_server:call(process(Source), {follow, Server}, infinity).
 
+
 %% Tells the source that the strategy has returned from `init`.
 -spec end_init(source()) -> ok.
 end_init(Source) ->
     gen_server:call(process(Source), end_init, infinity).
+
 
 %% Waits until cluster-host has tried each listed node. There is no time limit.
 -spec await_attempts(source()) -> ok.
@@ -109,10 +117,12 @@ await_attempts(#{name := Name} = Source) ->
             await_attempts(Source)
     end.
 
+
 %% Returns whether cluster-host may connect a node. It can ask before it has read that the node is no longer listed.
 -spec is_wanted(source(), node()) -> boolean().
 is_wanted(Source, Node) ->
     gen_server:call(process(Source), {known, [Node]}, infinity) =/= [] orelse lists:member(Node, connected(Source)).
+
 
 %% Adds a node, and returns whether it is connected, like `net_kernel:connect_node/1`.
 -spec connect(source(), node()) -> boolean() | ignored.
@@ -129,10 +139,12 @@ connect(#{name := Name, functions := #{connect := Connect}} = Source, Node) ->
             cluster_host_connector:call(Connect, [Node])
     end.
 
+
 %% Removes a node. What happens to its connection is up to cluster-host, as with any other strategy.
 -spec disconnect(source(), node()) -> true.
 disconnect(Source, Node) ->
     gen_server:call(process(Source), {remove, Node}, infinity).
+
 
 %% Returns the connected nodes that the strategy has asked for. libcluster calls `connect` only for nodes that are
 %% missing here, so with all connected nodes, we'd never hear about one that connected to us first.
@@ -141,15 +153,19 @@ list_nodes(Source) ->
     gen_server:cast(process(Source), stop_presuming),
     gen_server:call(process(Source), {known, connected(Source)}, infinity).
 
+
 process(#{directory := Directory}) ->
     binary_to_atom(filename:basename(Directory), utf8).
+
 
 connected(#{functions := #{list_nodes := List}}) ->
     cluster_host_connector:call(List, []).
 
+
 is_node_name(Node) ->
     Part = "[^@\\p{Z}\\p{Cc}]+",
     is_atom(Node) andalso re:run(atom_to_binary(Node, utf8), ["\\A", Part, "@", Part, "\\z"], [unicode]) =/= nomatch.
+
 
 await_outcome(Server, Name, Node, Deadline) ->
     case now_ms() < Deadline andalso outcomes(Server, Name) of
@@ -162,15 +178,15 @@ await_outcome(Server, Name, Node, Deadline) ->
             await_outcome(Server, Name, Node, Deadline)
     end.
 
+
 %% Returns whether each of a topology's members is connected, unless its first attempt is still in flight.
 outcomes(Server, Name) ->
-    maps:from_list([
-        {Node, Connection =:= <<"up">>}
-     || #{name := Node, topologies := Topologies} <- gen_server:call(Server, members, infinity),
-        #{name := Topology, connection := Connection} <- Topologies,
-        Topology =:= Name,
-        Connection =/= <<"connecting">>
-    ]).
+    maps:from_list([ {Node, Connection =:= <<"up">>}
+                     || #{name := Node, topologies := Topologies} <- gen_server:call(Server, members, infinity),
+                        #{name := Topology, connection := Connection} <- Topologies,
+                        Topology =:= Name,
+                        Connection =/= <<"connecting">> ]).
+
 
 init({Hidden, StartTimeout}) ->
     process_flag(trap_exit, true),
@@ -183,6 +199,7 @@ init({Hidden, StartTimeout}) ->
     Cleaner = start_cleaner(Directory),
     {ok, publish(#state{source = Hidden, start = {budget, Budget}, start_timeout = StartTimeout, cleaner = Cleaner})}.
 
+
 %% `mix test` and `mix run` halt the node without stopping its processes, so `terminate` isn't enough. This shell removes
 %% the directory when its input closes, unless it receives a line first.
 start_cleaner(Directory) ->
@@ -191,6 +208,7 @@ start_cleaner(Directory) ->
     catch
         error:_ -> undefined
     end.
+
 
 handle_call({follow, Server}, _From, State) ->
     {reply, ok, State#state{server = Server}};
@@ -206,7 +224,7 @@ handle_call(end_init, _From, #state{presuming = Presuming, start_timeout = Timeo
 handle_call(await_attempts, _From, #state{server = Server, seen = Seen} = State) ->
     {reply, {Server, listed(Seen, now_ms())}, State#state{start = over}};
 handle_call({known, Nodes}, _From, #state{seen = Seen} = State) ->
-    {reply, [Node || Node <- Nodes, is_map_key(Node, Seen)], State};
+    {reply, [ Node || Node <- Nodes, is_map_key(Node, Seen) ], State};
 handle_call({add, Node}, _From, #state{server = Server} = State) when Node =:= node() ->
     {reply, {Server, now_ms()}, State};
 handle_call({add, _} = Request, From, #state{start = {budget, Budget}} = State) ->
@@ -222,8 +240,10 @@ handle_call({add, Node}, _From, #state{server = Server, seen = Seen, presumed = 
 handle_call({remove, Node}, _From, #state{seen = Seen, presumed = Presumed} = State) ->
     {reply, true, publish(State#state{seen = maps:remove(Node, Seen), presumed = Presumed -- [Node]})}.
 
+
 handle_cast(stop_presuming, State) ->
     {noreply, State#state{presuming = no}}.
+
 
 %% The list is written even if it hasn't changed. That retries a failed write, and keeps cleaners of /tmp away from it.
 handle_info(refresh, #state{seen = Seen, presumed = Presumed} = State) ->
@@ -245,11 +265,13 @@ handle_info(end_start, State) ->
 handle_info(_, State) ->
     {noreply, State}.
 
+
 terminate(_Reason, #state{source = Hidden, cleaner = Cleaner}) ->
     %% The cleaner could come too late, and remove the list of this process's successor.
     try port_command(Cleaner, "\n") catch error:badarg -> false end,
     #{directory := Directory} = cluster_host_secret:reveal(Hidden),
     file:del_dir_r(Directory).
+
 
 presume(Nodes, #state{presuming = yes, seen = Seen, presumed = Presumed} = State) ->
     New = connected_among(Nodes -- (Presumed ++ maps:keys(Seen)), State),
@@ -257,21 +279,25 @@ presume(Nodes, #state{presuming = yes, seen = Seen, presumed = Presumed} = State
 presume(_, State) ->
     State.
 
+
 %% cluster-host calls the same function, and reports its failures.
 connected_among(Nodes, #state{source = Hidden}) ->
     try maps:from_keys(connected(cluster_host_secret:reveal(Hidden)), true) of
-        Connected -> [Node || Node <- Nodes, is_map_key(Node, Connected), is_node_name(Node)]
+        Connected -> [ Node || Node <- Nodes, is_map_key(Node, Connected), is_node_name(Node) ]
     catch
         _:_ -> []
     end.
 
+
 attempt_deadline(Now, #state{start = over}) -> Now + ?ATTEMPT_MS_MAX;
 attempt_deadline(_, #state{start = {deadline, Deadline}}) -> Deadline.
+
 
 %% Returns the nodes that are listed at this time.
 -spec listed(#{node() => integer()}, integer()) -> [node()].
 listed(Seen, Now) ->
-    [Node || {Node, At} <- maps:to_list(Seen), Now - At < ?LISTED_MS].
+    [ Node || {Node, At} <- maps:to_list(Seen), Now - At < ?LISTED_MS ].
+
 
 publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = Before} = State) ->
     #{name := Name, directory := Directory} = cluster_host_secret:reveal(Hidden),
@@ -282,7 +308,7 @@ publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = B
             false -> []
         end,
     Nodes = Local ++ listed(Seen, now_ms()) ++ Presumed,
-    Result = write(Directory, cluster_host_json:encode([atom_to_binary(Node, utf8) || Node <- Nodes])),
+    Result = write(Directory, cluster_host_json:encode([ atom_to_binary(Node, utf8) || Node <- Nodes ])),
     case Result of
         Before ->
             ok;
@@ -291,21 +317,21 @@ publish(#state{source = Hidden, seen = Seen, presumed = Presumed, last_write = B
             ?LOG_INFO(Format, [Name], #{topology => Name});
         {error, Reason} ->
             Format = "cluster-host: topologies.~ts: cannot write the list of nodes in ~ts: ~ts; new nodes are not "
-                "connected until you repair this directory, or set TMPDIR to another one",
+                     "connected until you repair this directory, or set TMPDIR to another one",
             ?LOG_ERROR(Format, [Name, Directory, file:format_error(Reason)], #{topology => Name})
     end,
     State#state{last_write = Result}.
+
 
 %% Whoever can change the list decides which machines we shake hands with, so the directory is private. cluster-host
 %% reads a renamed file immediately, and never sees half of it.
 write(Directory, Content) ->
     New = filename:join(Directory, "new"),
     _ = file:make_dir(Directory),
-    until_error([
-        fun() -> file:change_mode(Directory, 8#700) end,
-        fun() -> file:write_file(New, Content, [raw]) end,
-        fun() -> file:rename(New, file(Directory)) end
-    ]).
+    until_error([fun() -> file:change_mode(Directory, 8#700) end,
+                 fun() -> file:write_file(New, Content, [raw]) end,
+                 fun() -> file:rename(New, file(Directory)) end]).
+
 
 until_error([]) ->
     ok;
@@ -314,6 +340,7 @@ until_error([Step | Steps]) ->
         ok -> until_error(Steps);
         Error -> Error
     end.
+
 
 now_ms() ->
     erlang:monotonic_time(millisecond).

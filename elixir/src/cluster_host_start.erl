@@ -6,15 +6,15 @@
 
 %% Time for a strategy's first timer to fire, and for answers to its first heartbeat. cluster-host gives gossip the same.
 -define(STRATEGY_MS, 100).
--define(POLL_MS, 10).
--define(ANSWER_MS, 1000).
+-define(POLL_MS,     10).
+-define(ANSWER_MS,   1000).
 %% Other nodes read this term, so its key may not change.
--define(NEWCOMER, cluster_host_awaits_peer).
--define(UNTRIED, "each node was tried").
+-define(NEWCOMER,       cluster_host_awaits_peer).
+-define(UNTRIED,        "each node was tried").
 -define(UNSYNCHRONIZED,
-    "global had synchronized, so a global name may be registered twice; "
-    "look for a connected node that is paused or unreachable"
-).
+        "global had synchronized, so a global name may be registered twice; "
+        "look for a connected node that is paused or unreachable").
+
 
 %% Runs the start. While it awaits a peer, this node doesn't count as one, or two newcomers would satisfy each other.
 -spec as_newcomer(map(), fun(() -> Result)) -> Result.
@@ -24,6 +24,7 @@ as_newcomer(#{await_peer := Ms}, Start) when Ms > 0 ->
 as_newcomer(_, Start) ->
     Start().
 
+
 %% Returns when the next child can rely on the cluster, or with a warning at the deadline.
 -spec await(pid(), map(), integer()) -> ok.
 await(_, #{start_timeout := 0}, _) ->
@@ -32,17 +33,16 @@ await(Instance, #{start_timeout := Timeout} = Options, FirstDeadline) ->
     %% A cluster's first node waits in vain, so this time doesn't count toward `start_timeout`.
     {Microseconds, ok} = timer:tc(fun() -> await_peer(Options) end),
     Deadline = FirstDeadline + Microseconds div 1000,
-    Steps = [
-        {fun() -> await_strategies(Instance, Options) end, ?UNTRIED},
-        {fun sync_global/0, ?UNSYNCHRONIZED},
-        {fun() -> await_readiness(Options) end, "each node had said whether it is ready"}
-    ],
+    Steps = [{fun() -> await_strategies(Instance, Options) end, ?UNTRIED},
+             {fun sync_global/0, ?UNSYNCHRONIZED},
+             {fun() -> await_readiness(Options) end, "each node had said whether it is ready"}],
     case lists:dropwhile(fun({Step, _}) -> finishes(Step, Deadline) end, Steps) of
         [] ->
             ok;
         [{_, Goal} | _] ->
             ?LOG_WARNING("cluster-host: the start continues after ~b ms (start_timeout), before ~s", [Timeout, Goal])
     end.
+
 
 %% A strategy that only announces this node lists nobody, so only time can tell a first node from one that the others
 %% are about to connect. One peer is enough, because `global` connects the rest.
@@ -55,6 +55,7 @@ await_peer(#{await_peer := Ms} = Options) when Ms > 0 ->
 await_peer(_) ->
     ok.
 
+
 await_connection() ->
     case lists:member({ok, false}, erpc:multicall(nodes(), persistent_term, get, [?NEWCOMER, false], ?ANSWER_MS)) of
         false ->
@@ -64,6 +65,7 @@ await_connection() ->
             ok
     end.
 
+
 %% No step has a time limit of its own, so each one runs in a process that can be killed.
 finishes(Step, Deadline) ->
     case Deadline - erlang:monotonic_time(millisecond) of
@@ -71,14 +73,16 @@ finishes(Step, Deadline) ->
             {Pid, Monitor} = spawn_monitor(Step),
             receive
                 {'DOWN', Monitor, _, _, _} -> true
-            after Left ->
-                demonitor(Monitor, [flush]),
-                exit(Pid, kill),
-                false
+            after
+                Left ->
+                    demonitor(Monitor, [flush]),
+                    exit(Pid, kill),
+                    false
             end;
         _ ->
             false
     end.
+
 
 %% cluster-host has already waited for its own strategies. Those of libcluster don't say when they have looked for
 %% nodes, but most do so in `init` or right after it.
@@ -96,12 +100,13 @@ await_strategies(Instance, Options) ->
             ok
     end.
 
+
 %% A `gen_server` answers a system message only between two callbacks, so the answer shows that a running lookup has
 %% finished. Other kinds of processes might never answer.
 await_callbacks(Pid) ->
     case proc_lib:translate_initial_call(Pid) of
         {supervisor, _, _} ->
-            Children = [Child || {_, Child, _, _} <- supervisor:which_children(Pid), is_pid(Child)],
+            Children = [ Child || {_, Child, _, _} <- supervisor:which_children(Pid), is_pid(Child) ],
             lists:foreach(fun await_callbacks/1, Children);
         {_, init, 1} ->
             try
@@ -112,6 +117,7 @@ await_callbacks(Pid) ->
         _ ->
             unknown
     end.
+
 
 %% Until `global` has exchanged names with the cluster, it lets this node register names that already have an owner, and
 %% later kills one of the two. It also connects the peers of each peer, which then have to be synchronized too.
@@ -130,11 +136,13 @@ sync_global() ->
             nodes() -- Nodes =:= [] orelse sync_global()
     end.
 
+
 %% Without `connect_all`, a node exchanges no names, and a wait for it would never end. Before OTP 25.1, that setting
 %% was only a flag.
 connects_all(Node) ->
     rpc:call(Node, application, get_env, [kernel, connect_all]) =/= {ok, false} andalso
-        rpc:call(Node, init, get_argument, [connect_all]) =/= {ok, [["false"]]}.
+    rpc:call(Node, init, get_argument, [connect_all]) =/= {ok, [["false"]]}.
+
 
 await_readiness(#{readiness := true}) -> cluster_host_readiness:await_answers();
 await_readiness(_) -> ok.

@@ -9,12 +9,14 @@
 %% Events that wait for a slow handler. Further ones are dropped.
 -define(WAITING_MAX, 10000).
 
+
 %% Starts the process, which ends with the caller.
 -spec start_link() -> pid().
 start_link() ->
     _ = code:ensure_loaded(telemetry),
     Server = self(),
     spawn_link(fun() -> loop(monitor(process, Server)) end).
+
 
 %% Emits `[cluster_host, Name]`. It adds the measurement `system_time`.
 -spec notify(pid(), atom(), map(), map()) -> ok.
@@ -26,6 +28,7 @@ notify(Pid, Name, Measurements, Metadata) ->
             Pid ! {event, Name, Measurements#{system_time => erlang:system_time()}, Metadata},
             ok
     end.
+
 
 loop(Monitor) ->
     receive
@@ -41,5 +44,7 @@ loop(Monitor) ->
         _ ->
             ?MODULE:loop(Monitor)
     %% A process that waits in this module would keep its old code in use after an upgrade.
-    after 0 -> erlang:hibernate(?MODULE, loop, [Monitor])
+    after
+        0 ->
+            erlang:hibernate(?MODULE, loop, [Monitor])
     end.

@@ -14,6 +14,7 @@
 %% A node that answers later counts as a visitor.
 -define(CALL_MS_MAX, 2000).
 
+
 %% Logs the visitors that have just reported a loss of this node, or of the node whose connection has ended.
 -spec log(node(), #{binary() => term()}) -> ok.
 log(Node, Members) ->
@@ -26,18 +27,21 @@ log(Node, Members) ->
     Log = fun(Visitor) -> has_package(Visitor) orelse ?LOG_WARNING(Format, [Node, Visitor], Metadata) end,
     lists:foreach(fun(Visitor) -> spawn(fun() -> Log(Visitor) end) end, lists:usort(Visitors)).
 
+
 %% A pod that is not ready is no member either, and rightly reports each node that stops.
 has_package(Node) ->
     lists:member(Node, nodes()) andalso rpc:call(Node, erlang, module_loaded, [cluster_host], ?CALL_MS_MAX) =:= true.
+
 
 %% No function returns the reports, so this reads a table of OTP 25 to 29. With another layout, nothing is logged.
 reporters(Lost) ->
     try
         ReportsOf = fun(Node) -> ets:match(global_lost_connections, {{'$1', Node}, {'_', '_', '$2'}}) end,
-        [Reporter || [Reporter, Timer] <- lists:flatmap(ReportsOf, Lost), is_recent(erlang:read_timer(Timer))]
+        [ Reporter || [Reporter, Timer] <- lists:flatmap(ReportsOf, Lost), is_recent(erlang:read_timer(Timer)) ]
     catch
         error:badarg -> []
     end.
+
 
 is_recent(Left) ->
     is_integer(Left) andalso ?REPORT_KEPT_MS - Left < ?REPORT_AGE_MS_MAX.

@@ -4,6 +4,13 @@
 fmt: ## Check the format of the code
 	$(CARGO) fmt --all --check
 
+# Versions of efmt differ in their style, so this installs its own.
+.PHONY: erlang-format
+erlang-format: EFMT ?= --check --check-line-length 120
+erlang-format: ## Check the format of the Erlang package. EFMT=--write fixes it
+	CARGO_PROFILE_DEV_DEBUG=false $(CARGO) install efmt@0.21.1 --locked --debug --quiet --root "$(TARGET)/efmt"
+	"$(TARGET)/efmt/bin/efmt" $(EFMT) elixir/src/* elixir/install.escript elixir/rebar.config
+
 .PHONY: clippy
 clippy: ## Check the code with Clippy, including the benchmarks
 	$(CARGO) clippy --workspace --all-targets -- --deny warnings
