@@ -30,6 +30,9 @@ defmodule ClusterHost.MixProject do
   {:ok, [{:application, :cluster_host, properties}]} = :file.consult("src/cluster_host.app.src")
   @properties properties
 
+  # `scripts/elixir-package.sh` copies these pages.
+  @guides ~w(elixir from-libcluster dead-machines erlang reference dead-connections)
+
   def project do
     [
       app: :cluster_host,
@@ -53,8 +56,7 @@ defmodule ClusterHost.MixProject do
       source_url: to_string(repository),
       docs: [
         main: "readme",
-        # `scripts/elixir-package.sh` copies the guides.
-        extras: ["README.md" | Enum.map(~w(elixir from-libcluster dead-machines erlang), &"guides/#{&1}.md")],
+        extras: ["README.md" | Enum.map(@guides, &"guides/#{&1}.md")],
         filter_modules: ~r/^Elixir\.ClusterHost/,
         source_url_pattern: "#{repository}/blob/v#{@properties[:vsn]}/elixir/%{path}#L%{line}"
       ],

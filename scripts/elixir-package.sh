@@ -36,20 +36,13 @@ for platform in {x86_64,aarch64}-{linux,linux-dynamic,macos}; do
     checksums+="${checksums:+,}"$'\n'"    \"$platform\" => \"$checksum\""
 done
 printf '#{version => "%s", repository => "%s", sha256 => #{%s\n}}.\n' "$version" "$repository" "$checksums" >"$1/downloads.config"
-sed "s|](\.\./|]($repository/blob/v$version/|g" "$root/elixir/README.md" >"$1/README.md"
 
-# The guides for HexDocs, which `mix.exs` lists too. Links between them stay, and all others lead to the repository.
-# The setup blocks and block options are only for the guide's tests.
-guides=(elixir from-libcluster dead-machines erlang)
-published=$(IFS='|' && echo "${guides[*]}")
-tree=$repository/blob/v$version
-mkdir "$1/guides"
-for guide in "${guides[@]}"; do
-    sed -E -e '/^<!-- sh$/,/^-->$/d' \
-        -e 's/^(```[a-z]+) .*/\1/' \
-        -e "s,]\(([a-z-]+\.md),]($tree/docs/guides/\1,g" \
-        -e "s,]\([^()]*/docs/guides/(($published)\.md),](\1,g" \
-        -e "s,]\(\.\./\.\./,]($tree/,g" \
-        -e "s,]\(\.\./,]($tree/docs/,g" \
-        "$root/docs/guides/$guide.md" >"$1/guides/$guide.md"
-done
+# The pages for HexDocs, which `mix.exs` lists too.
+python3 -B "$root/scripts/site/package.py" "$1" elixir/README.md=README.md
+python3 -B "$root/scripts/site/package.py" "$1/guides" \
+    docs/guides/elixir.md=elixir.md \
+    docs/guides/from-libcluster.md=from-libcluster.md \
+    docs/guides/dead-machines.md=dead-machines.md \
+    docs/guides/erlang.md=erlang.md \
+    docs/reference/elixir.md=reference.md \
+    docs/reference/dead-connections.md=dead-connections.md

@@ -57,7 +57,7 @@ defmodule InstallTest do
 
   test "the guides for HexDocs link only to each other and to the web", %{root: root} do
     published = Path.wildcard("#{root}/package/guides/*.md")
-    assert [_, listed] = Regex.run(~r/~w\((.*)\), &"guides/, File.read!("mix.exs"))
+    assert [_, listed] = Regex.run(~r/@guides ~w\((.*)\)/, File.read!("mix.exs"))
     assert Enum.map(published, &Path.basename(&1, ".md")) == Enum.sort(String.split(listed))
 
     for page <- published do

@@ -93,7 +93,7 @@ test-doc:
 
 .PHONY: test-elixir
 test-elixir: debug ## Test the package for Elixir and Erlang, with the OTP on the PATH. Options: MIX_TEST_OPTIONS
-	$(WITH) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(MIX_TEST_OPTIONS)
+	$(WITH) namespaces ip erlang elixir python3 -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(MIX_TEST_OPTIONS)
 
 # Each version of Elixir formats code in its own way, so this is not a part of `make lint`.
 .PHONY: elixir-format

@@ -109,7 +109,10 @@ $emulator "$built/cluster-host" completions fish >"$stage/completions/cluster-ho
 $emulator "$built/man-pages" "$stage/man/man1"
 gzip -n9 "$stage"/man/man1/*
 cp deploy/systemd/*.service "$stage/systemd/"
-cp -R scripts/release/deb/cluster.toml README.md CHANGELOG.md SECURITY.md docs "$stage/"
+cp scripts/release/deb/cluster.toml "$stage/"
+python3 -B scripts/site/package.py "$stage" README.md SECURITY.md docs
+# The Debian package renames the changelog, so the other pages mustn't link to this copy.
+python3 -B scripts/site/package.py "$stage" CHANGELOG.md
 cp crates/cluster-sdk/include/*.h "$stage/include/"
 cp -R deploy/{container,grafana,kubernetes,prometheus} "$stage/deploy/"
 scripts/release/licences.py "$target" "${crates[@]}" >"$stage/THIRD-PARTY-LICENCES.txt"

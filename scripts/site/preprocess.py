@@ -30,7 +30,7 @@ def main():
         return
     _context, book = json.load(sys.stdin)
     for chapter in chapters(book["items"]):
-        chapter["content"] = adapt(chapter["content"], DOCS / chapter["source_path"])
+        chapter["content"] = adapt(chapter["content"], DOCS / chapter["source_path"], destination)
     json.dump(book, sys.stdout)
 
 
@@ -41,7 +41,7 @@ def chapters(items):
             yield from chapters(item["Chapter"]["sub_items"])
 
 
-def adapt(text, page):
+def adapt(text, page, redirect):
     """Removes the setup blocks and block options, which are only for the tests, and redirects links."""
 
     def replace(match):
@@ -50,7 +50,7 @@ def adapt(text, page):
         if match["fence"]:
             return match["fence"] + match["code"]
         if match["file"]:
-            return f"]({destination(match['file'], page)}{match['anchor'] or ''})"
+            return f"]({redirect(match['file'], page)}{match['anchor'] or ''})"
         return match[0]
 
     return MARKUP.sub(replace, text)

@@ -1,6 +1,7 @@
 """The archives and the Debian packages, of both architectures."""
 
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -48,6 +49,8 @@ class Archives(Lab):
             self.assertEqual(files(archive / "lib/cluster-host/plugins"), files(installed / "usr/lib/cluster-host/plugins"))
             self.assertEqual(files(archive / "docs"), files(REPOSITORY / "docs"))
             self.assertEqual(files(installed / "usr/share/doc/cluster-host/docs"), files(REPOSITORY / "docs"))
+            self.assertEqual(dead_links(archive), [])
+            self.assertEqual(dead_links(installed), [])
 
     def test_man_finds_the_pages_of_an_archive_through_the_path(self):
         archive = self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu")
@@ -123,6 +126,14 @@ class Archives(Lab):
         shutil.chown(data, SERVER_USER["user"])
         run(postgres / "initdb", "--username=app", "--auth=trust", "--no-sync", "--no-locale", data, **SERVER_USER)
         self.start("postgres", postgres / "postgres", "-D", data, "-h", "127.0.0.1", "-k", data, **SERVER_USER)
+
+
+def dead_links(directory):
+    dead = []
+    for page in directory.rglob("*.md"):
+        links = re.findall(r"\]\(([^()#:\s]+)[#)]", page.read_text())
+        dead += [f"{page}: {link}" for link in links if not (page.parent / link).exists()]
+    return dead
 
 
 def files(directory):
