@@ -32,6 +32,10 @@ checksums=
 for platform in {x86_64,aarch64}-{linux,linux-dynamic,macos}; do
     archive=cluster-host-bundle-$version-$platform.tar.gz
     checksum=$(awk -v archive="$archive" '$2 == archive { print $1 }' "$3")
+    if [[ -z $checksum && $platform == *-macos ]]; then
+        echo "warning: $3 lacks $archive, so the package won't support $platform" >&2
+        continue
+    fi
     [[ -n $checksum ]] || fail "$3: $archive is missing; use the file SHA256SUMS of a complete release"
     checksums+="${checksums:+,}"$'\n'"    \"$platform\" => \"$checksum\""
 done

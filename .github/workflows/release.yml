@@ -74,6 +74,8 @@ jobs:
   macos:
     needs: check
     runs-on: macos-15
+    # The code has never run on a Mac, so a failure here doesn't hold up a release for Linux.
+    continue-on-error: true
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
