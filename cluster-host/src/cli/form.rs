@@ -38,7 +38,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(150);
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The timeout for requests that the program can do without. Only a frozen daemon hits it.
 const OPTIONAL_REQUEST_MAX: Duration = Duration::from_secs(2);
-/// How long a restart waits for the other instances' daemons.
+/// How long a restart waits for the other instances.
 const RESTART_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long a check may go on passing after an earlier run of the program.
 const STALE_CHECK_MAX: Duration = Duration::from_secs(10);
@@ -99,6 +99,8 @@ struct Formation {
     skipped: Vec<NodeName>,
     /// Whether any other directory's ballot has been removed from the daemon. That happens only once.
     has_daemon: bool,
+    /// For a join, the address of a running instance.
+    joined: Option<String>,
 }
 
 pub(super) async fn run(args: FormArgs) -> Result<Exit, CommandError> {
@@ -163,10 +165,10 @@ pub(super) async fn run(args: FormArgs) -> Result<Exit, CommandError> {
 impl Formation {
     fn new(args: FormArgs, mut record: Record) -> Self {
         record.ballot.size = args.expect.map_or(record.ballot.size, usize::from);
-        Self { args, record, status: String::new(), skipped: Vec::new(), has_daemon: false }
+        Self { args, record, status: String::new(), skipped: Vec::new(), has_daemon: false, joined: None }
     }
 
-    /// Waits a little for the peers' daemons, and updates the record. Returns `false` if there's no list to start with
+    /// Waits a little for the peers, and updates the record. Returns `false` if there's no list to start with
     /// after `limit`. Nothing else may keep the program from starting.
     async fn prepare_restart(&mut self, limit: Duration) -> bool {
         self.record.establish();
@@ -182,12 +184,12 @@ impl Formation {
             match self.survey_briefly().await {
                 Ok(survey) => {
                     let dead = survey.dead().into_iter().filter(|it| saved.contains(it)).count();
-                    let missing = wanted.saturating_sub(survey.addresses().len() + dead);
+                    let missing = wanted.saturating_sub(survey.started().len() + dead);
                     last = Some(survey);
                     if missing == 0 {
                         break;
                     }
-                    self.report(format!("waiting for the daemons of {missing} more of {wanted} instances"));
+                    self.report(format!("waiting for {missing} more of {wanted} instances"));
                 }
                 Err(error) => self.report(format!("waiting for the daemon: {error}")),
             }
@@ -212,7 +214,7 @@ impl Formation {
             let dead = survey.dead();
             let alive = saved.iter().filter(|it| !dead.contains(it)).count();
             let length = if size == 0 { wanted } else { alive.max(size) };
-            self.record.follow(survey.own_address(), survey.addresses(), &dead, length);
+            self.record.follow(survey.own_address(), survey.started(), &dead, length);
         }
         if let Err(error) = self.record.write(&self.args.data) {
             self.report(format!("warning: {error:#}"));
@@ -367,14 +369,14 @@ impl Formation {
                     self.record.write(&self.args.data)?;
                 }
                 Step::Found if can_found => break "new",
-                Step::Found if survey.running().len() < 2 => {
-                    let status = "waiting for a running instance to join, because the addresses have changed since \
-                                  the vote; if the cluster has never worked, empty --data on all machines";
+                Step::Found if survey.first_running().is_none() => {
+                    let status = "waiting for a running instance to join, because the addresses have changed since the vote";
                     self.report(status.to_owned());
                     sleep(POLL_INTERVAL).await;
                 }
                 Step::Found | Step::Join => {
-                    self.record.peers = survey.running();
+                    self.record.peers = survey.started();
+                    self.joined = survey.first_running();
                     break "join";
                 }
                 waiting => {
@@ -409,7 +411,7 @@ impl Formation {
         }
 
         let Record { address, peers, .. } = &self.record;
-        let first = peers.iter().find(|peer| kind != "join" || *peer != address).unwrap_or(address);
+        let first = self.joined.as_ref().or_else(|| peers.first()).unwrap_or(address);
         let entry = |address: &String| expand(&self.args.format, address);
         let peers = joined(peers.iter().map(entry), ",");
         print_error(&format!("starting with CLUSTER_START={kind} CLUSTER_PEERS={peers}"));

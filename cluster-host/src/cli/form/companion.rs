@@ -67,7 +67,7 @@ impl Formation {
                     self.record.establish();
                     let size = self.record.ballot.size;
                     let length = if size == 0 { self.record.peers.len() } else { size };
-                    self.record.follow(survey.own_address(), survey.addresses(), &survey.dead(), length);
+                    self.record.follow(survey.own_address(), survey.started(), &survey.dead(), length);
                 }
                 Ok(_starting) => {}
                 Err(error) => {

@@ -67,13 +67,13 @@ impl Record {
         self.ballot.established = true;
     }
 
-    /// Replaces the peers with those that answer, and fills the list up to `length` with the old ones.
+    /// Replaces the peers with the current ones, and fills the list up to `length` with the old ones.
     ///
     /// After a power cut, the others may not be back yet. So a silent peer only loses its place to a new one, and those
     /// that are known to be `dead` lose it first.
-    pub(super) fn follow(&mut self, own: String, answering: Vec<String>, dead: &[String], length: usize) {
+    pub(super) fn follow(&mut self, own: String, current: Vec<String>, dead: &[String], length: usize) {
         let old_address = std::mem::replace(&mut self.address, own);
-        let mut silent = std::mem::replace(&mut self.peers, answering);
+        let mut silent = std::mem::replace(&mut self.peers, current);
         let room = length.saturating_sub(self.peers.len());
 
         silent.retain(|address| *address != old_address && !self.peers.contains(address));

@@ -5,7 +5,7 @@ use std::{fmt::Write as _, sync::Arc};
 use anyhow::anyhow;
 use cluster_client::{Client, MemberFilter, NodeUpdate, UpdatedNode};
 use cluster_core::{
-    Member, MemberState, NodeName, SERVICE_ATTRIBUTE,
+    Member, MemberState, NodeName, ReasonCode, SERVICE_ATTRIBUTE,
     formation::{Ballot, DiskId, Outlook, Step},
     host_and_port,
 };
@@ -40,7 +40,7 @@ struct Instance {
     address: Option<String>,
     ballot: Option<Ballot>,
     answers: bool,
-    is_running: bool,
+    has_started: bool,
 }
 
 /// Sets or removes the local node's ballot, whichever directory the old one came from.
@@ -106,11 +106,13 @@ impl Survey {
 
             // A first start needs a check, so being up reveals a cluster that was started without `form`. But a member
             // without an incarnation is only up because a list says so.
-            let has_started = ballot.as_ref().map_or_else(|| member.incarnation.is_some(), |it| it.started);
+            let has_started = match &ballot {
+                Some(ballot) => ballot.started,
+                None => member.incarnation.is_some() && has_passed_check(&member),
+            };
             let answers = member.answers() && !list.unconfirmed.contains(&member.name) && address.is_some();
-            let is_running = answers && has_started && member.is_up();
             if !member.is_self {
-                others.push(Instance { member, address, ballot, answers, is_running });
+                others.push(Instance { member, address, ballot, answers, has_started });
             }
         }
 
@@ -131,7 +133,7 @@ impl Survey {
             ballots: &Vec::from_iter(self.others.iter().filter_map(|it| it.ballot.clone())),
             answering: &Vec::from_iter(self.answering().filter_map(Instance::disk)),
             lost: &self.lost,
-            is_running: self.others.iter().any(|it| it.is_running),
+            is_running: self.others.iter().any(Instance::is_running),
             is_settled: is_quiet && self.is_complete,
         })
     }
@@ -174,9 +176,14 @@ impl Survey {
         })
     }
 
-    /// Returns the addresses of the instances whose program is running, and of this one.
-    pub(super) fn running(&self) -> Vec<String> {
-        self.addresses_where(|it| it.is_running)
+    /// Returns the list for a join or a restart: this instance, and those whose program has been started, healthy or not.
+    pub(super) fn started(&self) -> Vec<String> {
+        self.addresses_where(|it| it.has_started)
+    }
+
+    /// Returns the first address among the other instances whose program is running.
+    pub(super) fn first_running(&self) -> Option<String> {
+        self.others.iter().filter(|it| it.is_running()).filter_map(|it| it.address.clone()).min()
     }
 
     fn addresses_where(&self, is_wanted: impl Fn(&Instance) -> bool) -> Vec<String> {
@@ -221,10 +228,7 @@ impl Survey {
         }
 
         if *step == Step::AwaitCluster {
-            add("an instance counts as running if it passes its check and isn't draining");
-            add(
-                "if the cluster has never worked, start over: stop 'cluster-host form' and empty --data on all of them",
-            );
+            add("an instance counts as running if it passes its check and is neither drained nor held");
         }
         if let Step::AwaitVotes(missing) = step {
             let is_gone = |disk: &&DiskId| !self.answering().any(|it| it.disk() == Some(**disk));
@@ -271,9 +275,19 @@ impl Survey {
 }
 
 impl Instance {
+    fn is_running(&self) -> bool {
+        self.answers && self.has_started && self.member.is_up()
+    }
+
     fn disk(&self) -> Option<DiskId> {
         Some(self.ballot.as_ref()?.disk)
     }
+}
+
+/// Whether a member passes its check, or once did. A drain or a hold is only given as the reason while it does.
+fn has_passed_check(member: &Member) -> bool {
+    matches!(member.state, MemberState::Up | MemberState::Down)
+        || member.reason_code() == Some(ReasonCode::Draining)
 }
 
 /// Returns a member's first valid address that has a port, falling back to its first valid one.
