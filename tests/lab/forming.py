@@ -1,4 +1,4 @@
-"""Runs the recipes of docs/guides/forming.md, as printed, with the real programs.
+"""Runs the recipes of docs/guides/forming.md and stable-names.md, as printed, with the real programs.
 
 Where a static list of peers is an alternative, it runs as the control, and its result is only reported.
 Each scenario must end with exactly one cluster that has all machines, and that still has a value written earlier.
@@ -30,7 +30,10 @@ from tests.lab.network import Network, address
 from tests.lab.processes import end, spawn
 
 GUIDE = (ROOT / "docs/guides/forming.md").read_text()
-MACHINES_MAX = 6
+NAMES_GUIDE = (ROOT / "docs/guides/stable-names.md").read_text()
+MACHINES_MAX = 7
+# With stable names, a watcher on this machine is the only seed.
+SEED = 6
 FOUNDERS = (0, 1, 2)
 WAIT_SECONDS_MAX = 300
 CONTROL_SECONDS_MAX = 60
@@ -144,17 +147,21 @@ def adopted(site):
 
 
 def moved(site):
-    """All three reboot with new addresses. Only NATS supports that."""
+    """All three reboot with new addresses. With `form`, only NATS supports that."""
     site.boot(*FOUNDERS)
     site.write()
-    site.power_off(*FOUNDERS)
-
-    for old, new in zip(FOUNDERS, (3, 4, 5)):
-        (site.directory / str(old)).rename(site.directory / str(new))
-        site.host_names[new] = site.host_names[old]
-    site.boot(3, 4, 5)
+    site.move_founders(3, 4, 5)
     site.check()
     assert site.is_static or all(site.starts(machine) == ["restart"] for machine in (3, 4, 5)), "it took a second restart"
+
+
+def named(site):
+    """etcd has a static list of stable names instead of `form`, and all three reboot with new addresses."""
+    site.start_watcher(SEED)
+    site.boot(*FOUNDERS)
+    site.write()
+    site.move_founders(3, 4, 5)
+    site.check()
 
 
 def shared(site):
@@ -171,9 +178,9 @@ def shared(site):
         other.power_off(*FOUNDERS)
 
 
-SCENARIOS = {it.__name__: it for it in (apart, three_added, partition, power_cut, replaced, wiped, adopted, moved, shared, together)}
+SCENARIOS = {it.__name__: it for it in (apart, three_added, partition, power_cut, replaced, wiped, adopted, moved, named, shared, together)}
 # The only recipe that a scenario applies to.
-ONLY_FOR = {"moved": "nats", "shared": "etcd"}
+ONLY_FOR = {"moved": "nats", "named": "etcd", "shared": "etcd"}
 WITH_CONTROL = ("power_cut", "wiped", "moved")
 
 
@@ -182,11 +189,14 @@ class Program:
 
     def __init__(self, site):
         self.site = site
-        section = GUIDE.split(f"\n## {self.heading}\n")[1].split("\n## ")[0]
-        blocks = dict(re.findall(r"^```(\w+)\n(.*?)^```$", section, re.M | re.S))
+        blocks = dict(re.findall(r"^```(\w+)\n(.*?)^```$", self.recipe(), re.M | re.S))
         self.service = re.search(r"services\.(\w+)", blocks["toml"])[1]
+        self.table = blocks["toml"]
         self.script = blocks["sh"]
         self.command = re.search(r"^ExecStart=(.+)", blocks["ini"], re.M)[1]
+
+    def recipe(self):
+        return GUIDE.split(f"\n## {self.heading}\n")[1].split("\n## ")[0]
 
     def prepare(self, disk):
         """Does what the program's package would do."""
@@ -219,6 +229,15 @@ class Etcd(Program):
             if f"//{address(dead)}:" in line:
                 self.site.run(by, f"etcdctl member remove {line.split(',')[0]}")
         return True
+
+
+class NamedEtcd(Etcd):
+    def recipe(self):
+        return NAMES_GUIDE
+
+    def cluster(self, machine):
+        identity, names = super().cluster(machine)
+        return identity, {self.site.run(machine, f"getent hosts {name}").split()[0] for name in names}
 
 
 class Nats(Program):
@@ -369,12 +388,23 @@ seeds = {json.dumps([address(it) for it in (*FOUNDERS, 3)])}
         for machine in machines:
             boot_id = self.directory / f"boot-{uuid.uuid4()}"
             boot_id.write_text(f"{uuid.uuid4()}\n")
-            daemon = f"cluster-host run --config {self.directory}/cluster.toml --plugins {self.options.plugins.resolve()}"
+            daemon = f"cluster-host run --config {self.config(machine)} --plugins {self.options.plugins.resolve()}"
             daemon += f" --instance {self.program.service}"
             script = f"mount --bind {boot_id} /proc/sys/kernel/random/boot_id; exec {daemon}"
             self.daemons[machine] = self.spawn(machine, "daemon", script)
             if start:
                 self.start(machine, join_only)
+
+    def config(self, machine):
+        return self.directory / "cluster.toml"
+
+    def move_founders(self, *machines):
+        """Cuts the founders' power, and boots their disks at other addresses."""
+        self.power_off(*FOUNDERS)
+        for old, new in zip(FOUNDERS, machines):
+            (self.directory / str(old)).rename(self.directory / str(new))
+            self.host_names[new] = self.host_names[old]
+        self.boot(*machines)
 
     def start(self, machine, join_only=False):
         if self.is_static:
@@ -470,6 +500,45 @@ seeds = {json.dumps([address(it) for it in (*FOUNDERS, 3)])}
         return ["unshare", "--mount", "--uts", "sh", "-ec", f"{setup}; {script}"]
 
 
+class NamedSite(Site):
+    """Machines with stable names. Each one's unnamed daemon is its resolver."""
+
+    def __init__(self, options, directory, network):
+        super().__init__(options, directory, NamedEtcd, network)
+        self.host_names |= {machine: f"s{machine + 1}" for machine in FOUNDERS}
+        self.watchers = {}
+        (directory / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+        # A proxy from the environment wouldn't know the names.
+        self.environment |= {"no_proxy": "*", "NO_PROXY": "*"}
+
+    def boot(self, *machines):
+        for machine in machines:
+            self.start_watcher(machine, self.program.table.replace("@s1", f"@{self.host_names[machine]}"))
+        super().boot(*machines)
+
+    def start_watcher(self, machine, table=""):
+        self.config(machine).write_text(f"""cluster = "forming"
+secret = "the secret of the tests"
+seeds = ["{address(SEED)}"]
+dns.listen = "127.0.0.1:53"
+{table}""")
+        self.watchers[machine] = self.spawn(machine, "watcher", f"exec cluster-host run --config {self.config(machine)}")
+
+    def config(self, machine):
+        return self.directory / f"{machine}.toml"
+
+    def power_off(self, *machines):
+        super().power_off(*machines)
+        for machine in self.watchers.keys() & set(machines):
+            end(self.watchers.pop(machine))
+
+    def shell(self, machine, script):
+        # The file may be a link into /run, which starts out empty.
+        resolver = Path("/etc/resolv.conf").resolve()
+        create = f"[ -e {resolver} ] || install -D /dev/null {resolver}"
+        return super().shell(machine, f"{create}; mount --bind {self.directory}/resolv.conf {resolver}; {script}")
+
+
 def wait_until(what, condition, pause=1):
     """Unlike `clock.wait_for`, this one takes an error for a program that isn't ready yet."""
     deadline = now() + WAIT_SECONDS_MAX
@@ -494,7 +563,10 @@ def run_scenario(job):
         program_label = program
     began = now()
     with tempfile.TemporaryDirectory(prefix="forming-") as directory:
-        site = Site(options, Path(directory), PROGRAMS[program], Network(MACHINES_MAX), is_static)
+        if scenario == "named":
+            site = NamedSite(options, Path(directory), Network(MACHINES_MAX))
+        else:
+            site = Site(options, Path(directory), PROGRAMS[program], Network(MACHINES_MAX), is_static)
         try:
             remark = SCENARIOS[scenario](site) or "one cluster"
             return True, f"ok    {program_label} {scenario} ({now() - began:.0f} s): {remark}"
