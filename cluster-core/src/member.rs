@@ -65,6 +65,7 @@ pub struct Member {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 pub struct SavedEvidence {
     /// Whether this incarnation of the node has answered the failure detector.
     #[serde(skip_serializing_if = "crate::json::is_default")]
@@ -90,6 +91,9 @@ pub struct SavedEvidence {
     /// What the daemon needs to notice a restart of the draining local application.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub drain: Option<Arc<SavedDrain>>,
+    /// Whether the local node has a hold of its own. If not, its `maintenance` attribute is about the machine's.
+    #[serde(skip_serializing_if = "crate::json::is_default")]
+    pub held: bool,
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unreachable_hosts: Arc<[IpAddr]>,

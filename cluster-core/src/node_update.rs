@@ -21,10 +21,10 @@ pub struct NodeUpdate {
     /// Whether the node is draining. Other nodes show it as `leaving`, and its connections stay.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub draining: Option<bool>,
-    /// Drains the node until `draining` is set to false, for this reason. All daemons show it as the attribute
-    /// `maintenance`. An empty string releases the hold, and leaves a plain drain alone.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hold: Option<String>,
+    /// Holds this service for a reason, which all daemons show as the attribute `maintenance`. Null cancels that hold, and
+    /// affects neither a drain nor the machine's hold.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    pub hold: Option<Option<String>>,
     /// Attributes to set. Null removes an attribute, and other attributes stay.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub attributes: BTreeMap<String, Option<String>>,
@@ -56,16 +56,16 @@ impl NodeUpdate {
         Self { draining: Some(is_draining), ..Self::default() }
     }
 
-    /// Creates an update that drains the node until the drain is cancelled.
+    /// Creates an update that holds the service until it is [released](Self::release).
     #[must_use]
     pub fn hold(reason: &str) -> Self {
-        Self { hold: Some(reason.to_owned()), ..Self::default() }
+        Self { hold: Some(Some(reason.to_owned())), ..Self::default() }
     }
 
-    /// Creates an update that releases a hold. Unlike cancelling, that doesn't end the plain drain of a deploy.
+    /// Creates an update that cancels the service's hold.
     #[must_use]
     pub fn release() -> Self {
-        Self::hold("")
+        Self { hold: Some(None), ..Self::default() }
     }
 
     /// Creates an update that sets attributes. `None` removes an attribute.
@@ -74,4 +74,9 @@ impl NodeUpdate {
         let attributes = changes.into_iter().map(|(key, value)| (key.into(), value.map(Into::into)));
         Self { attributes: attributes.collect(), ..Self::default() }
     }
+}
+
+/// Tells a key that is null from one that is absent.
+fn present<'de, T: Deserialize<'de>, D: serde::Deserializer<'de>>(value: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(value).map(Some)
 }

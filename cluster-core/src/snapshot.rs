@@ -75,9 +75,9 @@ impl Snapshot {
     }
 
     /// Whether the seeds show that a cluster exists, or may exist, which the local node hasn't joined: a source lists
-    /// another ready node, a seed lists a serving instance of its service, or a fixed list has only other daemons.
+    /// another ready node, or a fixed list has only other daemons.
     ///
-    /// Such nodes only become members once they answer, so they aren't among the [`serving_peers`](Self::serving_peers).
+    /// Seeds only become members once they answer, so they aren't among the [`serving_peers`](Self::serving_peers).
     #[must_use]
     pub fn awaits_seeds(&self) -> bool {
         self.reach.awaits_seeds

@@ -4,14 +4,25 @@
 //! Such a *learned* member sends us no heartbeats, so its answers to the failure detector take their place: it's
 //! confirmed while it answers, and silent afterwards. That way it's dialed and removed by the same rules as a gossip
 //! member, and neither a failed seed nor a failed source can remove it.
+//!
+//! Until a node has answered, it's *hearsay*: a `discovered` member that is neither dialed nor restored, and that only
+//! stays while a seed lists it.
+
+use std::collections::BTreeSet;
 
 use super::{
-    reported_node::Status,
-    topology::{SeedStatus, Topology},
+    reported_node::{ReportedNode, Status},
+    topology::{NodeChange, SeedStatus, Topology},
 };
-use crate::{name::NodeName, node::Node, observation::Observation, reason::Reason, time::Now};
+use crate::{
+    name::NodeName,
+    node::Node,
+    observation::Observation,
+    reason::{Reason, ReasonCode},
+    time::Now,
+};
 
-/// What a daemon has found out about a topology with seeds, apart from new members.
+/// What a daemon has found out about a topology with seeds, apart from the answers of its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SeedEvent {
     /// Whether the daemon has found its cluster.
@@ -19,6 +30,8 @@ pub enum SeedEvent {
     /// Report this once the members that the seeds named have had their first probe, because it can mark the topology
     /// as [`answered`](crate::TopologyStatus::answered).
     Status(SeedStatus),
+    /// All the nodes that a seed lists, but that have never answered the failure detector.
+    Listed(Vec<Node>),
     /// A member still answers the failure detector, but has dropped the topology or isn't allowed in it.
     Excluded(NodeName, Reason),
 }
@@ -42,6 +55,7 @@ impl Topology {
         if let Observation::Alive(node) = observation {
             let is_due = match self.get(name) {
                 None => is_candidate && !node.has_left(),
+                Some(known) if known.is_hearsay => true,
                 // The strategy already confirms the node, perhaps with heartbeats from a later incarnation. Learning
                 // the answer would overwrite those.
                 Some(known)
@@ -64,6 +78,27 @@ impl Topology {
         if self.get(name).is_some_and(|known| known.is_learned) {
             self.silence(&Node::new(name.clone()), now);
         }
+    }
+
+    /// Replaces the nodes that are only hearsay. Those that we know in any other way aren't affected.
+    pub(crate) fn set_hearsay(&mut self, mut listed: Vec<Node>, now: Now) -> Vec<NodeChange> {
+        let names = BTreeSet::from_iter(listed.iter().map(Node::name));
+        let gone = self.nodes.iter().filter(|(name, known)| known.is_hearsay && !names.contains(name));
+        let reason = ReasonCode::Missing.because("no seed lists it any more");
+        let mut changes = Vec::from_iter(gone.map(|(name, _)| NodeChange::because(name, reason.clone())));
+        for change in &changes {
+            self.remove(&change.node);
+        }
+
+        listed.retain(|node| self.get(node.name()).is_none());
+        listed.truncate(self.room());
+        for node in listed {
+            let name = node.name().clone();
+            changes.push(NodeChange::new(&name));
+            self.nodes
+                .insert(name, ReportedNode { is_hearsay: true, ..ReportedNode::new(node, false, 1, now) });
+        }
+        changes
     }
 
     /// Sets whether the daemon has found its cluster.

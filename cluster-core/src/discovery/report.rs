@@ -314,6 +314,7 @@ impl Topology {
                 absence.is_some() || known.node != node || known.is_heartbeat != self.spec.has_heartbeats;
             known.is_heartbeat = self.spec.has_heartbeats;
             known.is_learned = false;
+            known.is_hearsay = false;
 
             if is_changed {
                 let recovery = recovery(known, &node);
@@ -363,7 +364,7 @@ impl Topology {
     ///
     /// Only confirmed nodes count toward `members_max`, so that a rollout can replace every node at once. Including the
     /// missing ones, the limit is twice that. Silent nodes that are down get evicted when room is needed.
-    fn room(&self) -> usize {
+    pub(super) fn room(&self) -> usize {
         let max = self.spec.members_max;
         let all = self.remote_count();
         let confirmed = all.saturating_sub(self.unconfirmed().count());

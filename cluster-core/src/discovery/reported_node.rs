@@ -20,6 +20,7 @@ pub const FORGET_AFTER: Duration = Duration::from_hours(1);
 pub(super) type Parts = u64;
 
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "each says something else about the last report")]
 pub(crate) struct ReportedNode {
     /// The node as it was last reported.
     pub(crate) node: Node,
@@ -28,6 +29,8 @@ pub(crate) struct ReportedNode {
     /// Whether the last report was an answer to the failure detector, which never expires. See
     /// [`learning`](super::learning).
     pub(super) is_learned: bool,
+    /// Whether we only know of the node because a seed lists it.
+    pub(crate) is_hearsay: bool,
     /// See [`Node::with_unauthenticated`].
     pub(crate) is_unauthenticated: bool,
     pub(crate) since: SystemTime,
@@ -108,6 +111,7 @@ impl ReportedNode {
             node,
             is_heartbeat,
             is_learned: false,
+            is_hearsay: false,
             since,
             reported_at,
             ttl,

@@ -138,7 +138,7 @@ impl NodeChange {
         Self::because(node, ReasonCode::Left.because("the node left"))
     }
 
-    fn because(node: &NodeName, reason: Reason) -> Self {
+    pub(super) fn because(node: &NodeName, reason: Reason) -> Self {
         Self { reason: Some(reason), ..Self::new(node) }
     }
 }
@@ -314,8 +314,8 @@ impl Topology {
     /// Returns when a node falls silent unless it is reported again.
     pub(crate) fn expires_at(&self, node: &ReportedNode) -> Option<Instant> {
         let ttl = match node.status {
-            // The failure detector tells us when a learned node stops answering.
-            Status::Confirmed if node.is_learned => None,
+            // The failure detector tells us when a learned node stops answering, and when the seeds drop a node.
+            Status::Confirmed if node.is_learned || node.is_hearsay => None,
             Status::Confirmed => self.ttl,
             Status::Unconfirmed { absence: Absence::Restored | Absence::Replaced, .. } => {
                 self.inherited_ttl()
@@ -377,7 +377,7 @@ impl Topology {
         // The new source may be about other services, so the local node must not go missing from it.
         self.forget_local();
 
-        for (name, node) in &mut self.nodes {
+        for (name, node) in self.nodes.iter_mut().filter(|(_, node)| !node.is_hearsay) {
             // The status below erases the sign that the node is leaving, so put it in the node itself.
             if self.missing_is_leaving && node.has_dropped_out() {
                 node.node = node.node.clone().with_leaving();
@@ -455,7 +455,7 @@ impl Topology {
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
         let CompleteAnswer { part, is_empty, at } = answer;
         let known_parts = self.known_parts();
-        let node = self.nodes.get_mut(name)?;
+        let node = self.nodes.get_mut(name).filter(|node| !node.is_hearsay)?;
 
         let others = node.parts & !part & known_parts;
         if others != 0 {
@@ -610,7 +610,7 @@ impl Topology {
         // Without a time to live, only the strategy can report a node as silent, and the new instance doesn't know the
         // old one's nodes.
         if self.spec.has_heartbeats && self.ttl.is_none() {
-            let reported = self.nodes.iter_mut().filter(|(_, node)| !node.is_learned);
+            let reported = self.nodes.iter_mut().filter(|(_, node)| !node.is_learned && !node.is_hearsay);
             for (name, node) in reported.filter(|(_, node)| node.status == Status::Confirmed) {
                 node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
                 self.unconfirmed.insert(name.clone());

@@ -244,6 +244,10 @@ impl Membership {
 
         let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
         for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec.connector == Some(connector)) {
+            // Only its own answer shows that the node belongs to this cluster.
+            if reported.is_hearsay {
+                continue;
+            }
             demand.wanted = demand.wanted.max(decided.dial);
             demand.is_dropped &= decided.is_dropped;
             demand.lease = demand.lease.max(reported.node.lease());

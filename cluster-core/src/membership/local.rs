@@ -133,6 +133,7 @@ impl Membership {
     pub(super) fn complete_local_member(&self, member: &mut Member, local: &Node) {
         member.evidence.runtime_attributes = self.local_state.runtime_attributes.clone();
         member.evidence.drain = self.local_state.drain.clone();
+        member.evidence.held = self.local_state.is_held;
         member.evidence.failure = None;
         member.evidence.unlisted = self.local_evidence(local).sources.iter().all(is_unready);
 

@@ -98,6 +98,8 @@ pub struct LocalState {
     pub runtime_attributes: Arc<[String]>,
     /// See [`SavedEvidence::drain`](crate::SavedEvidence::drain).
     pub drain: Option<Arc<SavedDrain>>,
+    /// See [`SavedEvidence::held`](crate::SavedEvidence::held).
+    pub is_held: bool,
     /// Whether the node is [unconfirmed](Snapshot::unconfirmed), because its roles haven't been checked since the restart.
     pub is_unconfirmed: bool,
 }
@@ -375,6 +377,10 @@ impl Membership {
             let Some(topology) = this.topologies.get_mut(name) else { return };
             match event {
                 SeedEvent::Status(status) => topology.set_seeds(status),
+                SeedEvent::Listed(nodes) => {
+                    let changes = topology.set_hearsay(nodes, now);
+                    this.apply(name, changes, now);
+                }
                 SeedEvent::Excluded(node, reason) => {
                     topology.remove(&node);
                     let cause = Cause::new(name, Some(reason.with_code(ReasonCode::Left)));

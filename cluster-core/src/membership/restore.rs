@@ -7,6 +7,7 @@ use super::{Membership, cause::Cause, origins, record::Record};
 use crate::{
     member::{Member, MemberTopology},
     name::TopologyName,
+    reason::ReasonCode,
     time::Now,
 };
 
@@ -57,6 +58,10 @@ impl Membership {
         let mut is_listed = true;
         for report in member.topologies.iter() {
             let Some(topology) = self.topologies.get_mut(&report.name) else { continue };
+            // If a seed still lists the node, it will say so again.
+            if topology.spec.has_seeds && is_unheard(member) {
+                continue;
+            }
             let (node, is_heartbeat) = origins::reported(member, report, &topology.spec);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
@@ -81,7 +86,15 @@ impl Membership {
             Some(first) if !member.topologies.iter().any(exists) => {
                 Cause::reconfigured(&first.name, "its topology is not configured any more")
             }
+            Some(first) if self.reports(&member.name).next().is_none() => {
+                Cause::new(&first.name, Some(ReasonCode::Missing.because("it has never answered")))
+            }
             _ => Cause::default(),
         }
     }
+}
+
+/// Whether nothing has ever arrived from the member itself.
+fn is_unheard(member: &Member) -> bool {
+    !member.has_been_up() && member.incarnation.is_none() && !member.evidence.answered
 }

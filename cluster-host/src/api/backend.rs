@@ -79,6 +79,19 @@ pub(crate) trait Backend: Send + Sync + 'static {
     /// Drains the local node, or changes its attributes.
     fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>>;
 
+    /// Returns the daemon's `--instance`, if its configuration reveals that.
+    fn instance(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns why the machine is held, if it is.
+    fn machine_hold(&self) -> Option<String> {
+        None
+    }
+
+    /// Holds the machine, or releases it with `None`. If that has taken effect but isn't saved, returns why.
+    fn set_machine_hold(&self, reason: Option<String>) -> BoxFuture<'_, Result<Option<String>, UpdateError>>;
+
     /// Returns the plugins as of the last start or reload, and the topologies that use them.
     fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)>;
 

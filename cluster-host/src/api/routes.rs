@@ -9,7 +9,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Uri, header::ACCEPT, request::Parts},
     middleware::{self, Next},
     response::Response,
-    routing::{MethodRouter, get, patch, post},
+    routing::{MethodRouter, get, patch, post, put},
 };
 use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
 use cluster_core::{Cursor, NodeName, Scope, Snapshot};
@@ -30,7 +30,13 @@ use super::{
     selection::{Selection, matching},
     sse::{End, EventEncoder, EventStream},
 };
-use crate::{clock, reload::ReloadError, status::plugin_list, text::joined};
+use crate::{
+    clock,
+    reload::ReloadError,
+    state::MachineHold,
+    status::{holds, plugin_list},
+    text::joined,
+};
 
 /// The API description, which a test generates from the types.
 const OPENAPI: &str = include_str!("openapi.json");
@@ -55,7 +61,7 @@ pub(super) struct AppState {
 type SharedState = State<Arc<AppState>>;
 
 /// Returns the paths with their methods. A test compares them with the API description.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 17] {
     [
         ("/v1/status", get(status)),
         ("/v1/members", get(members)),
@@ -63,6 +69,8 @@ pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 15] {
         ("/v1/members/{name}/forget", post(forget)),
         ("/v1/endpoints/{service}", get(service_endpoints)),
         ("/v1/node", patch(update_node)),
+        ("/v1/holds", get(show_holds)),
+        ("/v1/holds/machine", put(hold_machine).delete(release_machine)),
         ("/v1/events", get(events)),
         ("/v1/topologies", get(topologies)),
         ("/v1/daemon", get(daemon)),
@@ -237,6 +245,56 @@ async fn update_node(
     _: Parameters<NoParameters>,
     body: Body,
 ) -> Result<Response, Problem> {
+    let update =
+        read_json(body, r#"send JSON such as {"draining": true} or {"attributes": {"role": "api"}}"#).await?;
+    let mut updated = state.backend.update_node(update).await.map_err(update_problem)?;
+    updated.member = updated.member.published().into();
+    respond_json(&updated)
+}
+
+async fn show_holds(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
+    respond_json(&holds::current(state.backend.machine_hold(), &state.backend.log().snapshot().1))
+}
+
+/// Request of `PUT /v1/holds/machine`.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct HoldRequest {
+    /// Why the machine is held, in 1 to 200 bytes. All daemons show it as the attribute `maintenance`.
+    reason: String,
+}
+
+async fn hold_machine(
+    state: SharedState,
+    _: Parameters<NoParameters>,
+    body: Body,
+) -> Result<Response, Problem> {
+    let request: HoldRequest = read_json(body, r#"send JSON such as {"reason": "replacing a disk"}"#).await?;
+    let reason = request.reason.trim();
+    let limit = MachineHold::REASON_BYTES_MAX;
+    if reason.is_empty() || reason.len() > limit {
+        return Err(bad_request(format!(
+            "the reason has {} bytes; give one with 1 to {limit}",
+            reason.len()
+        )));
+    }
+    set_machine_hold(&state, Some(reason.to_owned())).await
+}
+
+async fn release_machine(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
+    set_machine_hold(&state, None).await
+}
+
+async fn set_machine_hold(state: &AppState, reason: Option<String>) -> Result<Response, Problem> {
+    let save_error = state.backend.set_machine_hold(reason).await.map_err(update_problem)?;
+    let mut holds = holds::current(state.backend.machine_hold(), &state.backend.log().snapshot().1);
+    holds.save_error = save_error;
+    respond_json(&holds)
+}
+
+/// Reads a JSON object from a request's body. If it's invalid, the error has this `help`.
+async fn read_json<T: DeserializeOwned>(body: Body, help: &'static str) -> Result<T, Problem> {
     let body =
         tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await.ok().and_then(Result::ok);
     let body = body.ok_or_else(|| {
@@ -244,20 +302,18 @@ async fn update_node(
     })?;
     // Serde would also read the fields from an array.
     let object = serde_json::from_slice::<serde_json::Map<_, _>>(&body);
-    let update = object.and_then(|object| serde_json::from_value(object.into())).map_err(|error| {
-        bad_request(format!("the body is not valid: {error}"))
-            .with_help(r#"send JSON such as {"draining": true} or {"attributes": {"role": "api"}}"#)
-    })?;
-    let mut updated = state.backend.update_node(update).await.map_err(|error| {
-        let kind = match error {
-            UpdateError::NoNode => ProblemKind::LocalNode,
-            UpdateError::Stopping => ProblemKind::Stopping,
-            _ => ProblemKind::BadRequest,
-        };
-        Problem::of(kind, error)
-    })?;
-    updated.member = updated.member.published().into();
-    respond_json(&updated)
+    object
+        .and_then(|object| serde_json::from_value(object.into()))
+        .map_err(|error| bad_request(format!("the body is not valid: {error}")).with_help(help))
+}
+
+fn update_problem(error: UpdateError) -> Problem {
+    let kind = match error {
+        UpdateError::NoNode => ProblemKind::LocalNode,
+        UpdateError::Stopping => ProblemKind::Stopping,
+        _ => ProblemKind::BadRequest,
+    };
+    Problem::of(kind, error)
 }
 
 fn node_name(name: Result<Path<String>, PathRejection>) -> Result<NodeName, Problem> {
@@ -302,7 +358,7 @@ async fn reload(
         Err(error) => {
             let kind = match &error {
                 ReloadError::Problems(_) | ReloadError::Plugin(_) => ProblemKind::InvalidConfiguration,
-                ReloadError::RestartRequired(_) => ProblemKind::RestartRequired,
+                ReloadError::RestartRequired { .. } => ProblemKind::RestartRequired,
                 ReloadError::NoFile => ProblemKind::NoConfiguration,
                 ReloadError::Stopping => ProblemKind::Stopping,
                 ReloadError::Check(_) => ProblemKind::InternalError,

@@ -6,8 +6,7 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
-    Health, Instances, MAINTENANCE_ATTRIBUTE, Member, MemberState, Obstacle, Reason, ReasonCode, Selected,
-    Snapshot, TopologyName,
+    Health, Instances, Member, Obstacle, Reason, ReasonCode, Selected, Snapshot, TopologyName,
 };
 use cluster_sdk::{Check, CheckResult};
 use libcluster::engine::{NAME_CONFLICT_HELP, UNWATCHED_HELP};
@@ -15,7 +14,8 @@ use libcluster::engine::{NAME_CONFLICT_HELP, UNWATCHED_HELP};
 use super::backend::Backend;
 use crate::{
     clock,
-    status::{by_service, counters::INCOMPLETE_ANSWER_HELP, plugin_list},
+    net::{host_and_port, is_loopback_host, local_hosts},
+    status::{by_service, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
     text::{count, few, prefixed},
 };
 
@@ -29,8 +29,18 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     let (_, snapshot) = backend.log().snapshot();
     let mut checks = Checks::default();
 
-    if let Some(node) = snapshot.local() {
-        checks.add(check_local_node(node));
+    let holds = holds::current(backend.machine_hold(), &snapshot);
+    let local = snapshot.local().map(Arc::as_ref);
+    for warning in holds::warnings(&holds, local, backend.instance().as_deref()) {
+        checks.add(warning);
+    }
+    // Those warnings already explain why the node is neither up nor ready.
+    let is_withdrawn = local.is_some_and(|node| node.reason_code() == Some(ReasonCode::Draining));
+
+    if let Some(node) = local {
+        if !is_withdrawn {
+            checks.add(check_local_node(node));
+        }
         let explanation = backend.explain(node.name.clone()).await;
         if let Some(obstacles) = explanation.and_then(|it| it.disconnect_obstacles) {
             checks.add_disconnect(&obstacles);
@@ -43,7 +53,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     for topology in backend.topologies() {
         checks.add_topology(&topology);
     }
-    checks.add_members(&snapshot);
+    checks.add_members(&snapshot, holds.machine.is_some());
 
     let services = services(&snapshot);
     let has_proxies = backend.counters().engine.serves_endpoints();
@@ -51,7 +61,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
         checks.add_service(service, has_proxies);
     }
 
-    if let Err(not_ready) = backend.ready() {
+    if !is_withdrawn && let Err(not_ready) = backend.ready() {
         checks.add(Check::warn(
             "readiness",
             not_ready.to_string(),
@@ -138,6 +148,15 @@ impl Checks {
             self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
         }
 
+        let relayed = few(backend.counters().engine.relayed_members().iter());
+        if !relayed.is_empty() {
+            self.add(Check::warn(
+                "members",
+                format!("only reachable through other members: {relayed}"),
+                "allow the failure detector's port between all machines; 'cluster-host doctor' tests each path",
+            ));
+        }
+
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
             let details =
                 "some members have a host name that doesn't resolve, so DNS can't return their addresses";
@@ -169,14 +188,25 @@ impl Checks {
         }
     }
 
-    fn add_members(&mut self, snapshot: &Snapshot) {
+    fn add_members(&mut self, snapshot: &Snapshot, is_machine_held: bool) {
         if snapshot.is_isolated {
             let fix = "check this machine's network, unless it is the last one running";
             self.add(Check::warn("isolated", "no other member answers", fix));
         }
 
-        let others = snapshot.members.values().filter(|member| !member.is_self);
-        let not_up = few(others.filter(|member| !member.is_up()).map(|member| &member.name));
+        let mut others = Vec::from_iter(snapshot.members.values().filter(|it| !it.is_self && !it.is_up()));
+        if is_machine_held {
+            // One warning covers all of this machine's services.
+            let hosts = local_hosts();
+            let is_local = |address| {
+                let (host, _port) = host_and_port(address);
+                is_loopback_host(host) || hosts.contains(host)
+            };
+            others.retain(|it| {
+                it.reason_code() != Some(ReasonCode::Draining) || !it.addresses_or_host().any(is_local)
+            });
+        }
+        let not_up = few(others.iter().map(|member| &member.name));
         if !not_up.is_empty() {
             self.add(Check::warn(
                 "members",
@@ -224,17 +254,6 @@ fn check_local_node(node: &Member) -> Check {
             "local node",
             details,
             "if the node must stay, add it to the source of its topology",
-        );
-    }
-    if node.state == MemberState::Leaving {
-        let details = match node.attributes.get(MAINTENANCE_ATTRIBUTE) {
-            Some(reason) => format!("{} is held for maintenance: {reason}", node.name),
-            None => format!("{} is draining", node.name),
-        };
-        return Check::warn(
-            "local node",
-            details,
-            "when it should serve again, run 'cluster-host drain --cancel'",
         );
     }
     let reason = node.reason.as_ref().map_or("no reason given", Reason::message);

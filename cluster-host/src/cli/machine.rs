@@ -3,6 +3,7 @@
 mod process;
 
 use std::{
+    collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
@@ -229,6 +230,18 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Option<Instance> {
     let is_own = |it: &Arc<Member>| it.is_self && it.attributes.get(SERVICE_ATTRIBUTE) == Some(&service);
     let is_unnamed = instances.is_ok_and(|list| list.members.iter().any(is_own));
     (!is_unnamed).then_some(name)
+}
+
+/// Fails if any daemon has returned an error. Each different one is shown once, and the last decides the exit code.
+pub(super) fn fail_with_all(mut errors: Vec<ClientError>) -> Result<(), CommandError> {
+    let mut seen = BTreeSet::new();
+    errors.retain(|error| seen.insert(error.to_string()));
+
+    let Some(last) = errors.pop() else { return Ok(()) };
+    for error in errors {
+        print_error(&error);
+    }
+    Err(last.into())
 }
 
 /// Names the daemons that answer, for an error about one that doesn't, or that has no node.

@@ -109,6 +109,7 @@ enum CliCommand {
     Form(form::FormArgs),
     Ready(ready::ReadyArgs),
     Drain(node::DrainArgs),
+    Hold(node::HoldArgs),
     Attributes(node::AttributesArgs),
     Forget(forget::ForgetArgs),
     Secrets(secrets::SecretsArgs),
@@ -141,7 +142,7 @@ struct RunArgs {
     /// Name of this daemon, if the machine has several. It gets its own default socket, and runs [services.NAME] if the file has such tables
     #[arg(long, value_name = "NAME", env = "CLUSTER_HOST_INSTANCE")]
     instance: Option<Instance>,
-    /// Group whose members may use the socket, which also lets them drain the node
+    /// Group whose members may use the socket, which also lets them drain the node and hold the machine
     #[arg(long, value_name = "GROUP")]
     socket_group: Option<String>,
     #[arg(help = "Extra address for /healthz, /ready and /metrics only, such as [::]:4445")]
@@ -269,6 +270,7 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Topologies(args) => request(topologies::run, args),
         CliCommand::Forget(args) => request(forget::run, args),
         CliCommand::Drain(args) => request(node::drain, args),
+        CliCommand::Hold(args) => request(node::hold, args),
         CliCommand::Attributes(args) => request(node::attributes, args),
         CliCommand::Secrets(args) => request(secrets::run, args),
         CliCommand::Hooks(args) => request(hooks::run, args),

@@ -1,42 +1,62 @@
-//! `cluster-host drain` and `cluster-host attributes`, which change the local node.
+//! `cluster-host drain`, `hold` and `attributes`, which change the local nodes.
 
-use std::io::Write;
+use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Client, NodeUpdate, UpdatedNode};
-use cluster_core::{MAINTENANCE_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+use cluster_client::{Client, ErrorKind, Holds, Instance, NodeUpdate, UpdatedNode};
+use cluster_core::{Member, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE};
+use cluster_sdk::Check;
 use futures_util::future::join_all;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    machine::{LocalDaemon, choices},
+    machine::{LocalDaemon, choices, fail_with_all},
     output::plain,
     print_error,
 };
 use crate::{
     config::{ROLE_HELP, role_like_tag},
+    state::MachineHold,
+    status::holds,
     text::prefixed,
 };
 
-/// Take the local node out of service
+/// Take a service out of rotation until it restarts
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The other nodes show the node as leaving, and /ready fails. Existing connections stay.
-A drain survives a restart of the daemon. It ends when the application restarts or the machine reboots, unless it is held.
-Without --instance, --hold holds all of this machine's services, and --cancel releases those holds.
+A drain survives a restart of the daemon. It ends when the application restarts or the machine reboots.
 
 Examples:
   cluster-host drain --instance web
-  cluster-host drain --hold --reason 'replacing a disk'
-  cluster-host drain --cancel")]
+  cluster-host drain --instance web --cancel")]
 pub(super) struct DrainArgs {
-    /// Keep the services drained until --cancel, even across restarts and reboots
-    #[arg(long, conflicts_with = "cancel")]
-    hold: bool,
-    /// Why the node is held; every daemon shows it
-    #[arg(long, value_name = "TEXT", requires = "hold")]
+    /// End the drain. This doesn't end a hold
+    #[arg(long)]
+    cancel: bool,
+    #[command(flatten)]
+    api: ApiArgs,
+}
+
+/// Take the machine or a service out of rotation until you cancel that
+#[derive(Debug, Args)]
+#[command(after_help = "\
+A hold has the effect of a drain, but outlasts restarts and reboots. Without --instance, it covers
+the whole machine, including services that start later. A service only gets traffic while it isn't
+held, its machine isn't held, and it isn't drained.
+
+Examples:
+  cluster-host hold --reason 'replacing a disk'
+  cluster-host hold --cancel
+  cluster-host hold --instance web
+  cluster-host hold --instance web --cancel
+
+Exit codes: 0 done, 1 in effect but not saved, 3 a daemon cannot be reached.")]
+pub(super) struct HoldArgs {
+    /// Why it is held; every daemon shows this
+    #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Release the holds, or else end the drain. With --instance, end both
+    /// End the machine's hold, or with --instance the service's, and nothing else
     #[arg(long)]
     cancel: bool,
     #[command(flatten)]
@@ -63,93 +83,152 @@ pub(super) struct AttributesArgs {
 }
 
 pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let reason = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or("no reason given");
-    let change = if args.hold { NodeUpdate::hold(reason) } else { NodeUpdate::draining(!args.cancel) };
-    if args.api.selects_one() || !(args.hold || args.cancel) {
-        let client = args.api.client().await?;
-        let updated = update(&args.api, &client, &change).await?;
-        return report_drain(&args, &client, updated, out).await;
-    }
+    let client = args.api.client().await?;
+    let member = update(&args.api, &client, &NodeUpdate::draining(!args.cancel)).await?.member;
 
-    let daemons = args.api.daemons().await?;
-    let is_held =
-        |it: &LocalDaemon| it.member().is_some_and(|it| it.attributes.get(MAINTENANCE_ATTRIBUTE).is_some());
-    let mut targets = Vec::from_iter(
-        daemons.iter().filter(|it| if args.hold { it.member().is_some() } else { is_held(it) }),
-    );
-    let change = if args.cancel && !targets.is_empty() { NodeUpdate::release() } else { change };
-    let mut exit = Exit::Success;
-
-    // One daemon's failure must not keep the others from following.
-    let mut fail = |daemon: &LocalDaemon, error: &dyn std::fmt::Display| {
-        print_error(&format_args!("{} is unchanged: {error}", daemon.label()));
-        exit = Exit::Unreachable;
-    };
-    for daemon in &daemons {
-        if let Err(error) = &daemon.node {
-            fail(daemon, &format_args!("{}; {}", error.message, daemon.advice(error)));
-        }
+    print_state(out, &member)?;
+    if args.cancel {
+        print_remaining(out, remaining(&client.holds().await?, Some(&member), args.api.instance.as_ref()))?;
+    } else {
+        warn_of_last_instance(&client, &member).await;
     }
-    // A daemon that doesn't answer may be the one that is held.
-    if targets.is_empty() && daemons.iter().all(|it| it.node.is_ok()) {
-        targets.extend(daemons.iter().find(|it| it.instance.is_none() && it.member().is_some()));
-    }
-
-    // Each daemon may wait for the disk before it answers, which must not delay the others' drains.
-    let results = join_all(targets.iter().map(|daemon| update(&args.api, &daemon.client, &change))).await;
-    let mut has_unsaved_hold = false;
-    for (daemon, result) in targets.iter().zip(results) {
-        match result {
-            Ok(updated) => {
-                has_unsaved_hold |= report_drain(&args, &daemon.client, updated, out).await? != Exit::Success;
-            }
-            Err(error) => fail(daemon, &error),
-        }
-    }
-    if has_unsaved_hold && exit == Exit::Success {
-        exit = Exit::Negative;
-    }
-
-    if targets.is_empty() && exit == Exit::Success {
-        let what = if args.hold { "this machine has no node" } else { "nothing is held" };
-        return Err(anyhow::anyhow!("{what}{}", prefixed("; ", choices().await)).into());
-    }
-    Ok(exit)
+    Ok(Exit::Success)
 }
 
-/// Prints the result of a drain. A hold fails unless it's saved, because the operator is about to reboot.
-async fn report_drain(
-    args: &DrainArgs,
-    client: &Client,
-    updated: UpdatedNode,
-    out: &mut dyn Write,
-) -> Result<Exit, CommandError> {
-    let member = updated.member;
+pub(super) async fn hold(args: HoldArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
+    let text = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or(MachineHold::NO_REASON);
+    let reason = (!args.cancel).then_some(text);
+    let is_saved = match args.api.instance {
+        Some(_) => hold_service(&args.api, reason, out).await?,
+        None => hold_machine(&args.api, reason, out).await?,
+    };
 
-    // The drain has succeeded, so a stop hook must not fail because of the requests that follow.
-    if args.hold {
+    // The operator is probably about to reboot.
+    if !is_saved {
+        print_error(&"a restart may undo this change; fix the cause, and run this command again");
+    }
+    Ok(Exit::success_if(is_saved))
+}
+
+/// Holds a service, or releases it if there is no `reason`. Returns whether that is saved.
+async fn hold_service(
+    api: &ApiArgs,
+    reason: Option<&str>,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    let client = api.client().await?;
+    let change = reason.map_or_else(NodeUpdate::release, NodeUpdate::hold);
+    let UpdatedNode { member, save_error, .. } = update(api, &client, &change).await?;
+
+    print_state(out, &member)?;
+    if reason.is_some() {
+        warn_of_restart_risks(&client).await;
+        warn_of_last_instance(&client, &member).await;
+    } else {
+        print_remaining(out, remaining(&client.holds().await?, Some(&member), api.instance.as_ref()))?;
+    }
+    Ok(save_error.is_none())
+}
+
+/// Holds the machine, or releases it if there is no `reason`. Returns whether that is saved.
+async fn hold_machine(
+    api: &ApiArgs,
+    reason: Option<&str>,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    let mut running = Vec::new();
+    let mut errors = Vec::new();
+    for daemon in api.daemons().await? {
+        match daemon.node {
+            Ok(_) => running.push(daemon),
+            // It will read the hold when it starts.
+            Err(error) if error.kind == ErrorKind::NotRunning => {}
+            Err(error) => errors.push(error),
+        }
+    }
+
+    // One daemon would do. But if we ask them all, they have followed by the time we exit, even if the disk has failed.
+    let results = join_all(running.iter().map(|daemon| set_machine_hold(daemon, reason))).await;
+    if results.iter().any(Result::is_ok) {
+        writeln!(out, "this machine is {}", if reason.is_some() { "held" } else { "not held" })?;
+    }
+
+    let mut save_error = None;
+    let mut left = Vec::new();
+    for (daemon, result) in running.iter().zip(results) {
+        match result {
+            Ok((holds, node)) => {
+                let member = node.as_ref().map(|node| &*node.member);
+                if let Some(member) = member {
+                    print_state(out, member)?;
+                }
+                left.extend(remaining(&holds, member, daemon.instance.as_ref()));
+                save_error = save_error.or(holds.save_error);
+            }
+            Err(error) => errors.push(error),
+        }
+    }
+
+    if reason.is_none() {
+        print_remaining(out, left)?;
+    }
+    warn_if_unsaved(save_error.as_deref());
+    fail_with_all(errors)?;
+    Ok(save_error.is_none())
+}
+
+/// Sends the machine's hold to one daemon. Returns its answer, and its node unless it's a watcher.
+async fn set_machine_hold(
+    daemon: &LocalDaemon,
+    reason: Option<&str>,
+) -> Result<(Holds, Option<UpdatedNode>), cluster_client::Error> {
+    let client = &daemon.client;
+    let holds = client.set_machine_hold(reason).await?;
+    if reason.is_some() {
         warn_of_restart_risks(client).await;
     }
-    if let (false, Some(service)) = (args.cancel, member.attributes.get(SERVICE_ATTRIBUTE))
+    if daemon.member().is_none() {
+        return Ok((holds, None));
+    }
+
+    let node = client.update_node(&NodeUpdate::default()).await?;
+    warn_if_unannounced(&node);
+    if reason.is_some() {
+        warn_of_last_instance(client, &node.member).await;
+    }
+    Ok((holds, Some(node)))
+}
+
+fn print_state(out: &mut dyn Write, member: &Member) -> io::Result<()> {
+    let reason = prefixed(": ", member.reason.as_ref());
+    writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))
+}
+
+/// Describes what a cancellation has left in effect.
+fn remaining(holds: &Holds, member: Option<&Member>, instance: Option<&Instance>) -> Vec<Check> {
+    holds::warnings(holds, member, instance.map(ToString::to_string).as_deref())
+}
+
+fn print_remaining(out: &mut dyn Write, remaining: Vec<Check>) -> io::Result<()> {
+    if !remaining.is_empty() {
+        writeln!(out, "still in effect:")?;
+    }
+    for Check { message, help, .. } in remaining {
+        writeln!(out, "  {}{}", plain(&message), plain(&prefixed("; ", help)))?;
+    }
+    Ok(())
+}
+
+/// The change has succeeded, so a stop hook must not fail if this request does.
+async fn warn_of_last_instance(client: &Client, member: &Member) {
+    if let Some(service) = member.attributes.get(SERVICE_ATTRIBUTE)
         && let Ok(all) = client.members().await
-        && !all.members.iter().any(|other| other.is_up() && other.has_same_service(&member))
+        && !all.members.iter().any(|other| other.is_up() && other.has_same_service(member))
     {
         print_error(&format!(
             "warning: no other instance of {service} is up, so the service has no endpoints"
         ));
     }
-
-    let reason = prefixed(": ", member.reason.as_ref());
-    writeln!(out, "{} is {}{}", member.name, member.state, plain(&reason))?;
-
-    if args.hold && updated.save_error.is_some() {
-        print_error(&format_args!(
-            "the hold of {} may not survive a reboot; fix the disk, and run this command again",
-            member.name
-        ));
-        return Ok(Exit::Negative);
-    }
-    Ok(Exit::Success)
 }
 
 /// A hold is meant to outlast restarts, so the operator has to hear of anything that would go wrong in one.
@@ -193,15 +272,25 @@ async fn update(api: &ApiArgs, client: &Client, update: &NodeUpdate) -> Result<U
     }
 
     let updated = updated?;
-    if !updated.announced && *update != NodeUpdate::default() {
+    if *update != NodeUpdate::default() {
+        warn_if_unannounced(&updated);
+    }
+    warn_if_unsaved(updated.save_error.as_deref());
+    Ok(updated)
+}
+
+fn warn_if_unannounced(node: &UpdatedNode) {
+    if !node.announced {
         print_error(
             &"warning: no strategy sends the change to the other nodes now; add [failure_detector] to the configuration",
         );
     }
-    if let Some(reason) = &updated.save_error {
+}
+
+fn warn_if_unsaved(save_error: Option<&str>) {
+    if let Some(reason) = save_error {
         print_error(&format_args!("warning: the change has taken effect, but isn't saved yet: {reason}"));
     }
-    Ok(updated)
 }
 
 fn pair(text: &str) -> Result<(String, String), &'static str> {

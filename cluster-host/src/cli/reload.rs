@@ -7,12 +7,13 @@ use cluster_client::{Preview, Reload};
 
 use super::{
     ApiArgs, CommandError, Exit,
+    machine::fail_with_all,
     output::{count, plain},
     print_response,
 };
 
 const EXAMPLES: &str = "\
-Without --instance, this reloads all of the machine's daemons, and stops at the first that refuses.
+Without --instance, this reloads all of the machine's daemons, and names each one that needs a restart.
 Unchanged topologies keep running. If the configuration has errors, the command prints them and nothing changes.
 SIGHUP also reloads, and so does a change of the files, unless the configuration has [reload] watch = false.
 
@@ -46,19 +47,29 @@ pub(super) struct ReloadArgs {
 pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let path = format!("/v1/reload?dry_run={}", args.dry_run);
     let daemons = args.api.daemons().await?;
+    let mut refusals = Vec::new();
 
     // A daemon that isn't running reads the files when it starts.
     for daemon in daemons.iter().filter(|daemon| daemon.node.is_ok()) {
+        let response = match daemon.client.post(&path).await {
+            Ok(response) => response,
+            // Carry on, so that the operator hears of every daemon that needs a restart.
+            Err(error) => {
+                refusals.push(error);
+                continue;
+            }
+        };
+
         if daemons.len() > 1 && !args.json {
             writeln!(out, "{}:", daemon.label())?;
         }
-        let response = daemon.client.post(&path).await?;
         if args.json {
             print_response(out, &response)?;
         } else {
             print(out, &response.json()?)?;
         }
     }
+    fail_with_all(refusals)?;
     Ok(Exit::Success)
 }
 

@@ -34,12 +34,13 @@ use crate::{
         self, ApiConfig, Diagnostic, DiagnosticOrigin, LoadedConfig,
         address::DerivedAddress,
         installation::{COPY_HELP, Copied, copied},
-        state_home,
+        machine_directory, state_home,
     },
-    host::{Host, HostBuilder, HostHandle, systemd::SystemdNotifier},
+    host::{Host, HostBuilder, HostHandle, holds, readiness, systemd::SystemdNotifier},
     io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener},
     platform,
+    state::MachineHold,
 };
 
 /// How often to look for the machine's address while waiting for one.
@@ -49,8 +50,6 @@ const ADDRESS_CHANGE_INTERVAL: Duration = Duration::from_secs(3);
 /// How long to wait for the previously used interface to get its address, before falling back to another one. This is
 /// well below systemd's 90 s start timeout.
 const INTERFACE_WAIT_MAX: Duration = Duration::from_secs(30);
-/// How long a service's table has to be gone before its daemon stops, since the file may be only half written.
-const REMOVAL_DELAY: Duration = Duration::from_secs(5);
 const INSTANCE_HELP: &str = "start each further daemon of a machine with --instance NAME";
 
 /// Runs the daemon until a signal stops it.
@@ -194,7 +193,10 @@ fn prepare(
     }
     builder = match resumed {
         Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
-        None => builder.sidecar(),
+        None => {
+            let hold = MachineHold::open(machine_directory(&platform::variable));
+            builder.sidecar(hold.context("cannot start a thread")?)
+        }
     };
     Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address, service })
 }
@@ -242,19 +244,6 @@ async fn address_change(
             && (is_fallback || !companions.contains(&new))
         {
             warn!(%old, %new, help = "start the daemon again, as its systemd unit does", "address of the machine changed");
-            return Some(());
-        }
-    }
-}
-
-/// Waits until a reload finds that the service's table is gone. Returns `None` if the daemon doesn't run one.
-async fn table_removal(file: Option<&Path>, service: Option<&String>, handle: HostHandle) -> Option<()> {
-    let (file, service, mut refused) = (file?, service?, handle.reload_refused()?);
-    loop {
-        drop(refused.wait_for(|is_refused| *is_refused).await.ok()?);
-        let was_removed = config::is_table_removed(file, service);
-        tokio::time::sleep(REMOVAL_DELAY).await;
-        if was_removed && config::is_table_removed(file, service) {
             return Some(());
         }
     }
@@ -357,17 +346,17 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     notifier.ready(host.handle()).await;
     let (follower, handle) = (Arc::clone(&notifier), host.handle().clone());
     let notifications = tokio::spawn(async move { follower.follow(&handle).await });
-    let mut reloads = JoinSet::new();
+    let mut tasks = JoinSet::new();
+    tasks.spawn(holds::follow_machine(host.handle().clone()));
+    tasks.spawn(readiness::record(host.handle().clone()));
     if watch {
-        reloads.spawn(reload_on_changes(host.handle().clone()));
+        tasks.spawn(reload_on_changes(host.handle().clone()));
     }
     // With `--stdio`, the parent process has everything that a restart needs.
     if !args.stdio {
-        reloads.spawn(host.handle().clone().watch_restart_risks());
+        tasks.spawn(host.handle().clone().watch_restart_risks());
     }
     let mut moved = pin!(address_change(args.config.as_deref(), service.as_deref(), derived_address).fuse());
-    let mut removed =
-        pin!(table_removal(args.config.as_deref(), service.as_ref(), host.handle().clone()).fuse());
     let (cause, leaves, exit) = loop {
         tokio::select! {
             // During system shutdown, SIGTERM comes right after SIGQUIT.
@@ -376,8 +365,6 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
             _ = terminate.recv() => break ("SIGTERM", false, Exit::Success),
             _ = interrupt.recv() => break ("SIGINT", false, Exit::Success),
             Some(()) = &mut moved => break ("another address", true, Exit::Negative),
-            // After a success, systemd doesn't start the daemon again.
-            Some(()) = &mut removed => break ("its table was removed", true, Exit::Success),
             part = host.wait_failed() => {
                 let help = "start the daemon again, as its systemd unit does, and report this as a bug";
                 tracing::error!(part, help, "part of the daemon has died; exiting");
@@ -388,7 +375,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
             _ = hangup.recv() => {
                 let handle = host.handle().clone();
                 let notifier = Arc::clone(&notifier);
-                reloads.spawn(async move {
+                tasks.spawn(async move {
                     notifier.reloading().await;
                     // The result is logged.
                     drop(handle.reload().await);
@@ -404,11 +391,11 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
                 _ => break ("the local node leaves", false, Exit::Success),
             },
             // Reap finished reloads, or the set would keep growing.
-            Some(_ended) = reloads.join_next() => {}
+            Some(_ended) = tasks.join_next() => {}
         }
     };
     info!(cause, "stopping");
-    reloads.abort_all();
+    tasks.abort_all();
     notifications.abort();
     notifier.stopping().await;
     if leaves {
@@ -462,6 +449,7 @@ mod tests {
             (&[home] as &[_], "/home/a/.local/state/cluster-host/shop-shop_1@10.0.0.7"),
             (&[home, user], "/state/cluster-host/shop-shop_1@10.0.0.7"),
             (&[home, user, ("STATE_DIRECTORY", "/var/lib/a")], "/var/lib/a/shop-shop_1@10.0.0.7"),
+            (&[("STATE_DIRECTORY", "/a/cluster-host-machine:/a/b")], "/a/b/shop-shop_1@10.0.0.7"),
         ] {
             assert_eq!(directory(variables), Some(expected.into()));
         }

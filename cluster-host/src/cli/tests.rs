@@ -342,7 +342,8 @@ fn help_of_each_command_has_an_example() {
           wait         Wait until a number of members are up
           ready        Check whether the daemon is ready
           form         Start a program such as etcd as one cluster with the other instances
-          drain        Take the local node out of service
+          drain        Take a service out of rotation until it restarts
+          hold         Take the machine or a service out of rotation until you cancel that
           attributes   Set or remove the local node's attributes, and print the result
           forget       Remove a retired machine or node from the whole cluster
 

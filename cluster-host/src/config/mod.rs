@@ -81,9 +81,9 @@ pub(crate) use self::{
     load::{
         check_json, load_plugin_settings, load_service, pin_and_validate, read, read_text, unset_variables,
     },
-    services::{check_all, file_nodes, is_table_removed, service_of, system_file},
+    services::{check_all, file_nodes, instance_of, service_of, system_file},
     settings::SYSTEM_DIRECTORY,
-    state::state_home,
+    state::{machine_directory, state_home},
     topology::PluginRef,
     validate::load_reason,
 };

@@ -53,11 +53,10 @@ pub(crate) fn service_of(instance: Option<&Instance>, path: &Path) -> Option<Str
     instance.filter(|_| !service_names(path).is_empty()).map(ToString::to_string)
 }
 
-/// Whether the table of a running service has been removed. An empty or invalid file doesn't count.
-pub(crate) fn is_table_removed(path: &Path, service: &String) -> bool {
-    Config::load(path, &platform::variable).is_ok_and(|LoadedConfig { config, .. }| {
-        !config.topologies.is_empty() && !config.services.contains(service)
-    })
+/// Returns the instance whose own [`system_file`] this is.
+pub(crate) fn instance_of(path: &Path) -> Option<String> {
+    let name = path.strip_prefix(SYSTEM_DIRECTORY).ok()?.to_str()?.strip_suffix(".toml")?;
+    (path != system_file(None)).then(|| name.to_owned())
 }
 
 /// Checks a file as each of its daemons would. Returns the unnamed daemon's configuration, and everyone's warnings.
@@ -129,7 +128,7 @@ impl Document {
             return Err(format!("{name} is the service in [node], which the daemon without --instance runs"));
         }
         let mut node = tables.remove(name).ok_or_else(|| {
-            format!("there is no table [services.{name}]; add it, or don't start the instance {name}")
+            format!("there is no table [services.{name}]; add it, or stop and disable cluster-host@{name}")
         })?;
 
         let table = key_path("services", name);

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+/// The second `StateDirectory` of the systemd units, which they all share.
+const MACHINE_DIRECTORY: &str = "cluster-host-machine";
+
 /// `[state]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
@@ -28,5 +31,18 @@ impl Default for StateConfig {
 pub(crate) fn state_home(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
     let directory = |name| env(name).map(PathBuf::from).filter(|path| path.is_absolute());
     let of_user = || directory("XDG_STATE_HOME").or_else(|| Some(directory("HOME")?.join(".local/state")));
-    directory("STATE_DIRECTORY").or_else(|| Some(of_user()?.join("cluster-host")))
+    let of_unit = unit_directories(env).into_iter().find(|path| !path.ends_with(MACHINE_DIRECTORY));
+    of_unit.or_else(|| Some(of_user()?.join("cluster-host")))
+}
+
+/// Returns the directory with the machine's hold. It doesn't depend on the configuration, so that all daemons agree on it.
+pub(crate) fn machine_directory(env: &dyn Fn(&str) -> Option<String>) -> Option<PathBuf> {
+    let shared = unit_directories(env).into_iter().find(|path| path.ends_with(MACHINE_DIRECTORY));
+    shared.or_else(|| state_home(env))
+}
+
+/// Returns the paths in `$STATE_DIRECTORY`. systemd separates them with colons, and doesn't keep the unit's order.
+fn unit_directories(env: &dyn Fn(&str) -> Option<String>) -> Vec<PathBuf> {
+    let list = env("STATE_DIRECTORY").unwrap_or_default();
+    std::env::split_paths(&list).filter(|path| path.is_absolute()).collect()
 }

@@ -11,7 +11,7 @@ use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
 use libcluster::{UpdateError, engine::EndpointUpdate};
 
-use super::HostHandle;
+use super::{HostHandle, holds};
 use crate::{
     api::{ApiCounters, Backend, BoxFuture},
     clock,
@@ -90,7 +90,19 @@ impl Backend for HostHandle {
     }
 
     fn update_node(&self, update: NodeUpdate) -> BoxFuture<'_, Result<UpdatedNode, UpdateError>> {
-        Box::pin(self.update_node(update))
+        Box::pin(holds::update_node(self, update))
+    }
+
+    fn instance(&self) -> Option<String> {
+        self.reloader.as_ref()?.instance()
+    }
+
+    fn machine_hold(&self) -> Option<String> {
+        self.machine_hold.as_ref()?.reason()
+    }
+
+    fn set_machine_hold(&self, reason: Option<String>) -> BoxFuture<'_, Result<Option<String>, UpdateError>> {
+        Box::pin(holds::set_machine(self, reason))
     }
 
     fn plugins(&self) -> BoxFuture<'_, (Arc<PluginRegistry>, Vec<PluginUse>)> {

@@ -24,7 +24,7 @@ use crate::{
     platform,
     reload::{ConfigReloader, ReloadTargets},
     resolved::{ResolvedConfig, StartError},
-    state::{History, PeersFile, RestoredState, StateError, StoreKey},
+    state::{History, MachineHold, PeersFile, RestoredState, StateError, StoreKey},
 };
 
 /// How long a stopping daemon gives the disk to record a clean stop.
@@ -42,6 +42,7 @@ pub(crate) struct HostBuilder {
     members: Vec<Member>,
     update: NodeUpdate,
     is_sidecar: bool,
+    machine_hold: Option<MachineHold>,
     default_state_directory: Option<PathBuf>,
 }
 
@@ -89,9 +90,10 @@ impl HostBuilder {
     }
 
     /// Marks the application as independent of this process. If it passes its health check, it stays a member when the
-    /// host stops.
+    /// host stops. Only such a host follows the machine's hold.
     #[must_use]
-    pub(crate) fn sidecar(mut self) -> Self {
+    pub(crate) fn sidecar(mut self, machine_hold: MachineHold) -> Self {
+        self.machine_hold = Some(machine_hold);
         self.is_sidecar = true;
         self
     }
@@ -131,6 +133,7 @@ impl HostBuilder {
             .with_incarnation(self.incarnation)
             .with_update(self.update)
             .with_sidecar(self.is_sidecar)
+            .with_machine_hold(self.machine_hold.as_ref().and_then(MachineHold::reason))
             .start(events);
 
         let api_address = servers.api.first().map(Listener::client_address);
@@ -140,6 +143,7 @@ impl HostBuilder {
 
         let mut handle = HostHandle {
             hooks: Arc::clone(&hooks.statuses),
+            machine_hold: self.machine_hold,
             state: status,
             crashed_after,
             state_directory: directory.map(Arc::from),

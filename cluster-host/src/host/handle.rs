@@ -22,7 +22,7 @@ use crate::{
     clock,
     reload::{ConfigReloader, ReloadError, Reloaded},
     shared_call::SharedCall,
-    state::{SaveStatus, is_resync_due},
+    state::{MachineHold, SaveStatus, is_resync_due},
     status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -50,6 +50,10 @@ pub(crate) struct HostHandle {
     pub(super) crashed_after: Option<u64>,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
+    /// `None` in a child process and in the library, which ignore it.
+    pub(super) machine_hold: Option<MachineHold>,
+    /// Held while that is passed on to the engine.
+    pub(super) hold_turn: Arc<Mutex<()>>,
     pub(super) started_at: Instant,
     pub(super) counters: Arc<Counters>,
     /// The plugins, if the host has no config file.
@@ -76,6 +80,8 @@ impl HostHandle {
             state: SaveStatus::default(),
             crashed_after: None,
             state_directory: None,
+            machine_hold: None,
+            hold_turn: Arc::default(),
             readiness: Arc::default(),
             started_at: now.instant,
             registry: Arc::default(),
@@ -255,6 +261,7 @@ impl HostHandle {
         if !self.is_embedded {
             risks.extend(restart_risks::of_state(&health, self.state_directory.as_deref(), &self.members()));
         }
+        risks.extend(self.machine_hold.as_ref().and_then(restart_risks::of_machine_hold));
 
         // A survey involves every daemon, so it only runs during a rotation.
         if findings.is_rotating {

@@ -4,7 +4,9 @@ mod api_backend;
 mod api_server;
 mod builder;
 mod handle;
+pub(crate) mod holds;
 mod parts;
+pub(crate) mod readiness;
 mod restart_risks;
 pub(crate) mod systemd;
 

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use cluster_client::SecretHolder;
-use cluster_core::{Readiness, Snapshot};
+use cluster_core::Snapshot;
 use cluster_plugin::LookupErrorCause;
 use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
@@ -14,7 +14,7 @@ use crate::{
     config::{self, Config, ConfigErrors, TopologyConfig, address::DerivedAddress},
     platform,
     reload::ConfigReloader,
-    state::StateHealth,
+    state::{MachineHold, StateHealth},
 };
 
 const CHECK_HELP: &str = "run 'cluster-host reload', which either applies the files or says why it can't";
@@ -36,7 +36,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
             "the state directory was deleted, so a restart would lose all that it held",
-            "restart the daemon, and then repeat any `drain` and `attributes`",
+            "restart the daemon, and then repeat any `drain`, `hold --instance` and `attributes`",
         ));
     }
     if let StateHealth::Failing(reason) = health {
@@ -47,13 +47,22 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     }
 
     let local = &snapshot.local()?.evidence;
-    let has_changes = local.readiness == Readiness::Leaving || !local.runtime_attributes.is_empty();
+    let has_changes = local.drain.is_some() || local.held || !local.runtime_attributes.is_empty();
     (*health == StateHealth::Off && has_changes).then(|| {
         risk(
-            "no state is saved, so a restart would undo the node's drain and runtime attributes",
+            "no state is saved, so a restart would undo the node's hold, drain and runtime attributes",
             "set `directory` in [state], and don't disable it",
         )
     })
+}
+
+/// Finds a change to the machine's hold that a restart would undo.
+pub(super) fn of_machine_hold(hold: &MachineHold) -> Option<Check> {
+    let error = hold.save_error()?;
+    Some(risk(
+        format!("a restart would undo the last change to the machine's hold: {error}"),
+        "check that the directory's disk has free space, and check its permissions",
+    ))
 }
 
 /// Warns about a slow disk. It's no restart risk, because only a crash would lose anything.
@@ -95,6 +104,13 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     }
     drop(errors);
 
+    if let Some(keys) = reloader.restart_keys().await {
+        let unit = reloader.unit();
+        return Err(risk(
+            format!("{unit} still runs with the old value of {}", keys.join(", ")),
+            &format!("undo that change, or run 'systemctl restart {unit}'"),
+        ));
+    }
     if let (Some(next), Some(node)) = (config.node, &reloader.node)
         && next.name != *node
     {

@@ -13,7 +13,7 @@ mod tls_config;
 
 pub(crate) use cluster_core::{host_and_port, is_loopback_host, with_port};
 pub(crate) use libcluster::net::{
-    InterfaceAddress, bind_udp_and_tcp, choose_address, is_absent, neighbor_table_warning,
+    InterfaceAddress, bind_udp_and_tcp, choose_address, is_absent, local_hosts, neighbor_table_warning,
 };
 
 #[cfg(feature = "cli")]

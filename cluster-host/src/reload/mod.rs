@@ -31,7 +31,10 @@ use tracing::{info, warn};
 pub(crate) use self::diff::ConfigDiff;
 #[cfg(test)]
 pub(crate) use self::diff::RESTART_KEYS;
-use self::{diff::UNCHANGED, dry_run::dry_run};
+use self::{
+    diff::{RestartRequired, UNCHANGED},
+    dry_run::dry_run,
+};
 use crate::{
     config::{self, Config, Diagnostic},
     hooks::HookRunner,
@@ -42,6 +45,8 @@ use crate::{
     text::{joined, prefixed},
 };
 
+/// The unnamed daemon's systemd unit.
+const UNIT: &str = "cluster-host";
 /// How many files in the plugin directories are watched for changes.
 const FILES_MAX: usize = 4_096;
 /// How long the files must stay unchanged before they are read, since a file is often written in several
@@ -84,6 +89,8 @@ struct LastSeen {
     active: ResolvedConfig,
     /// The state of the files at the last reload, even if it was refused.
     read: Fingerprint,
+    /// The keys that need a restart, if the last reload was refused because of them.
+    restart_keys: Option<RestartRequired>,
 }
 
 /// The metadata of every file that a reload reads. It changes with a file's content or permissions.
@@ -113,8 +120,13 @@ pub(crate) enum ReloadError {
     #[error(transparent)]
     Plugin(#[from] StartError),
     /// Some of the changed keys need a daemon restart.
-    #[error("{} cannot be changed by a reload; restart cluster-host", .0.join(", "))]
-    RestartRequired(Vec<&'static str>),
+    #[error("{} cannot be changed by a reload; restart {unit}", keys.join(", "))]
+    RestartRequired {
+        /// The keys that have changed.
+        keys: Vec<&'static str>,
+        /// The daemon's systemd unit, such as `cluster-host@web`.
+        unit: String,
+    },
     /// The host was started by a Rust program, without a configuration file.
     #[error("there is no configuration file to reload; this node's settings come from its application")]
     NoFile,
@@ -149,7 +161,7 @@ impl ConfigReloader {
             service,
             meters,
             targets,
-            seen: Mutex::new(LastSeen { registry, active, read }),
+            seen: Mutex::new(LastSeen { registry, active, read, restart_keys: None }),
             detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
             refused: watch::Sender::new(false),
         }
@@ -163,6 +175,26 @@ impl ConfigReloader {
     /// Returns the active configuration.
     pub(crate) async fn active(&self) -> Config {
         self.seen.lock().await.active.config.clone()
+    }
+
+    /// Returns the daemon's `--instance`, if its table or its file reveals that.
+    pub(crate) fn instance(&self) -> Option<String> {
+        self.service.clone().or_else(|| config::instance_of(&self.config))
+    }
+
+    /// Returns the name of the daemon's systemd unit.
+    pub(crate) fn unit(&self) -> String {
+        format!("{UNIT}{}", prefixed("@", self.instance()))
+    }
+
+    /// Returns the keys that need a restart, if the last reload was refused because of them.
+    pub(crate) async fn restart_keys(&self) -> Option<RestartRequired> {
+        self.seen.lock().await.restart_keys.clone()
+    }
+
+    /// Returns what a reload would change. An error names this daemon, since others may share its file.
+    fn compare(&self, old: &ResolvedConfig, new: &ResolvedConfig) -> Result<ConfigDiff, ReloadError> {
+        ConfigDiff::between(old, new).map_err(|keys| ReloadError::RestartRequired { keys, unit: self.unit() })
     }
 
     /// Reloads whenever the config file or a plugin changes. Only returns if watching fails.
@@ -204,8 +236,7 @@ impl ConfigReloader {
             self.meters.plugins(&registry);
             let ValidatedConfig { mut resolved, warnings } = checked?;
             resolved.keep_strategies_of(&seen.active);
-            let changes =
-                ConfigDiff::between(&seen.active, &resolved).map_err(ReloadError::RestartRequired)?;
+            let changes = self.compare(&seen.active, &resolved)?;
             self.targets.apply(&resolved).await?;
             seen.active = resolved;
             let plugin_files = file_changes(&seen.registry, &registry);
@@ -214,6 +245,10 @@ impl ConfigReloader {
         };
 
         let outcome = applied.await;
+        seen.restart_keys = match &outcome {
+            Err(ReloadError::RestartRequired { keys, .. }) => Some(keys.clone()),
+            _ => None,
+        };
         self.meters.reloaded(outcome.is_ok());
         log_outcome(&outcome);
         let is_refused = outcome.is_err();
@@ -241,7 +276,7 @@ impl ConfigReloader {
 
         let active = self.seen.lock().await.active.clone();
         resolved.keep_strategies_of(&active);
-        let changes = ConfigDiff::between(&active, &resolved).map_err(ReloadError::RestartRequired)?;
+        let changes = self.compare(&active, &resolved)?;
 
         let engine = &self.targets.engine;
         let previews = dry_run(&resolved, &changes, engine.log(), engine.node().as_ref()).await;

@@ -18,7 +18,7 @@ use crate::io::retry;
 
 const JOURNAL: &str = "journal";
 const LOCK: &str = "lock";
-const DIRECTORY_MODE: u32 = 0o700;
+pub(super) const DIRECTORY_MODE: u32 = 0o700;
 pub(super) const FILE_MODE: u32 = 0o600;
 const OTHERS_WRITE: u32 = 0o022;
 const PERMISSIONS: u32 = 0o7777;

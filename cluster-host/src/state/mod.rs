@@ -22,6 +22,7 @@ mod health;
 mod history;
 mod journal;
 mod load;
+mod machine_hold;
 mod peers;
 mod record;
 mod restore;
@@ -36,6 +37,7 @@ pub(crate) use self::{
     crashes::{Crashes, is_resync_due},
     history::History,
     load::RestoredState,
+    machine_hold::MachineHold,
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,

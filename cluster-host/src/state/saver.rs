@@ -27,7 +27,7 @@ const SLOW_WRITE: Duration = Duration::from_secs(1);
 /// How long the disk then counts as slow, so that the warning neither flickers nor outlives its cause.
 const SLOW_PERIOD: Duration = Duration::from_secs(60);
 /// A write that takes this long makes the disk failing. A command doesn't wait any longer for its change to be saved.
-const WRITE_MAX: Duration = Duration::from_secs(5);
+pub(super) const WRITE_MAX: Duration = Duration::from_secs(5);
 /// How long to wait after an error.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -248,7 +248,7 @@ impl Worker {
     }
 }
 
-fn no_response() -> Arc<str> {
+pub(super) fn no_response() -> Arc<str> {
     format!("the disk did not respond within {WRITE_MAX:?}").into()
 }
 

@@ -92,6 +92,11 @@ impl ReadinessCheck {
             && config.topologies.values().all(TopologyConfig::missing_is_leaving);
     }
 
+    /// Whether the conditions have been met since they last changed.
+    pub(crate) fn is_reached(&self) -> bool {
+        self.0.lock().reached
+    }
+
     /// Checks whether the host is ready.
     pub(crate) fn check(&self, inputs: ReadinessInputs<'_>) -> Result<Ready, NotReady> {
         // The controller takes the lock too, so it is never held while we wait for the disk.

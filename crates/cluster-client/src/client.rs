@@ -12,7 +12,7 @@ use crate::{
     filter::MemberFilter,
     follower::Follower,
     http::{HttpClient, Response},
-    json::{Daemon, Hooks, Members, Reload, Topologies},
+    json::{Daemon, Holds, Hooks, Members, Reload, Topologies},
     status::Status,
     update::Message,
     url::{encode, endpoints_path},
@@ -127,6 +127,25 @@ impl Client {
     /// way, nothing changes. For other errors, see [`ErrorKind`].
     pub async fn update_node(&self, update: &NodeUpdate) -> Result<UpdatedNode, Error> {
         self.http.send(Method::PATCH, "/v1/node", Some(&serde_json::json!(update))).await?.json()
+    }
+
+    /// Returns the machine's hold, and the local node's hold and drain.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub async fn holds(&self) -> Result<Holds, Error> {
+        self.http.send(Method::GET, "/v1/holds", None).await?.json()
+    }
+
+    /// Holds all services on the daemon's machine for a reason, or cancels that hold with `None`.
+    ///
+    /// # Errors
+    /// Fails with status 400 if the reason is empty or too long, or if the daemon belongs to an application. For other
+    /// errors, see [`ErrorKind`].
+    pub async fn set_machine_hold(&self, reason: Option<&str>) -> Result<Holds, Error> {
+        let body = reason.map(|reason| serde_json::json!({ "reason": reason }));
+        let method = if body.is_some() { Method::PUT } else { Method::DELETE };
+        self.http.send(method, "/v1/holds/machine", body.as_ref()).await?.json()
     }
 
     /// Streams the events after a cursor, resuming across daemon restarts.

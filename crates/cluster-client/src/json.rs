@@ -162,6 +162,23 @@ pub struct Topology {
     pub errors: DiscoveryErrors,
 }
 
+/// Response of `/v1/holds`: the holds and the drain. The local node only serves while there is none of the three.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[non_exhaustive]
+pub struct Holds {
+    /// Why the machine is held; null if it isn't.
+    pub machine: Option<String>,
+    /// Why this daemon's service is held; null if it isn't.
+    pub service: Option<String>,
+    /// Whether this daemon's service is drained.
+    pub draining: bool,
+    /// Why the change to the machine's hold isn't saved. Until it is, it only affects this daemon.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[builder(default)]
+    pub save_error: Option<String>,
+}
+
 /// Response of `/v1/hooks`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]

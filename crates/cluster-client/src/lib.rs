@@ -34,8 +34,9 @@ pub use self::{
     follower::Follower,
     http::Response,
     json::{
-        Daemon, EventMessage, Hook, HookFailure, Hooks, Members, Plugin, PluginIdentity, PluginRejection,
-        PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind, Target, Topologies, Topology,
+        Daemon, EventMessage, Holds, Hook, HookFailure, Hooks, Members, Plugin, PluginIdentity,
+        PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind, Target,
+        Topologies, Topology,
     },
     status::{Service, Status, StatusCheck, Verdict},
     update::{Message, Update},

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{NodeName, SERVICE_ATTRIBUTE, Suspicion};
+use cluster_core::{NodeName, Suspicion};
 use tracing::debug;
 
 pub use self::namesakes::NameConflict;
@@ -16,7 +16,7 @@ use self::{broadcasts::Broadcasts, namesakes::Namesakes, turns::Turns};
 use crate::{
     budget::Budget,
     digest::Digest,
-    message::{Body, Description, Message, NodeId, ProbeResult, ServiceId, Target, TopologyTag},
+    message::{Body, Description, Message, NodeId, ProbeResult, Target, TopologyTag},
     options::Options,
     output::Output,
     peer::Peer,
@@ -142,11 +142,6 @@ impl Detector {
         self.local.node.name()
     }
 
-    /// Returns the service of the local node.
-    pub(crate) fn service(&self) -> ServiceId {
-        ServiceId::of(self.local.node.attribute_map().get(SERVICE_ATTRIBUTE).map(AsRef::as_ref))
-    }
-
     /// Whether we sent a message ourselves. All watchers share an id, so the run tells them apart.
     pub(crate) fn is_own(&self, message: &Message) -> bool {
         message.sender == self.id && message.revision.run == self.local.revision.run
@@ -180,6 +175,12 @@ impl Detector {
     pub fn without_udp(&self) -> impl Iterator<Item = &NodeName> {
         let alive = self.peers.alive().iter().filter_map(|id| self.peers.get(*id));
         alive.filter(|peer| peer.route.lacks_udp()).map(|peer| &peer.name)
+    }
+
+    /// Returns the members that have only answered through witnesses for a while, as they do across a firewall.
+    pub fn relayed(&self, now: Instant) -> impl Iterator<Item = &NodeName> {
+        let alive = self.peers.alive().iter().filter_map(|id| self.peers.get(*id));
+        alive.filter(move |peer| peer.is_relayed(now)).map(|peer| &peer.name)
     }
 
     /// Whether messages are also sent by TCP, because UDP has failed recently.

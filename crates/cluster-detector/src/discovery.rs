@@ -15,8 +15,8 @@
 //!
 //! # Rules
 //!
-//! 1. **An address is only a candidate.** A node becomes a member when its own daemon answers under its name. So an
-//!    outdated list or a recorded heartbeat costs a handshake, and nothing else.
+//! 1. **An address is only a candidate.** A node is dialed, saved and passed on once its own daemon has answered under
+//!    its name. Until then it's at most `discovered`, and only while a seed lists it.
 //! 2. A list includes the daemons that have only just joined. So of two newcomers, the later one learns of the other.
 //! 3. The request is repeated from time to time, with a digest of the members. That repairs missed joins and merges
 //!    the sides of a partition, like the push/pull of [memberlist].
@@ -35,19 +35,18 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{
-    Member, Node, NodeName, Observation, SERVICE_ATTRIBUTE, TopologyName, membership::SeedEvent,
-};
+use cluster_core::{Member, Node, NodeName, Observation, TopologyName, membership::SeedEvent};
 
 use self::topology::{Origin, Topology};
 pub use self::{saved::SavedPeers, seeds::Seed, topology::DiscoveryOptions};
 use crate::{
     Detector,
     datagram::{Endpoint, Transport},
-    message::{Body, Members, Message, NodeId, ServiceId, TAGS_MAX, TopologyTag},
+    message::{Body, Members, Message, NodeId, TAGS_MAX, TopologyTag},
 };
 
 mod exchange;
+mod listed;
 mod saved;
 mod seeds;
 mod topology;
@@ -99,13 +98,11 @@ impl Discovery {
     pub fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
         let id = NodeId::of(name);
         for (topology_name, topology) in &mut self.topologies {
-            match member.filter(|it| it.topologies.iter().any(|it| it.name == *topology_name)) {
-                Some(member) => {
-                    let service = ServiceId::of(member.attributes.get(SERVICE_ATTRIBUTE));
-                    topology.members.insert(id, member.is_up().then_some(service))
-                }
-                None => topology.members.remove(&id),
-            };
+            if member.is_some_and(|it| it.topologies.iter().any(|it| it.name == *topology_name)) {
+                topology.members.insert(id);
+            } else {
+                topology.members.remove(&id);
+            }
         }
     }
 
@@ -148,7 +145,6 @@ impl Discovery {
                         topology: request.reply_topology.clone(),
                         source: None,
                         members: Vec::new(),
-                        are_instances: false,
                     };
                     detector.send(vec![from], Body::Members(reply));
                 }
@@ -218,8 +214,10 @@ impl Discovery {
         for (name, topology) in &mut self.topologies {
             ended.extend(topology.take_ended_candidates(detector, now));
             let excluded = topology.take_excluded_members(detector, now);
+            let listed = topology.take_listed(now).map(SeedEvent::Listed);
             let status = topology.take_status(detector, now).map(SeedEvent::Status);
-            events.extend(excluded.into_iter().chain(status).map(|event| (name.clone(), event)));
+            events
+                .extend(excluded.into_iter().chain(listed).chain(status).map(|event| (name.clone(), event)));
         }
 
         // The detector only lets go of a peer once no topology has it as a candidate.

@@ -65,11 +65,6 @@ pub struct Description {
 #[cbor(transparent)]
 pub(crate) struct TopologyTag(pub(crate) u16);
 
-/// The hash of a service's name in lower case. Nodes without a service share the hash of the empty name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-#[cbor(transparent)]
-pub(crate) struct ServiceId(u64);
-
 /// Orders the descriptions from one run of a daemon, because datagrams can overtake each other.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Revision {
@@ -137,9 +132,6 @@ pub(crate) struct MembersRequest {
     /// this node may answer.
     #[n(4)]
     pub(crate) saved_peer: Option<NodeId>,
-    /// The service of the sender's node.
-    #[n(5)]
-    pub(crate) service: ServiceId,
 }
 
 /// Some of the living members of a topology. A long list takes several of these messages.
@@ -155,9 +147,6 @@ pub(crate) struct Members {
     /// Name of each member, and the address at which the sender reaches its daemon.
     #[n(2)]
     pub(crate) members: Vec<(String, SocketAddr)>,
-    /// Whether these members are instances of the receiver's service that are up. They get pages of their own.
-    #[n(3)]
-    pub(crate) are_instances: bool,
 }
 
 /// Reply to a [`Body::SecretsRequest`].
@@ -427,12 +416,6 @@ impl TopologyTag {
     #[expect(clippy::cast_possible_truncation, reason = "any part of a hash is a hash")]
     pub(crate) fn of(name: &str) -> Self {
         Self(hash(name.as_bytes()) as u16)
-    }
-}
-
-impl ServiceId {
-    pub(crate) fn of(service: Option<&str>) -> Self {
-        Self(hash(service.unwrap_or_default().to_ascii_lowercase().as_bytes()))
     }
 }
 

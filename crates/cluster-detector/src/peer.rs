@@ -13,6 +13,10 @@ use crate::{
 
 /// Extra time for a suspect whose machine is up. It covers a 3 s pause, or a restart of its daemon.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(4);
+/// How long all of a peer's acks have to come through witnesses before we blame its link, and not packet loss.
+const RELAYED_TIME_MIN: Duration = Duration::from_secs(10);
+/// How long a relayed ack says something about that link. A peer across a broken one is pinged at least every 20 s.
+const RELAYED_AGE_MAX: Duration = Duration::from_secs(45);
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent properties from the description")]
@@ -44,6 +48,8 @@ pub(crate) struct Peer {
     pub(crate) suspicion: Option<Box<Suspicion>>,
     /// The witness that relayed a living peer's last ack. In a partial partition, few others can.
     pub(crate) witness: Option<NodeId>,
+    /// Since when all of its acks have been relayed.
+    pub(crate) relayed_since: Option<Instant>,
     /// Incarnation that the liveness is about, and whether that incarnation has announced that it left.
     pub(crate) incarnation: Option<u64>,
     pub(crate) has_left: bool,
@@ -113,6 +119,7 @@ impl Peer {
             daemon_state: None,
             suspicion: None,
             witness: None,
+            relayed_since: None,
             incarnation: None,
             has_left: false,
             is_restored: false,
@@ -174,6 +181,22 @@ impl Peer {
             self.answered_at.max(self.confirm_from) <= Some(sent_at)
                 && now <= sent_at + timeout + GRACE_PERIOD
         }
+    }
+
+    /// Records a fresh ack to a ping that was sent at this time.
+    pub(crate) fn record_ack(&mut self, sent_at: Instant, witness: Option<NodeId>) {
+        let is_recent = self.answered_at.is_some_and(|last| sent_at < last + RELAYED_AGE_MAX);
+        if witness.is_some() && (self.relayed_since.is_none() || !is_recent) {
+            self.relayed_since = Some(sent_at);
+        }
+        self.answered_at = Some(sent_at);
+        self.witness = witness;
+    }
+
+    /// Whether the peer has only answered through witnesses for a while.
+    pub(crate) fn is_relayed(&self, now: Instant) -> bool {
+        let (Some(first), Some(last)) = (self.relayed_since, self.answered_at) else { return false };
+        first + RELAYED_TIME_MIN <= last && now < last + RELAYED_AGE_MAX
     }
 
     pub(crate) fn has_backlog(&self, now: Instant) -> bool {
@@ -275,6 +298,7 @@ impl Peer {
         self.incarnation = incarnation;
         self.declared_at = now;
         self.witness = None;
+        self.relayed_since = None;
         if matches!(liveness, Liveness::Frozen | Liveness::Stopped) {
             self.daemon_state = Some(liveness);
         }

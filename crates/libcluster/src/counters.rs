@@ -1,11 +1,11 @@
 //! Counters for the metrics that cannot be computed from the current members, such as events and datagrams.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
-use cluster_core::{Event, EventKind, membership::Dials};
+use cluster_core::{Event, EventKind, NodeName, membership::Dials};
 use cluster_detector::SuspicionEvent;
 use parking_lot::Mutex;
 
@@ -62,6 +62,7 @@ pub struct Counters {
     serves_endpoints: AtomicBool,
     dials: Mutex<Dials>,
     connector_restarts: Mutex<BTreeMap<String, u64>>,
+    pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
     name_conflicts: Mutex<Vec<String>>,
 }
 
@@ -79,6 +80,7 @@ impl Default for Counters {
             dials: Mutex::default(),
             connector_restarts: Mutex::default(),
             name_conflicts: Mutex::default(),
+            relayed_members: Mutex::default(),
         }
     }
 }
@@ -97,6 +99,11 @@ impl Counters {
     /// Returns how often each connector has restarted.
     pub fn connector_restarts(&self) -> BTreeMap<String, u64> {
         self.connector_restarts.lock().clone()
+    }
+
+    /// Returns the members that have lastingly answered only through others.
+    pub fn relayed_members(&self) -> BTreeSet<NodeName> {
+        self.relayed_members.lock().clone()
     }
 
     /// Describes each node name that two running nodes use.

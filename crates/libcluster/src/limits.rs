@@ -77,9 +77,7 @@ pub fn attribute_error(key: &str, value: &str) -> Option<String> {
     } else if key == ROLES_ATTRIBUTE {
         Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
     } else if key == MAINTENANCE_ATTRIBUTE {
-        Some(
-            "the daemon sets this attribute; use 'cluster-host drain --hold' and 'drain --cancel'".to_owned(),
-        )
+        Some("the daemon sets this attribute; use 'cluster-host hold'".to_owned())
     } else {
         (value.len() > ATTRIBUTE_BYTES_MAX)
             .then(|| format!("{} bytes, but the limit is {ATTRIBUTE_BYTES_MAX}", value.len()))

@@ -130,7 +130,7 @@ fn maintenance<'a>(site: &mut Site<'a>) -> Fault<'a> {
     let watcher = site.start("healthy-watcher", &config);
 
     Fault::new(&[], move || {
-        run(&held, "drain --hold --reason upgrade");
+        run(&held, "hold --reason upgrade");
         for daemon in [&serving, &watcher] {
             daemon.wait("the drain", |view| view.up().len() == 1);
         }

@@ -11,8 +11,9 @@ use std::{
 };
 
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
 use test_support::{
+    http::Request,
     server::{Reply, Server},
     write_file,
 };
@@ -127,6 +128,14 @@ fn a_running_daemon_does_not_move_to_a_virtual_ip() {
     });
 }
 
+/// Holds a daemon's own service, and returns the response.
+fn hold_service(host: &Host, reason: &str) -> Value {
+    let request = Request::patch("/v1/node").body(json!({ "hold": reason }).to_string()).unwrap();
+    let response = host.client().send(request).unwrap();
+    assert_eq!(response.status(), 200, "{response:?}");
+    serde_json::from_str(response.body()).unwrap()
+}
+
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn a_cloned_machine_joins_as_a_new_node() {
@@ -137,7 +146,7 @@ fn a_cloned_machine_joins_as_a_new_node() {
         let original = start(lab, 1, &lines(&disk), SEEDS);
         original.wait_up(&[web(1)]);
         assert!(original.cli("attributes rack=a").status.success());
-        assert!(original.cli("drain --hold --reason imaging").status.success());
+        assert_eq!(hold_service(&original, "imaging")["save_error"], Value::Null);
 
         lab::tool("cp", &["-a", &format!("{}/.", disk.path().display()), copy.path().to_str().unwrap()], "");
         let clone = start(lab, 2, &lines(&copy), SEEDS);
@@ -352,7 +361,7 @@ fn a_watcher_that_has_missed_a_rotation_is_found() {
         let behind = "watcher at 10.77.0.3:7950 doesn't accept";
         let (code, report, _) = outcome(&lab.within(1, || hosts[0].cli("doctor")));
         assert!(code == Some(1) && report.contains(behind), "{report}");
-        let (_, _, warnings) = outcome(&hosts[0].cli("drain --hold"));
+        let (_, _, warnings) = outcome(&hosts[0].cli("hold"));
         assert!(warnings.contains(behind), "{warnings}");
 
         // The status must not repeat an old result, even if nobody has asked that daemon for the secrets since.
@@ -397,8 +406,7 @@ fn doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
         check("the state directory can't be written");
 
         // A hold is meant to outlast restarts, so the operator has to hear that this one wouldn't.
-        let (code, _, warnings) = outcome(&host.cli("drain --hold"));
-        assert!(code == Some(1) && warnings.contains("the state directory can't be written"), "{warnings}");
+        assert!(hold_service(&host, "disk")["save_error"].is_string());
 
         fs::remove_dir_all(disk.path().join("state")).unwrap();
         check("the state directory was deleted");

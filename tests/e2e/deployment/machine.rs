@@ -55,13 +55,14 @@ fn as_root_another_users_file_in_tmp_hides_no_daemon() {
         mount -t tmpfs -o mode=1777 none /tmp
         install -d -o 901 -g 901 -m 750 /run/cluster-host
         echo 'node.name = "real@127.0.0.1"' > /run/cluster.toml
+        export STATE_DIRECTORY=/run/cluster-host/state
         setpriv --reuid 901 --regid 901 --clear-groups /run/cluster-host-program run --config /run/cluster.toml --socket-group 901 &
 
         application='setpriv --reuid 902 --regid 902 --groups 901 env -u XDG_RUNTIME_DIR /run/cluster-host-program'
         $application wait --members 1
         setpriv --reuid 903 --regid 903 --clear-groups touch /tmp/cluster-host-902.sock /tmp/cluster-host@web-902.sock
         $application members
-        $application drain --hold
+        $application hold
     "#;
     let program = env!("CARGO_BIN_EXE_cluster-host");
     recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));

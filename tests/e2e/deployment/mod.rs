@@ -1,5 +1,6 @@
 //! Files that users install or deploy.
 
+mod holds;
 mod install;
 mod machine;
 mod manifests;

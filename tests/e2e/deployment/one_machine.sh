@@ -55,11 +55,12 @@ client = socket.socket(type=socket.SOCK_DGRAM); client.settimeout(1); client.sen
 print(8081 if (8081).to_bytes(2, "big") in client.recv(999) else "none")'
 ip address delete 172.17.0.1/16 dev lo
 
-# A hold fails if a service is missing, but still holds the others.
-exits 3 cluster-host drain --hold
-grep --quiet 'exporter is unchanged' last.log
+# A hold doesn't need every daemon to run, and `status` shows it once.
+cluster-host hold --reason disk
 await '^api@web@\.' leaving
-exits 3 cluster-host drain --cancel
+exits 1 cluster-host status
+test "$(grep -cE 'held|draining|not up:' last.log)" = 1
+cluster-host hold --cancel
 prints 'can select: web, api' cluster-host members --instance exporter
 
 # The journal gets priorities, and a check that has never passed.
@@ -71,14 +72,6 @@ await 'exporter@127.0.0.1' curl --silent 'http://127.0.0.1:4444/v1/prometheus/ta
 touch alive
 await 'this node: web\S+ is up\nthis node: api\S+ is up\nthis node: exporter\S+ is up' cluster-host status
 
-# Releasing the machine leaves the drain of a deploy.
-cluster-host drain --instance web
-cluster-host drain --hold --reason disk
-await '^api@exporter@web@\.' leaving
-cluster-host drain --cancel
-await '^web@\.' leaving
-cluster-host drain --cancel
-await '^\.' leaving
 prints "can't change at run time" cluster-host attributes service=db
 
 # An error in one table doesn't keep another service from reloading. An empty file removes nothing.
@@ -90,18 +83,33 @@ prints 'services.exporter.port' cluster-host doctor
 : > cluster.toml
 exits 2 cluster-host reload --instance exporter
 
-# A daemon whose table is removed leaves, and exits with success.
+# Every daemon that needs a restart is named.
+sed 's/production/staging/' good.toml > cluster.toml
+units='(?s)restart cluster-host[^@].*restart cluster-host@api.*restart cluster-host@exporter'
+prints "$units" cluster-host reload
+prints "$units" cluster-host status
+
+# A daemon whose table is removed refuses the reload, and carries on once it's back.
 sed '/^services.exporter/d' good.toml > cluster.toml
-wait $exporter
-await '^[^@]*api@[^@]*web@[^@]*$' cluster-host members --state up
+prints 'stop and disable cluster-host@exporter' cluster-host reload
+prints 'stop and disable cluster-host@exporter' cluster-host status
+cp good.toml cluster.toml
+cluster-host reload --instance exporter
+kill $exporter && wait $exporter
+sed -i '/^services.exporter/d' cluster.toml
 exits 2 cluster-host run --config cluster.toml --instance exporter
 
-# A hold misses the unnamed daemon too.
-kill %1 && wait %1
-exits 3 cluster-host drain --hold
-grep --quiet 'the unnamed daemon is unchanged' last.log
+# A hold that can't be saved takes effect, but fails.
+mv .local/state/cluster-host/production-api@127.0.0.1 deleted
+exits 1 cluster-host hold --instance api
+mount -t tmpfs -o ro none .local
+exits 1 cluster-host hold
+await '^api@web@\.' leaving
+cluster-host hold --cancel
+umount --lazy .local
 
 # Without `[node]`, the commands refuse to guess.
+kill %1 && wait %1
 sed -i '/^node/d' cluster.toml
 cluster-host run --config cluster.toml 2> watcher.log &
 await 'has no node; .*can select: api' cluster-host drain

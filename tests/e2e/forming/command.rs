@@ -29,9 +29,9 @@ fn three_instances_found_a_cluster_and_a_fourth_joins_it() {
         ["10.0.0.1=http://10.0.0.1:7001", "10.0.0.2=http://10.0.0.2:7002", "fd00::3=http://[fd00::3]:7003"];
     let mut founders = [1, 2, 3].map(|number| boot(&lan, number, "CHECK"));
 
-    // Neither a drain nor what a package and a file system leave behind keeps an instance from founding.
-    founders[2].daemon.members();
-    assert!(founders[2].daemon.cli("drain --hold").status.success());
+    // Neither a hold nor what a package and a file system leave behind keeps an instance from founding.
+    founders[0].daemon.members();
+    assert!(founders[0].daemon.cli("hold").status.success());
     fs::create_dir_all(founders[0].path("data/member/wal")).unwrap();
     fs::create_dir(founders[0].path("data/lost+found")).unwrap();
 
@@ -48,9 +48,20 @@ fn three_instances_found_a_cluster_and_a_fourth_joins_it() {
 
     let mut fourth = boot(&lan, 4, "CHECK");
     fourth.daemon.wait("two running instances", |view| view.up().len() == 2);
+    fourth.daemon.wait("the held instance", |view| view.state("db-1@127.0.0.1") == Some("leaving"));
+    let _only_a_daemon = boot(&lan, 5, "CHECK");
+    fourth.daemon.wait("the fifth daemon", |view| view.members.len() == 5);
+
+    // The held instance is on the list, but it isn't the one to join.
+    let all = "10.0.0.1,10.0.0.2,10.0.0.4,fd00::3";
     fourth.form("--join-only");
     let start = fourth.start();
-    assert_eq!([start.kind, start.peers, start.first], ["join", "10.0.0.1,10.0.0.2,10.0.0.4", "10.0.0.1"]);
+    assert_eq!([start.kind, start.peers, start.first], ["join", all, "10.0.0.2"]);
+    assert!(!fourth.process().log().contains("empty"), "{}", fourth.process().log());
+
+    fourth.form("--join-only");
+    let start = fourth.start();
+    assert_eq!([start.kind, start.peers], ["restart", all]);
 }
 
 #[test]
@@ -106,7 +117,9 @@ fn wait_record(instance: &Instance, text: &str) {
 fn the_saved_list_follows_a_replacement_and_a_restart_gets_the_new_addresses() {
     let lan = Lan::new();
     let [first, second] = found(&lan, [1, 2], PROGRAM);
-    let _replacement = boot(&lan, 4, "CHECK");
+    let mut replacement = boot(&lan, 4, "CHECK");
+    replacement.form("--join-only");
+    replacement.start();
     wait_record(&first, r#"["10.0.0.1:7001","10.0.0.2:7002","10.0.0.4:7004"]"#);
 
     // Another directory's start leaves its ballot behind, which must not stop the companion.
@@ -124,8 +137,10 @@ fn the_saved_list_follows_a_replacement_and_a_restart_gets_the_new_addresses() {
     let mut moved = boot(&lan, 6, "CHECK");
     fs::rename(first.path("data"), moved.path("data")).unwrap();
     moved.form("--join-only");
-    moved.process().wait_line("waiting for the daemons of 1 more of 2");
-    let _other = boot(&lan, 5, "CHECK");
+    moved.process().wait_line("waiting for 1 more of 2");
+    let mut other = boot(&lan, 5, "CHECK");
+    fs::rename(replacement.path("data"), other.path("data")).unwrap();
+    other.form("--join-only");
     let start = moved.start();
     assert_eq!([start.kind, start.peers], ["restart", "10.0.0.5,10.0.0.6"]);
 }

@@ -137,7 +137,7 @@ fn invalid_requests_are_errors_and_change_nothing() {
         (json!({ "attributes": { "a": "1", ".leaving": "" } }), "start with a dot"),
         (json!({ "attributes": { "a": 1 } }), "expected a string"),
         (json!({ "attributes": { "roles": "primary" } }), "the daemon sets this attribute"),
-        (json!({ "draining": false, "hold": "disks" }), "remove `draining`"),
+        (json!({ "draining": true, "hold": "" }), "or null to cancel"),
         (json!({ "drain": true }), "unknown field `drain`"),
     ] {
         let response =

@@ -174,16 +174,19 @@ def hold_machine(machines):
     machine, observer = machines[2], machines[0]
     is_held = f"test $(cluster-host members --state leaving --attribute maintenance=disk | grep -c @{machine.address}) = 3"
     with traffic(observer):
-        assert machine.run("cluster-host drain --hold --reason disk").count("is leaving") == 3
+        # This unit can only learn of the hold from the directory that it shares with the others.
+        machine.run("systemctl stop cluster-host@exporter")
+        assert machine.run("cluster-host hold --reason disk").count("is leaving") == 2
+        machine.run("systemctl start cluster-host@exporter")
         observer.wait_for(is_held)
         machine.reboot()
         machine.wait_for(is_held)
-        machine.run("cluster-host drain --cancel")
+        machine.run("cluster-host hold --cancel")
         wait_all_up(machines)
 
 
 def read_journal(machines):
-    """A check that fails in the sandbox is a warning in the journal, and a removed table stops its daemon"""
+    """A check that fails in the sandbox is a warning in the journal, and so is a removed table"""
     machine = machines[1]
     machine.run(f"""
         printf '[services.job]\\ncheck.exec = ["pgrep", "sleep"]\\n' >> {CONFIG}
@@ -191,7 +194,8 @@ def read_journal(machines):
     """)
     machine.wait_for("journalctl --unit cluster-host@job --priority warning --output cat | grep '^cluster_host.*sandbox'")
     machine.run(f"sed -i '/^.services.job/,$d' {CONFIG}")
-    machine.wait_for("test $(systemctl show cluster-host@job --property ActiveState --value) = inactive")
+    machine.wait_for("journalctl --unit cluster-host@job --priority warning | grep 'stop and disable cluster-host@job'")
+    machine.run("systemctl is-active cluster-host@job; systemctl stop cluster-host@job")
     machine.run("! systemctl start cluster-host@job; journalctl --unit cluster-host@job --priority err | grep 'no table'")
     wait_all_up(machines)
 
@@ -263,7 +267,8 @@ def main():
     except (AssertionError, TimeoutError):
         for machine in machines:
             journal = machine.try_run("journalctl --no-pager --lines 25 --priority warning").stdout
-            print(f"--- {machine.name}", machine.console.read_text()[-500:], journal, sep="\n")
+            programs = machine.try_run("journalctl --no-pager --boot --lines 40 --unit nats-server").stdout
+            print(f"--- {machine.name}", machine.console.read_text()[-500:], journal, programs, sep="\n")
         raise
     finally:
         for machine in machines:

@@ -29,15 +29,15 @@ def hung_disk(site, build):
     assert daemon.get("/v1/members")["epoch"] == epoch, "the disk has cost the clients a resync"
     wait_until("the hook", lambda: replay(read_events(documents)) == daemon.members())
 
-    for words, code in [(["attributes", "a=b"], 0), (["drain"], 0), (["drain", "--cancel"], 0), (["drain", "--hold"], 1)]:
+    for words, code in [(["attributes", "a=b"], 0), (["drain"], 0), (["drain", "--cancel"], 0), (["hold"], 1)]:
         result = daemon.command(*words)
         assert result.returncode == code and "isn't saved" in result.stderr, result
     assert daemon.instances_in_dns() == 1
     assert "the disk did not respond" in daemon.command("status").stdout
 
     daemon.set_sync_seconds(0)
-    wait_until("the hold to be saved", lambda: daemon.command("drain", "--hold").returncode == 0)
-    assert "disk is slow" in daemon.command("status").stdout
+    wait_until("the hold to be saved", lambda: daemon.command("hold").returncode == 0)
+    wait_until("the warning", lambda: "disk is slow" in daemon.command("status").stdout)
     daemon.stop(SIGKILL)
     daemon.start()
     wait_until("the restored hold", lambda: "maintenance" in daemon.members()["web@127.0.0.1"]["attributes"])

@@ -689,6 +689,13 @@ impl Cluster {
         detectors.flat_map(|(detector, _)| detector.name_conflicts()).cloned().collect()
     }
 
+    /// Returns the members that only answer a host through others.
+    #[must_use]
+    pub fn relayed(&self, host: usize) -> Vec<NodeName> {
+        let detectors = self.hosts[host].daemon.iter().flat_map(|daemon| &daemon.detector);
+        detectors.flat_map(|(detector, _)| detector.relayed(self.wall().instant)).cloned().collect()
+    }
+
     /// Returns the state of a host's node at another host.
     #[must_use]
     pub fn state(&self, at: usize, host: usize) -> Option<MemberState> {

@@ -207,8 +207,13 @@ impl Rules {
             let silence = now - heartbeat.copied().unwrap_or(self.started_at);
             let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
             let is_dead = answer.is_none_or(|(_, answers)| !answers);
+            // Only a seed has told us of such a node, so it goes as soon as none does.
+            let is_hearsay = heartbeat.is_none() && answer.is_none() && before.incarnation.is_none();
             assert!(
-                has_left || self.step.has_exclusion || (is_dead && silence >= Duration::from_hours(1)),
+                has_left
+                    || is_hearsay
+                    || self.step.has_exclusion
+                    || (is_dead && silence >= Duration::from_hours(1)),
                 "rule 5: {name} was removed from {topology} after {silence:?}"
             );
         }

@@ -227,7 +227,9 @@ fn sixty_dead_entries_do_not_slow_a_join_down() {
 fn outlook(cluster: &Cluster, host: usize) -> String {
     let snapshot = cluster.members(host);
     let warning = snapshot.topologies["lan"].reason.as_ref().map_or("no warning", |reason| reason.message());
-    let readiness = if snapshot.awaits_seeds() { "waits" } else { "ready" };
+    let peers = snapshot.serving_peers();
+    let lacks_peer = !peers.is_empty() && !peers.iter().any(|peer| peer.has_been_reached());
+    let readiness = if snapshot.awaits_seeds() || lacks_peer { "waits" } else { "ready" };
     let db = Selected::new(&snapshot, Instances::Service { name: "db", tag: None }, cluster.wall().instant);
     format!("{warning}, {readiness}, db is {}", if db.is_ok() { "empty" } else { "unknown" })
 }
@@ -274,47 +276,86 @@ fn a_node_that_cannot_join_says_so_and_waits_if_there_is_a_cluster() {
     }
 }
 
-/// Two such nodes reach each other, which must not make them think that all is well.
-#[test]
-fn nodes_that_reach_their_seed_but_none_of_the_members_say_so_and_wait() {
-    for count in [1, 2] {
-        let mut cluster = Cluster::new(1, 0, seeded(1));
-        let [_, a, b] =
-            ["watcher@nohost", "a@h", "b@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
-        cluster.run_for(seconds(10));
+/// Returns a cluster with a seed, two members, and a newcomer that only reaches the seed. They are the hosts 0 to 3.
+fn with_firewall(seed: &str, options: Options) -> Cluster {
+    let mut cluster = Cluster::new(1, 0, options);
+    let [_, a, b] = [seed, "a@h", "b@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));
+    cluster.run_for(seconds(10));
 
-        let blocked = Vec::from_iter((0..count).map(|number| cluster.add(&format!("new{number}@h"))));
-        for new in &blocked {
-            for member in [a, b] {
-                cluster.block(*new, member);
-                cluster.block(member, *new);
-            }
-            cluster.start(*new);
-        }
-        for _ in 0..300 {
-            cluster.run_for(Duration::from_millis(100));
-            assert!(
-                blocked.iter().all(|new| cluster.members(*new).awaits_seeds()),
-                "after {:?}",
-                cluster.now()
-            );
-        }
-        let expected = "a seed lists members that can't be reached, such as a@h, waits, db is unknown";
-        assert_eq!(outlook(&cluster, blocked[0]), expected);
-        if count == 1 {
-            assert_eq!(outlook(&cluster, a), "no warning, ready, db is empty");
-        }
+    let new = cluster.add("new@h");
+    for member in [a, b] {
+        cluster.block(new, member);
+        cluster.block(member, new);
+    }
+    cluster.start(new);
+    cluster
+}
+
+/// Checks for 20 s that there is no moment in which `require_peer` would let a host through.
+fn assert_waits(cluster: &mut Cluster, host: usize) {
+    for _ in 0..2_000 {
+        cluster.run_for(Duration::from_millis(10));
+        assert!(outlook(cluster, host).ends_with("waits, db is unknown"), "after {:?}", cluster.now());
+    }
+}
+
+#[test]
+fn a_node_that_reaches_only_its_seed_waits_through_restarts_and_reloads() {
+    for connects in [false, true] {
+        let mut cluster = with_firewall("watcher@nohost", Options { connects, ..seeded(1) });
+        assert_waits(&mut cluster, 3);
+        assert_eq!([cluster.state(3, 1), cluster.state(1, 3)], [Some(MemberState::Discovered); 2]);
+        assert_eq!(outlook(&cluster, 1), "no warning, ready, db is unknown");
+
+        cluster.reload(3);
+        assert_waits(&mut cluster, 3);
+        cluster.restart_daemon(3);
+        assert_eq!(cluster.state(3, 1), None, "a node that has never answered isn't restored");
+        assert_waits(&mut cluster, 3);
 
         // Losing the seed as well doesn't make it any better.
         cluster.crash(0);
-        cluster.run_for(seconds(20));
-        assert!(outlook(&cluster, blocked[0]).ends_with("waits, db is unknown"));
-        cluster.boot(0);
+        assert_waits(&mut cluster, 3);
+        assert_eq!(cluster.state(3, 1), None);
 
+        cluster.boot(0);
+        cluster.run_for(seconds(15));
         cluster.heal();
-        let is_well =
-            |it: &Cluster| (0..3 + count).all(|host| outlook(it, host) == "no warning, ready, db is empty");
-        cluster.run_until(seconds(12), is_well);
+        cluster.run_until(seconds(5), |it| [it.state(3, 1), it.state(1, 3)] == [Some(MemberState::Up); 2]);
+    }
+}
+
+#[test]
+fn a_node_that_never_answered_is_not_passed_on_and_goes_with_its_listing() {
+    let mut cluster = with_firewall("watcher@nohost", seeded(1));
+    cluster.run_until(seconds(15), |it| it.state(1, 3).is_some());
+    let late = start_with(&mut cluster, "late@h", &["10.0.0.2"]);
+    cluster.run_for(seconds(30));
+    assert_eq!((cluster.state(late, 2), cluster.state(late, 3)), (Some(MemberState::Up), None));
+
+    cluster.cut_power(3);
+    cluster.run_until(seconds(10), |it| it.state(1, 3).is_none());
+    assert_eq!(outlook(&cluster, 1), "no warning, ready, db is empty");
+}
+
+#[test]
+fn members_that_only_answer_through_the_seed_are_reported_while_that_lasts() {
+    let mut cluster = with_firewall("seed@h", seeded(1));
+    cluster.run_for(seconds(5));
+    assert!(cluster.relayed(3).is_empty());
+
+    cluster.run_for(seconds(10));
+    for _ in 0..100 {
+        cluster.run_for(seconds(1));
+        assert_eq!([0, 3].map(|host| cluster.relayed(host).len()), [0, 2]);
+    }
+
+    cluster.heal();
+    cluster.run_until(seconds(45), |it| (0..4).all(|host| it.relayed(host).is_empty()));
+    cluster.loss = 0.1;
+    for _ in 0..300 {
+        cluster.run_for(seconds(1));
+        assert!((0..4).all(|host| cluster.relayed(host).is_empty()), "packet loss is no firewall");
     }
 }
 
@@ -327,7 +368,8 @@ fn a_listed_node_that_has_just_died_holds_up_a_newcomer_only_briefly() {
         cluster.run_for(seconds(10));
         cluster.cut_power(dead);
         let new = start_with(&mut cluster, "new@h", &["10.0.0.1"]);
-        cluster.run_until(seconds(limit), |it| outlook(it, new) == "no warning, ready, db is empty");
+        cluster.run_until(seconds(limit), |it| outlook(it, new).starts_with("no warning, ready"));
+        cluster.run_until(seconds(5), |it| outlook(it, new) == "no warning, ready, db is empty");
     }
 }
 

@@ -14,7 +14,7 @@ mod topology_view;
 use std::{sync::atomic::Ordering::Relaxed, time::SystemTime};
 
 use cluster_client::{Hook, Topology};
-use cluster_core::{Health, Instances, MAINTENANCE_ATTRIBUTE, MissingCause, MissingNode, Selected, Snapshot};
+use cluster_core::{Health, Instances, MissingCause, MissingNode, Selected, Snapshot};
 
 use self::{
     exposition::{Exposition, float},
@@ -125,7 +125,7 @@ fn add_members(metrics: &mut Exposition, backend: &dyn Backend, snapshot: &Snaps
     let samples = counts.iter().map(|(state, count)| ([("state", state.as_str())], float(count)));
     metrics.gauge("cluster_members", "Members by state, including the local node.", samples);
     let node = backend.node().and_then(|name| snapshot.members.get(&name).cloned());
-    let is_held = node.as_ref().is_some_and(|node| node.attributes.get(MAINTENANCE_ATTRIBUTE).is_some());
+    let is_held = node.as_ref().is_some_and(|node| node.evidence.held || backend.machine_hold().is_some());
     metrics.single_gauge("cluster_local_node_held", "1 if the local node is held for maintenance.", is_held);
     let is_up = node.map(|node| ([], node.is_up()));
     metrics.gauge(

@@ -290,6 +290,10 @@ impl Backend for FakeHost {
         Box::pin(async { Err(UpdateError::NoNode) })
     }
 
+    fn set_machine_hold(&self, _: Option<String>) -> BoxFuture<'_, Result<Option<String>, UpdateError>> {
+        Box::pin(async { Err(UpdateError::Stopping) })
+    }
+
     /// Explains the members.
     fn explain(&self, name: NodeName) -> BoxFuture<'_, Option<Explanation>> {
         let (_, snapshot) = self.log.snapshot();
@@ -347,7 +351,11 @@ impl Backend for FakeHost {
             previews: [(name(), preview)].into(),
         };
         Box::pin(async move {
-            if dry_run { Ok(reloaded) } else { Err(ReloadError::RestartRequired(vec!["node.name"])) }
+            if dry_run {
+                Ok(reloaded)
+            } else {
+                Err(ReloadError::RestartRequired { keys: vec!["node.name"], unit: "cluster-host".to_owned() })
+            }
         })
     }
 

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use cluster_client::{
-    Daemon, Endpoints, EventMessage, Forgotten, Hooks, Members, NodeUpdate, Plugins, Problem, Reload, Resync,
-    Target, Topologies, UpdatedNode,
+    Daemon, Endpoints, EventMessage, Forgotten, Holds, Hooks, Members, NodeUpdate, Plugins, Problem, Reload,
+    Resync, Target, Topologies, UpdatedNode,
 };
 use cluster_core::{Explanation, MemberState, NODE_NAME_CHARS_MAX, NodeName};
 use schemars::{JsonSchema, generate::SchemaSettings};
@@ -149,6 +149,9 @@ fn paths(schemas: &mut Schemas) -> Value {
         schemas.operation("update_node", "Drain the local node, or change its attributes.", &none, &content);
     paths["/v1/node"]["patch"]["requestBody"] =
         json!({ "required": true, "content": schemas.json::<NodeUpdate>() });
+    let content = schemas.json::<Holds>();
+    paths["/v1/holds"]["get"] = schemas.operation("holds", "Show the holds and the drain.", &none, &content);
+    paths["/v1/holds/machine"] = machine_hold(schemas);
     let content = schemas.json::<Explanation>();
     paths["/v1/members/{name}"]["get"] =
         schemas.operation("explain", "Explain why a node is, or is not, in the cluster.", &name, &content);
@@ -198,6 +201,15 @@ fn paths(schemas: &mut Schemas) -> Value {
     let content = json!({ "application/json": { "schema": { "type": "object" } } });
     paths["/v1/openapi.json"]["get"] = schemas.operation("openapi", "Return this document.", &none, &content);
     paths
+}
+
+fn machine_hold(schemas: &mut Schemas) -> Value {
+    let content = schemas.json::<Holds>();
+    let mut put =
+        schemas.operation("hold_machine", "Hold all of the machine's services.", &json!([]), &content);
+    put["requestBody"] = json!({ "required": true, "content": schemas.json::<routes::HoldRequest>() });
+    let delete = schemas.operation("release_machine", "Cancel the machine's hold.", &json!([]), &content);
+    json!({ "put": put, "delete": delete })
 }
 
 fn endpoints(schemas: &mut Schemas) -> Value {

@@ -195,6 +195,11 @@ impl Detector {
         let id = ack.description.id();
         let timeout = self.round_time() * ROUNDS;
         let Some(sent_at) = self.clock.sent_at(ack.ping.number, now) else { return };
+        // Even an ack that a relayed one has overtaken shows that the direct path works.
+        if let (None, Some(peer)) = (witness, self.peers.get_mut(id)) {
+            peer.relayed_since = None;
+        }
+
         let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.is_fresh(sent_at, timeout, now)) else {
             if witness.is_none() && now > sent_at + timeout {
                 self.handle_late_ack(id, from, sent_at, now);
@@ -232,8 +237,7 @@ impl Detector {
         let may_be_overtaken = !ack.is_subscribed && !peer.is_described();
         let was_unreachable = peer.is_unreachable();
         let ends_probe = probe.is_some();
-        peer.answered_at = Some(sent_at);
-        peer.witness = witness;
+        peer.record_ack(sent_at, witness);
         if ends_probe {
             peer.add_round_trip(now.saturating_duration_since(sent_at), self.options.timeout);
             self.budget.add_round_trip(now.saturating_duration_since(sent_at));

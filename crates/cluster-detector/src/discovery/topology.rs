@@ -17,13 +17,14 @@ use tracing::debug;
 
 use super::{
     exchange::{paginate, send_request},
+    listed::Listed,
     saved::{Recent, SavedPeers},
     seeds::{Rank, Seed, Seeds, take_turn},
 };
 use crate::{
     Detector,
     datagram::{Endpoint, Transport},
-    message::{Body, Group, Members, MembersRequest, Message, NodeId, ServiceId, TopologyTag},
+    message::{Body, Group, Members, MembersRequest, Message, NodeId, TopologyTag},
     peer::{Peer, Subscription},
     peers::around,
     route::as_seen_from,
@@ -72,17 +73,6 @@ pub(super) enum Origin<'a> {
     Hearsay(&'a str),
 }
 
-/// What a node in another daemon's list is to us.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Listed {
-    /// A serving instance of the local node's service.
-    Instance,
-    /// Any other member.
-    Member,
-    /// A node that `allow` excludes.
-    Excluded,
-}
-
 #[derive(Debug)]
 pub(super) struct Candidate {
     since: Instant,
@@ -94,8 +84,7 @@ pub(super) struct Topology {
     pub(super) name: String,
     pub(super) options: DiscoveryOptions,
     pub(super) tag: TopologyTag,
-    /// The members, each with its service if it's up.
-    pub(super) members: BTreeMap<NodeId, Option<ServiceId>>,
+    pub(super) members: BTreeSet<NodeId>,
     scan_at: Instant,
     /// Watchers that have asked for the members, each with its name for the topology and the end of its lease.
     watchers: BTreeMap<Endpoint, (String, Instant)>,
@@ -112,8 +101,7 @@ pub(super) struct Topology {
     silent_since: Option<Instant>,
     /// Whether any daemon has sent its list.
     has_list: bool,
-    /// Nodes that a seed has listed, but that have never answered us. Each has whether that was before the last sync.
-    unreached: BTreeMap<NodeName, (Listed, bool)>,
+    listed: Listed,
     /// Last reported status, and whether there were members then.
     reported: Option<(SeedStatus, bool)>,
 }
@@ -124,7 +112,7 @@ impl Topology {
             tag: TopologyTag::of(&name),
             name,
             options,
-            members: BTreeMap::new(),
+            members: BTreeSet::new(),
             scan_at: now,
             watchers: BTreeMap::new(),
             candidates: BTreeMap::new(),
@@ -136,7 +124,7 @@ impl Topology {
             misses: 0,
             silent_since: None,
             has_list: false,
-            unreached: BTreeMap::new(),
+            listed: Listed::default(),
             reported: None,
         }
     }
@@ -219,22 +207,10 @@ impl Topology {
         let listed = if differs { &living } else { &BTreeSet::new() };
         // Each newcomer gets a different order, so that it isn't always the same members that get lost with the last
         // datagrams.
-        let (instances, others): (Vec<_>, Vec<_>) = around(listed, header.sender)
-            .partition(|id| self.members.get(id) == Some(&Some(request.service)));
-        for (ids, are_instances) in [(instances, true), (others, false)] {
-            if are_instances && ids.is_empty() {
-                continue;
-            }
-            for members in paginate(detector, ids.into_iter()) {
-                let topology = request.reply_topology.clone();
-                let page = Members {
-                    topology: topology.clone(),
-                    source: Some(self.name.clone()),
-                    members,
-                    are_instances,
-                };
-                detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
-            }
+        for members in paginate(detector, around(listed, header.sender)) {
+            let topology = request.reply_topology.clone();
+            let page = Members { topology: topology.clone(), source: Some(self.name.clone()), members };
+            detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
         }
 
         // The other daemon may know more, as after a restart of this seed without its state.
@@ -279,15 +255,13 @@ impl Topology {
             let address = as_seen_from(*address, from);
             self.add_candidate(detector, &name, address, Origin::Hearsay(source), now);
 
-            // A member that doesn't answer is the failure detector's business, and shows as `down`.
-            let is_known = name == *detector.name() || self.members.contains_key(&NodeId::of(&name));
-            if !is_known && self.seeds.contains(from) && self.unreached.len() < CANDIDATES_MAX {
-                let listed = match page.are_instances {
-                    _ if !self.allows(&name, address) => Listed::Excluded,
-                    true => Listed::Instance,
-                    false => Listed::Member,
-                };
-                self.unreached.insert(name, (listed, false));
+            // A member that has stopped answering is the failure detector's business, and shows as `down`.
+            let is_known = name == *detector.name()
+                || detector.is_alive(&name)
+                || (self.members.contains(&NodeId::of(&name)) && !self.listed.contains(&name));
+            if !is_known && self.seeds.contains(from) {
+                let is_allowed = self.allows(&name, address);
+                self.listed.insert(name, address.ip(), is_allowed);
             }
         }
     }
@@ -316,7 +290,7 @@ impl Topology {
             return;
         }
 
-        let is_complete = self.members.contains_key(&id)
+        let is_complete = self.members.contains(&id)
             && detector
                 .peers
                 .get(id)
@@ -353,9 +327,9 @@ impl Topology {
     ) -> bool {
         let Some(peer) = detector.peers.get(id) else { return false };
         let is_candidate = self.candidates.contains_key(&id) && self.exclusion(peer).is_none();
-        let is_member = self.members.contains_key(&id);
-        if peer.is_alive() && is_candidate {
-            self.unreached.remove(&peer.name);
+        let is_member = self.members.contains(&id);
+        if peer.is_alive() {
+            self.listed.remove(&peer.name);
         }
         // This also saves that a member has left.
         if self.options.has_seeds && peer.is_alive() && (is_candidate || is_member) {
@@ -376,12 +350,7 @@ impl Topology {
             let members = vec![(peer.name.to_string(), address)];
             for (watcher, (topology, _)) in &self.watchers {
                 let source = Some(self.name.clone());
-                let page = Members {
-                    topology: topology.clone(),
-                    source,
-                    members: members.clone(),
-                    are_instances: false,
-                };
+                let page = Members { topology: topology.clone(), source, members: members.clone() };
                 detector.send(vec![*watcher], Body::Members(page));
             }
         }
@@ -398,11 +367,7 @@ impl Topology {
         self.rounds = self.rounds.wrapping_add(1);
         self.silent_since.get_or_insert(now);
         self.watchers.retain(|_, (_, until)| now < *until);
-        // A node stays for one more sync, so that it doesn't matter which of two seeds replies first. While the seeds
-        // are silent, their last list stands.
-        if !is_retry || self.seeds.includes_local(detector) {
-            self.unreached.retain(|_, (_, is_old)| !std::mem::replace(is_old, true));
-        }
+        self.listed.handle_request(now);
 
         // With multicast, the daemon that we heard last stands in for a seed.
         if let Some((address, topology)) = self.heard.take() {
@@ -470,7 +435,6 @@ impl Topology {
             digest: Group::of(living.into_iter()),
             count: u32::try_from(count).unwrap_or(u32::MAX),
             saved_peer: None,
-            service: detector.service(),
         }
     }
 
@@ -478,7 +442,7 @@ impl Topology {
     fn living(&self, detector: &Detector) -> BTreeSet<NodeId> {
         let is_living =
             |id: &&NodeId| detector.peers.get(**id).is_some_and(|peer| self.is_passed_on(detector, peer));
-        let mut living = BTreeSet::from_iter(self.members.keys().filter(is_living).copied());
+        let mut living = BTreeSet::from_iter(self.members.iter().filter(is_living).copied());
         living.extend(self.candidates.iter().filter(|(_, it)| it.has_joined).map(|(id, _)| *id));
         if !detector.is_watcher {
             living.insert(detector.id);
@@ -518,7 +482,7 @@ impl Topology {
     }
 
     fn answering_members<'a>(&self, detector: &'a Detector) -> impl Iterator<Item = &'a Peer> {
-        self.members.keys().filter_map(|id| detector.peers.get(*id)).filter(|peer| peer.is_alive())
+        self.members.iter().filter_map(|id| detector.peers.get(*id)).filter(|peer| peer.is_alive())
     }
 
     /// Whether a member answers that [counts](Seeds::counts) as contact with the cluster.
@@ -532,26 +496,36 @@ impl Topology {
     pub(super) fn take_ended_candidates(&mut self, detector: &Detector, now: Instant) -> Vec<NodeId> {
         let ended = self.candidates.extract_if(.., |id, candidate| {
             let awaits_membership = detector.peers.alive().contains(id)
-                && !self.members.contains_key(id)
+                && !self.members.contains(id)
                 && now < candidate.since + CANDIDATE_TIME;
             !detector.is_probing(*id) && !awaits_membership
         });
         ended.map(|(id, _)| id).collect()
     }
 
+    /// Returns the nodes that a seed lists although they don't answer us, if they have changed.
+    pub(super) fn take_listed(&mut self, now: Instant) -> Option<Vec<Node>> {
+        let interval = self.interval(JOIN_TIME);
+        // This spans two requests, so one lost datagram removes nothing. It's also longer than `JOIN_TIME`: if the seeds
+        // have died, the status has to say so before their nodes go.
+        self.listed.expire(interval * 3 / 2, now);
+
+        if self.listed.has_silent() {
+            // They may just have died, and then the next list won't have them.
+            self.round_at = self.round_at.min(now + interval);
+        }
+        self.listed.take_silent(|name| self.candidates.contains_key(&NodeId::of(name)))
+    }
+
     /// Returns the seeds' status if it has changed.
     ///
-    /// It returns `None` while candidates are pending, because the first status tells the membership that its list is
-    /// complete.
+    /// It returns `None` while candidates are on their first probe, because the first status tells the membership that
+    /// its list is complete.
     pub(super) fn take_status(&mut self, detector: &Detector, now: Instant) -> Option<SeedStatus> {
-        if !self.options.has_seeds || !self.candidates.is_empty() {
+        let is_retried =
+            |id: &NodeId| detector.peers.get(*id).is_some_and(|it| self.listed.is_silent(&it.name));
+        if !self.options.has_seeds || !self.candidates.keys().all(is_retried) {
             return None;
-        }
-
-        let unreached = self.unreached_problem(detector);
-        if unreached.is_some() {
-            // The nodes may just have died, and then the next list won't have them.
-            self.round_at = self.round_at.min(now + JOIN_TIME);
         }
 
         let reaches_member = self.reaches_member(detector);
@@ -565,13 +539,11 @@ impl Topology {
 
         let has_seed = self.silent_since.is_none() || is_working_seed;
         let has_answer = has_seed || reaches_member;
-        // We don't know whether an excluded node is an instance, so we assume that it is.
-        let lacks_instance =
-            unreached.is_some() && self.unreached.values().any(|(listed, _)| *listed != Listed::Member);
+        let excluded = self.allow_problem();
         let status = SeedStatus {
-            has_joined: has_answer && unreached.is_none(),
-            awaits_peer: lacks_instance || (!has_answer && self.seeds.must_be_joined(detector)),
-            problem: if has_seed { unreached } else { Some(self.silence(detector, reaches_member)) },
+            has_joined: has_answer && excluded.is_none(),
+            awaits_peer: excluded.is_some() || (!has_answer && self.seeds.must_be_joined(detector)),
+            problem: if has_seed { excluded } else { Some(self.silence(detector, reaches_member)) },
         };
 
         // The membership needs the status again when the first member arrives, which completes a watcher's list.
@@ -583,26 +555,14 @@ impl Topology {
         Some(status)
     }
 
-    /// Explains that the seeds list a cluster that we aren't part of.
-    ///
-    /// Machines behind the same firewall reach each other, so reaching one member isn't enough. But one such machine
-    /// must not degrade a healthy cluster either, so only the side that lacks a majority has a problem.
-    fn unreached_problem(&self, detector: &Detector) -> Option<Reason> {
-        let (excluded, silent): (Vec<_>, Vec<_>) =
-            self.unreached.iter().partition(|(_, (listed, _))| *listed == Listed::Excluded);
-
-        match (silent.first(), excluded.first()) {
-            (Some((name, _)), _) if silent.len() >= self.living(detector).len() => Some(
-                Reason::new(format!("a seed lists members that can't be reached, such as {name}")).with_help(
-                    "allow the failure detector's port between all machines, and not just to the seeds",
-                ),
-            ),
-            (_, Some((name, _))) if self.members.is_empty() => Some(
-                Reason::new(format!("`allow` excludes the members that a seed lists, such as {name}"))
-                    .with_help("add their network to `allow`, which only matches IP addresses in node names"),
-            ),
-            _ => None,
+    /// Explains that `allow` leaves nothing of the seeds' lists.
+    fn allow_problem(&self) -> Option<Reason> {
+        if !self.members.is_empty() {
+            return None;
         }
+        let name = self.listed.excluded()?;
+        let reason = Reason::new(format!("`allow` excludes the members that a seed lists, such as {name}"));
+        Some(reason.with_help("add their network to `allow`, which only matches IP addresses in node names"))
     }
 
     /// Explains that no seed has sent its list.

@@ -96,11 +96,9 @@ fn messages_have_the_bytes_of_the_last_release() {
         digest: group,
         count: 2,
         saved_peer: Some(id),
-        service: ServiceId::of(Some("web")),
     };
     let members = vec![("b@h".to_owned(), from.address)];
-    let members =
-        Members { topology: "app".into(), source: Some("lan".into()), members, are_instances: true };
+    let members = Members { topology: "app".into(), source: Some("lan".into()), members };
     let bodies = [
         ("ping", Body::Ping(ping)),
         ("ack", Body::Ack(ack.clone())),

@@ -34,6 +34,8 @@ pub(crate) enum Command {
         sockets: Option<BTreeSet<u64>>,
         answer: oneshot::Sender<Result<UpdatedNode, UpdateError>>,
     },
+    /// Reports why the machine is held, or that it isn't.
+    SetMachineHold(Option<String>),
     /// Reports whether the parent process has stopped sending keep-alives.
     SetFrozen(bool),
     /// Reports the visible Erlang connections of the parent process.
@@ -67,6 +69,10 @@ impl Controller {
             }
             Command::UpdateNode { update, sockets, answer } => {
                 let _gone = answer.send(self.update_node(update, sockets));
+            }
+            Command::SetMachineHold(reason) => {
+                self.ctx.local_node.set_machine_hold(reason);
+                self.publish_local_node();
             }
             Command::SetFrozen(is_frozen) => {
                 self.ctx.local_node.set_parent_frozen(is_frozen);

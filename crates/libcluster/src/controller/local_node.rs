@@ -5,8 +5,8 @@
 //! and its [check](crate::check) passes.
 //!
 //! The tracker also has the node's roles, and its *drain*: a request to show the node as leaving, so that
-//! traffic moves away. A drain ends when the application restarts, unless an operator *holds* it for
-//! maintenance. See `docs/reference/node.md`.
+//! traffic moves away. A drain ends when the application restarts. A *hold*, of the service or of its
+//! machine, has the same effect but lasts until it's cancelled. See `docs/reference/node.md`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,8 +15,8 @@ use std::{
 };
 
 use cluster_core::{
-    MAINTENANCE_ATTRIBUTE, Member, MemberState, Node, NodeUpdate, ROLES_ATTRIBUTE, Readiness, Reason,
-    ReasonCode, SERVICE_ATTRIBUTE, SavedDrain, TAGS_ATTRIBUTE,
+    MAINTENANCE_ATTRIBUTE, Member, MemberState, Node, NodeUpdate, ROLES_ATTRIBUTE, Reason, ReasonCode,
+    SERVICE_ATTRIBUTE, SavedDrain, TAGS_ATTRIBUTE,
     membership::{ConnectorId, LocalState},
 };
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
@@ -67,12 +67,14 @@ pub(crate) struct LocalNodeTracker {
     run: Run,
     /// Whether the daemon has announced the node's leave, although the application may keep running.
     has_left: bool,
-    /// Whether there is a plain drain. The node is leaving while it has either that or a hold.
+    /// Whether there is a drain. The node is leaving while it has either that or a hold.
     is_drained: bool,
     /// How many drains have been requested so far.
     drains: u64,
-    /// The operator's reason for holding the node drained, even across restarts.
+    /// The operator's reason for holding this service.
     hold: Option<String>,
+    /// The reason for holding the whole machine. It isn't saved with the node.
+    machine_hold: Option<String>,
     /// The sockets that the draining application listens on.
     sockets: BTreeSet<u64>,
     roles: BTreeMap<String, RoleState>,
@@ -81,7 +83,7 @@ pub(crate) struct LocalNodeTracker {
 }
 
 /// Whether the application is running, as far as we have seen. This is how we notice a restart, which ends a
-/// drain that isn't held.
+/// drain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum Run {
     /// Neither the current check nor a connector has seen the application running, so a failure doesn't prove
@@ -126,7 +128,9 @@ impl LocalNodeTracker {
 
     /// Picks up where the node was before the daemon restarted. Only a hold survives a reboot.
     pub(crate) fn restore(&mut self, saved: &Member, is_same_boot: bool) {
-        self.hold = saved.attributes.get(MAINTENANCE_ATTRIBUTE).map(str::to_owned);
+        if saved.evidence.held {
+            self.hold = saved.attributes.get(MAINTENANCE_ATTRIBUTE).map(str::to_owned);
+        }
 
         if is_same_boot {
             let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
@@ -134,8 +138,7 @@ impl LocalNodeTracker {
             let roles = saved.attributes.list(ROLES_ATTRIBUTE);
             self.roles = roles.map(|role| (role.to_owned(), RoleState::Awaited)).collect();
 
-            self.is_drained = saved.evidence.drain.is_some()
-                || (saved.evidence.readiness == Readiness::Leaving && self.hold.is_none());
+            self.is_drained = saved.evidence.drain.is_some();
             let drain = saved.evidence.drain.as_deref().cloned().unwrap_or_default();
             self.sockets = drain.sockets;
             self.run = match saved.state {
@@ -150,6 +153,11 @@ impl LocalNodeTracker {
     /// Marks the daemon as a sidecar.
     pub(crate) fn set_sidecar(&mut self) {
         self.is_sidecar = true;
+    }
+
+    pub(crate) fn set_machine_hold(&mut self, reason: Option<String>) {
+        self.machine_hold = reason;
+        self.refresh();
     }
 
     pub(super) fn set_parent_frozen(&mut self, is_frozen: bool) {
@@ -253,6 +261,7 @@ impl LocalNodeTracker {
         LocalState {
             runtime_attributes: self.overrides.keys().cloned().collect(),
             drain: self.is_drained.then(|| Arc::new(drain)),
+            is_held: self.hold.is_some(),
             is_unconfirmed: self.awaits_role(),
         }
     }
@@ -289,28 +298,23 @@ impl LocalNodeTracker {
             next.overrides.insert(key, value);
         }
 
-        match (update.draining, update.hold) {
-            (None, None) => {}
-            (Some(false), Some(_)) => {
-                return Err(UpdateError::Invalid("`hold` drains the node, so remove `draining`".to_owned()));
-            }
-            (_, Some(_)) if !self.is_sidecar => {
+        if let Some(is_drained) = update.draining {
+            next.is_drained = is_drained;
+            next.drains += u64::from(is_drained);
+        }
+        match update.hold {
+            Some(Some(_)) if !self.is_sidecar => {
                 let message =
-                    "this daemon ends with its application, so it can't hold a drain; drain without a hold";
+                    "this daemon ends with its application, so it can't keep a hold; drain it instead";
                 return Err(UpdateError::Invalid(message.to_owned()));
             }
-            (Some(false), None) => {
-                next.is_drained = false;
-                next.hold = None;
+            Some(Some(reason)) if reason.is_empty() => {
+                return Err(UpdateError::Invalid(
+                    "`hold` is empty; give a reason, or null to cancel it".to_owned(),
+                ));
             }
-            // A stop hook that drains a held node must not end the hold, nor a release that drain.
-            (draining, hold) => {
-                next.hold = hold.or(next.hold).filter(|reason| !reason.is_empty());
-                if draining.is_some() {
-                    next.is_drained = true;
-                    next.drains += 1;
-                }
-            }
+            Some(hold) => next.hold = hold,
+            None => {}
         }
         next.refresh();
 
@@ -465,7 +469,7 @@ impl LocalNodeTracker {
         // A draining node is normally about to exit, so it leaves, with two exceptions. A held node should
         // stay visible, with its reason. And a node whose connections outlive the daemon would lose them by
         // leaving, while it makes no new ones during the drain anyway.
-        let is_about_to_end = self.local.leaving && self.hold.is_none() && !self.has_lasting_connections();
+        let is_about_to_end = self.local.leaving && !self.is_held() && !self.has_lasting_connections();
         if ends_with_daemon || is_about_to_end || self.local.failure.is_some() {
             StopReason::Leave
         } else {
@@ -498,7 +502,7 @@ impl LocalNodeTracker {
 
     /// Recomputes the fields of the local node that depend on several inputs.
     fn refresh(&mut self) {
-        self.local.leaving = self.is_drained || self.hold.is_some();
+        self.local.leaving = self.is_drained || self.is_held();
         if !self.is_drained {
             self.sockets.clear();
         }
@@ -528,9 +532,32 @@ impl LocalNodeTracker {
 
         let held = self.roles.iter().filter(|(_, state)| **state == RoleState::Held);
         self.local.attributes.extend(roles_attribute(held.map(|(role, _)| role)));
-        self.local
-            .attributes
-            .extend(self.hold.clone().map(|reason| (MAINTENANCE_ATTRIBUTE.to_owned(), reason)));
+
+        match (self.hold.clone(), self.machine_hold.clone()) {
+            (Some(reason), _) => {
+                self.local.attributes.insert(MAINTENANCE_ATTRIBUTE.to_owned(), reason);
+            }
+            (None, Some(reason)) => self.add_machine_reason(reason),
+            (None, None) => {}
+        }
+    }
+
+    /// Announces as much of the machine's reason as fits. A node can't refuse that hold for being too large.
+    fn add_machine_reason(&mut self, mut reason: String) {
+        while !reason.is_empty() {
+            self.local.attributes.insert(MAINTENANCE_ATTRIBUTE.to_owned(), reason.clone());
+            if self.local.attributes.len() <= ATTRIBUTES_MAX
+                && self.largest_description_bytes() <= DESCRIPTION_BYTES_MAX
+            {
+                return;
+            }
+            reason.pop();
+        }
+        self.local.attributes.remove(MAINTENANCE_ATTRIBUTE);
+    }
+
+    fn is_held(&self) -> bool {
+        self.hold.is_some() || self.machine_hold.is_some()
     }
 
     fn is_frozen(&self) -> bool {
@@ -702,19 +729,20 @@ mod tests {
         assert!(tracker.local().leaving);
         assert_eq!(tracker.local().attributes["maintenance"], "new disks");
 
-        tracker.update(NodeUpdate::draining(false)).unwrap();
+        tracker.update(NodeUpdate::release()).unwrap();
         assert!(!tracker.local().leaving && tracker.local().attributes.is_empty());
     }
 
     #[test]
-    fn releasing_a_hold_leaves_the_drain_of_a_deploy() {
-        for has_deploy in [true, false] {
+    fn the_machines_hold_applies_even_if_its_reason_does_not_fit() {
+        for (bytes, has_reason) in [(600, true), (680, false)] {
             let mut tracker = tracker();
-            tracker.set_sidecar();
-            tracker.update(NodeUpdate::draining(has_deploy)).unwrap();
-            tracker.update(NodeUpdate::hold("new disks")).unwrap();
-            tracker.update(NodeUpdate::release()).unwrap();
-            assert_eq!((tracker.local().leaving, tracker.local().attributes.len()), (has_deploy, 0));
+            tracker.update(NodeUpdate::attributes([("a".to_owned(), Some("x".repeat(bytes)))])).unwrap();
+            tracker.set_machine_hold(Some("é".repeat(100)));
+
+            let local = tracker.local();
+            assert!(local.leaving && description_bytes(local) <= DESCRIPTION_BYTES_MAX);
+            assert_eq!(local.attributes.contains_key("maintenance"), has_reason);
         }
     }
 

@@ -30,6 +30,7 @@ pub struct EngineBuilder {
     restored: Option<Restored>,
     incarnation: Option<u64>,
     update: NodeUpdate,
+    machine_hold: Option<String>,
     is_sidecar: bool,
     is_ready: bool,
 }
@@ -89,6 +90,7 @@ impl EngineBuilder {
             restored: None,
             incarnation: None,
             update: NodeUpdate::default(),
+            machine_hold: None,
             is_sidecar: false,
             is_ready: true,
         })
@@ -117,6 +119,12 @@ impl EngineBuilder {
     #[must_use]
     pub fn with_sidecar(self, is_sidecar: bool) -> Self {
         Self { is_sidecar, ..self }
+    }
+
+    /// Sets the [machine's hold](EngineHandle::set_machine_hold) that the node starts with.
+    #[must_use]
+    pub fn with_machine_hold(self, machine_hold: Option<String>) -> Self {
+        Self { machine_hold, ..self }
     }
 
     /// Sets whether the application starts out [ready](EngineHandle::set_ready), as it does by default.
@@ -218,6 +226,7 @@ impl EngineBuilder {
         {
             warn!(err = %error, "earlier changes of the local node are ignored");
         }
+        tracker.set_machine_hold(self.machine_hold.clone());
         tracker
     }
 }

@@ -155,6 +155,14 @@ impl EngineHandle {
         self.ready.send_replace(is_ready);
     }
 
+    /// Sets why the whole machine is out of service, or that it isn't. Unlike the node's own hold, this isn't in the log, so
+    /// the caller has to keep it across restarts.
+    pub async fn set_machine_hold(&self, reason: Option<String>) {
+        let _turn = self.change_turn.lock().await;
+        let _stopped = self.commands.send(Command::SetMachineHold(reason)).await;
+        self.wait_published().await;
+    }
+
     /// Sets whether the application's process is frozen, which takes its node down but keeps the connections to it.
     pub async fn set_frozen(&self, is_frozen: bool) {
         let _stopped = self.commands.send(Command::SetFrozen(is_frozen)).await;

@@ -79,7 +79,7 @@ impl InterfaceAddress {
 }
 
 /// Returns the host names and addresses by which node names may refer to this machine, apart from loopback.
-pub(crate) fn local_hosts() -> BTreeSet<String> {
+pub fn local_hosts() -> BTreeSet<String> {
     // Every machine with Docker has 172.17.0.1.
     let addresses = InterfaceAddress::all().into_iter().filter(|address| !address.is_local());
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();

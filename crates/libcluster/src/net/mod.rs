@@ -7,9 +7,8 @@ mod socket;
 
 pub(crate) use cluster_core::{host_and_port, is_loopback_host};
 
-pub(crate) use self::interfaces::local_hosts;
 pub use self::{
-    interfaces::InterfaceAddress,
+    interfaces::{InterfaceAddress, local_hosts},
     neighbor_table::neighbor_table_warning,
     route::choose_address,
     socket::{BACKLOG, bind_socket, bind_udp_and_tcp, connection_limit, is_absent},

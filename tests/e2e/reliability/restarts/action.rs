@@ -106,7 +106,7 @@ impl Action {
         match kind {
             Kind::Drain => fleet.drain(machine),
             Kind::Hold => fleet.hold(machine, &format!("ticket-{choice}")),
-            Kind::Cancel => fleet.cancel_drain(machine),
+            Kind::Cancel => fleet.cancel(machine),
             Kind::SetAttribute => fleet.set_attribute(machine, "version", &choice.to_string()),
             Kind::RemoveAttribute => fleet.remove_attribute(machine, "version"),
             Kind::SetTag => fleet.set_attribute(machine, "tags", TAGS[choice % TAGS.len()]),

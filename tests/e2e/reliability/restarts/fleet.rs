@@ -131,14 +131,16 @@ impl<'a> Fleet<'a> {
     }
 
     pub(super) fn hold(&mut self, machine: usize, reason: &str) {
-        self.run(machine, &format!("drain --hold --reason {reason}"));
+        self.run(machine, &format!("hold --reason {reason}"));
         self.machines[machine].hold = Some(reason.to_owned());
     }
 
     /// Releases the machine's hold if it has one, and otherwise ends the drain.
-    pub(super) fn cancel_drain(&mut self, machine: usize) {
-        self.run(machine, "drain --cancel");
-        if self.machines[machine].hold.take().is_none() {
+    pub(super) fn cancel(&mut self, machine: usize) {
+        if self.machines[machine].hold.take().is_some() {
+            self.run(machine, "hold --cancel");
+        } else {
+            self.run(machine, "drain --cancel");
             self.machines[machine].is_drained = false;
         }
     }
@@ -260,9 +262,6 @@ impl<'a> Fleet<'a> {
 
         if std::mem::take(&mut self.machines[machine].is_drained) {
             self.run(machine, "drain --cancel --instance web");
-            if let Some(reason) = self.machines[machine].hold.clone() {
-                self.hold(machine, &reason);
-            }
         }
         self.set_attribute(machine, "tags", TAGS[0]);
         self.remove_attribute(machine, "version");

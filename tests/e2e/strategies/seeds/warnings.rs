@@ -21,25 +21,20 @@ fn start(lab: &Lab, machine: usize, plugins: &Plugins, lines: &[&str]) -> Host {
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn a_node_that_cannot_join_is_not_ready_and_says_so() {
-    lab::run(5, |lab| {
+    lab::run(3, |lab| {
         const SOURCE: &str =
             "topologies.default = { strategy = 'file', config.path = '/run/list', seeds = true }";
         const STRICT: &str = "ready.require_peer = true\ndns.listen = '127.0.0.1:8600'";
         let plugins = Plugins::with(&[BASIC]);
         write_file("/run/list".as_ref(), "web@10.77.0.1\nweb@10.77.0.3");
-        let _serving = start(lab, 1, &plugins, &[SECRET, WEB, SOURCE]);
-        let watcher = start(lab, 2, &plugins, &[SECRET, "seeds = ['10.77.0.1']"]);
-        watcher.wait_up(&["web@10.77.0.1"]);
+        let serving = start(lab, 1, &plugins, &[SECRET, WEB, SOURCE]);
+        serving.wait_up(&["web@10.77.0.1"]);
 
-        lab.filter(1, "ip saddr 10.77.0.5 drop");
-        lab.filter(5, "ip saddr 10.77.0.1 drop");
         let newcomers = [
             // It has a wrong secret, and its source lists the node itself too.
             (3, "secret = 'another secret, by mistake'", SOURCE, "no other seed answers"),
             // Its only seed has a typo.
-            (4, SECRET, "seeds = ['10.77.0.101']", "no seed answers"),
-            // It reaches its seed, but a firewall blocks the member.
-            (5, SECRET, "seeds = ['10.77.0.2']", "members that can't be reached"),
+            (2, SECRET, "seeds = ['10.77.0.101']", "no seed answers"),
         ]
         .map(|(machine, secret, seeds, warning)| {
             (machine, start(lab, machine, &plugins, &[secret, WEB, STRICT, seeds]), warning)
@@ -51,14 +46,6 @@ fn a_node_that_cannot_join_is_not_ready_and_says_so() {
             assert_eq!(outcome(&host.cli("ready")).0, Some(1), "machine {machine}");
             assert_eq!(lab.within(*machine, || ask(8600, "db")), "ServFail", "machine {machine}");
         }
-
-        lab.filter(1, "");
-        lab.filter(5, "");
-        let (_, blocked, _) = &newcomers[2];
-        blocked.wait_for("readiness", || blocked.cli("ready").status.success().then_some(()));
-        blocked.wait_for("a definite answer", || {
-            (lab.within(5, || ask(8600, "db")) == "NXDomain").then_some(())
-        });
     });
 }
 

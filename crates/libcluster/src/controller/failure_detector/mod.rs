@@ -566,6 +566,8 @@ impl FailureDetector {
         detector.set_local_hosts(local_ips());
         self.seeds.refresh();
 
+        *self.counters.relayed_members.lock() = detector.relayed(now).cloned().collect();
+
         let conflicts = Vec::from_iter(detector.name_conflicts().map(ToString::to_string));
         let logged = self.counters.replace_name_conflicts(conflicts.clone());
         for conflict in conflicts.iter().filter(|conflict| !logged.contains(conflict)) {

@@ -1,0 +1,208 @@
+//! The machine's hold: one file with the reason, which all of the machine's daemons read and any of them can write.
+//!
+//! A change takes effect before it's saved, because a failing disk is a common reason for a hold.
+
+use std::{
+    fs::{DirBuilder, File},
+    io::{self, Read as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::{Path, PathBuf},
+    sync::mpsc::{self, RecvTimeoutError},
+    thread,
+    time::Duration,
+};
+
+use tokio::{sync::watch, time::timeout};
+
+use super::{
+    directory::{DIRECTORY_MODE, FILE_MODE},
+    saver::{WRITE_MAX, no_response},
+};
+use crate::io::atomic_file::{atomic_write, remove_if_present};
+
+const FILE: &str = "hold";
+/// How often the file is read, or a failed write is repeated. Unlike inotify, polling can't run out of watches.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// One daemon's view of the machine's hold. Its thread ends when the last clone is dropped.
+#[derive(Debug, Clone)]
+pub(crate) struct MachineHold {
+    state: watch::Sender<State>,
+    wake: mpsc::SyncSender<()>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct State {
+    reason: Option<String>,
+    /// How many changes this daemon has made, so that an old result from the disk can't undo a newer one.
+    changes: u64,
+    progress: Progress,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+enum Progress {
+    /// The reason follows the file.
+    #[default]
+    Saved,
+    /// The reason has yet to be written.
+    Writing,
+    /// The last write has failed, and will be repeated.
+    Failed(String),
+}
+
+impl MachineHold {
+    /// The reason has to fit in each node's 700 bytes, next to its other attributes.
+    pub(crate) const REASON_BYTES_MAX: usize = 200;
+    pub(crate) const NO_REASON: &str = "no reason given";
+
+    /// Reads the hold, and starts following it. Without a directory, it can't be saved.
+    pub(crate) fn open(directory: Option<PathBuf>) -> io::Result<Self> {
+        let state = watch::Sender::new(State::default());
+        sync(&state, directory.as_deref());
+
+        let (wake, woken) = mpsc::sync_channel(1);
+        let shared = state.clone();
+        // Nothing waits for this thread, so a disk that hangs can't keep the daemon from exiting.
+        thread::Builder::new().name("machine-hold".to_owned()).spawn(move || {
+            while woken.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
+                sync(&shared, directory.as_deref());
+            }
+        })?;
+        Ok(Self { state, wake })
+    }
+
+    /// Returns why the machine is held, if it is.
+    pub(crate) fn reason(&self) -> Option<String> {
+        self.state.borrow().reason.clone()
+    }
+
+    /// Holds or releases the machine, and starts saving that.
+    pub(crate) fn set(&self, reason: Option<String>) {
+        self.state
+            .send_modify(|it| *it = State { reason, changes: it.changes + 1, progress: Progress::Writing });
+        let _already_woken = self.wake.try_send(());
+    }
+
+    /// Waits a few seconds for the last change to be saved, and returns why it isn't.
+    pub(crate) async fn wait_saved(&self) -> Result<(), String> {
+        let mut state = self.state.subscribe();
+        if timeout(WRITE_MAX, state.wait_for(|it| it.progress != Progress::Writing)).await.is_err() {
+            return Err(no_response().to_string());
+        }
+        self.save_error().map_or(Ok(()), Err)
+    }
+
+    /// Returns why writing the last change has failed.
+    pub(crate) fn save_error(&self) -> Option<String> {
+        match &self.state.borrow().progress {
+            Progress::Failed(error) => Some(error.clone()),
+            Progress::Saved | Progress::Writing => None,
+        }
+    }
+
+    /// Returns a future that is ready once anything has changed after this call.
+    pub(crate) fn changed(&self) -> impl Future<Output = ()> {
+        let mut state = self.state.subscribe();
+        async move {
+            let _never_closed = state.changed().await;
+        }
+    }
+}
+
+/// Writes this daemon's change if it has one, and otherwise reads those of the others.
+fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
+    let mut next = state.borrow().clone();
+    if next.progress != Progress::Saved {
+        next.progress =
+            save(directory, next.reason.as_deref()).map_or_else(Progress::Failed, |()| Progress::Saved);
+    } else if let Some(directory) = directory {
+        next.reason = read(&directory.join(FILE), next.reason);
+    }
+
+    state.send_if_modified(|current| {
+        let is_news = current.changes == next.changes && *current != next;
+        if is_news {
+            *current = next;
+        }
+        is_news
+    });
+}
+
+fn read(file: &Path, last: Option<String>) -> Option<String> {
+    let mut bytes = Vec::new();
+    match File::open(file)
+        .and_then(|it| it.take(MachineHold::REASON_BYTES_MAX as u64).read_to_end(&mut bytes))
+    {
+        Ok(_) if bytes.trim_ascii().is_empty() => Some(MachineHold::NO_REASON.to_owned()),
+        Ok(_) => Some(String::from_utf8_lossy(bytes.trim_ascii()).into_owned()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        // A fault must not put the machine back into service.
+        Err(error) => {
+            last.or_else(|| file.exists().then(|| format!("cannot read {}: {error}", file.display())))
+        }
+    }
+}
+
+fn save(directory: Option<&Path>, reason: Option<&str>) -> Result<(), String> {
+    match (directory, reason) {
+        (Some(directory), _) => write(directory, reason)
+            .map_err(|error| format!("cannot write to {}: {error}", directory.display())),
+        (None, Some(_)) => Err("the daemon has neither $STATE_DIRECTORY nor $HOME".to_owned()),
+        (None, None) => Ok(()),
+    }
+}
+
+fn write(directory: &Path, reason: Option<&str>) -> io::Result<()> {
+    let file = directory.join(FILE);
+    // Cancelling nothing has to work on a read-only file system too.
+    if reason.is_none() && !file.exists() {
+        return Ok(());
+    }
+
+    DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)?;
+    // The daemons take turns, because they share the temporary file. Some network file systems can't lock a directory.
+    let opened = File::open(directory)?;
+    let _unsupported = opened.lock();
+
+    match reason {
+        // Another daemon has received the same request, and has saved it.
+        Some(_) if read(&file, None).as_deref() == reason => {}
+        Some(reason) => return atomic_write(format!("{reason}\n").as_bytes(), &file, FILE_MODE),
+        None => remove_if_present(&file)?,
+    }
+    let _unsupported = opened.unlock();
+    opened.sync_all()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use test_support::wait_for;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_hold_that_cannot_be_saved_applies_and_reaches_the_other_daemons_later() {
+        let home = tempfile::tempdir().unwrap();
+        let directory = home.path().join("machine");
+        fs::write(&directory, "a file is in the way").unwrap();
+        let [one, other] = [(); 2].map(|()| MachineHold::open(Some(directory.clone())).unwrap());
+
+        one.set(Some("disk".to_owned()));
+        one.wait_saved().await.unwrap_err();
+        assert_eq!((one.reason().as_deref(), other.reason()), (Some("disk"), None));
+
+        fs::remove_file(&directory).unwrap();
+        wait_for("the hold", || other.reason().filter(|reason| reason == "disk"));
+        other.set(None);
+        wait_for("the release", || one.reason().is_none().then_some(()));
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_read_still_holds_the_machine() {
+        let directory = tempfile::tempdir().unwrap();
+        fs::create_dir(directory.path().join(FILE)).unwrap();
+        assert!(MachineHold::open(Some(directory.path().to_owned())).unwrap().reason().is_some());
+    }
+}

@@ -1,0 +1,235 @@
+//! Runs random commands on a machine with real daemons, and compares who serves with a model of three flags.
+
+use std::{fmt::Write as _, fs};
+
+use rustix::process::Signal;
+use test_support::{Process, random, tied, write_file};
+
+use crate::harness::{
+    dns::ask,
+    host::{Host, Launch, cluster_host, outcome},
+    lab::{self, Lab},
+};
+
+const STEPS: usize = 120;
+const COMMON: &str = "cluster = 'holds'\nsecret = 'the secret of the tests'\nseeds = ['10.77.0.2']\n";
+const CONFIG: &str = "/run/cluster.toml";
+const BOOT_ID: &str = "/run/boot-id";
+/// The first is in `[node]`. The others get their tables during the test.
+const SERVICES: [&str; 5] = ["web", "api", "exporter", "logs", "jobs"];
+
+struct Machine<'a> {
+    lab: &'a Lab,
+    is_held: bool,
+    services: Vec<Service>,
+    boots: usize,
+    /// Part of every node's name, as the machine's address usually is.
+    place: usize,
+}
+
+#[derive(Default)]
+struct Service {
+    daemon: Option<Process>,
+    is_held: bool,
+    is_drained: bool,
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
+    lab::run(2, |lab| {
+        fs::write(BOOT_ID, "first").unwrap();
+        lab::tool("mount", &["--bind", BOOT_ID, "/proc/sys/kernel/random/boot_id"], "");
+        let watcher = Host::start(Launch {
+            config: format!("{COMMON}dns.listen = '127.0.0.1:8600'"),
+            plugins: lab.plugins().to_owned(),
+            starter: lab.starter(2),
+            ..Launch::default()
+        });
+
+        let mut machine = Machine { lab, is_held: false, services: Vec::new(), boots: 0, place: 0 };
+        machine.add_table();
+        let mut random = random();
+        for _ in 0..STEPS {
+            machine.take_step(&mut random);
+            machine.check(&watcher);
+        }
+    });
+}
+
+impl Machine<'_> {
+    fn take_step(&mut self, random: &mut fastrand::Rng) {
+        let index = random.usize(..self.services.len());
+        let name = SERVICES[index];
+        let is_set = random.bool();
+
+        match random.u8(..18) {
+            _ if self.services[index].daemon.is_none() => self.start(index),
+            0..4 => {
+                self.is_held = is_set;
+                self.change("hold", is_set, None);
+            }
+            4..7 => {
+                self.services[index].is_held = is_set;
+                // The reason is the same as the machine's, so it can't be what tells the two apart.
+                self.change(&format!("hold --instance {name}"), is_set, Some(index));
+            }
+            7..10 => {
+                self.services[index].is_drained = is_set;
+                self.change(&format!("drain --instance {name}"), is_set, Some(index));
+            }
+            10..12 => self.stop(index, Signal::TERM),
+            12 => self.reboot(),
+            13 => self.move_elsewhere(),
+            14 if self.services.len() < SERVICES.len() => self.add_table(),
+            15 => self.hold_through_one_daemon(index, is_set),
+            _ => {
+                self.stop(index, Signal::KILL);
+                self.start(index);
+            }
+        }
+    }
+
+    /// Runs a command or cancels it. A cancellation has to name what is left, of one service or else of all.
+    fn change(&self, command: &str, is_set: bool, only: Option<usize>) {
+        if is_set {
+            run(command);
+            return;
+        }
+
+        let printed = run(&format!("{command} --cancel"));
+        assert_eq!(printed.contains("hold --cancel"), self.is_held, "{printed}");
+        for index in self.running().filter(|index| only.is_none_or(|only| only == *index)) {
+            let names =
+                |command| printed.contains(&format!("{command} --instance {} --cancel", SERVICES[index]));
+            assert_eq!(names("hold"), self.services[index].is_held, "{printed}");
+            assert_eq!(names("drain"), self.services[index].is_drained, "{printed}");
+        }
+    }
+
+    /// Does what a client of the API does. The other daemons have to notice by themselves.
+    fn hold_through_one_daemon(&mut self, index: usize, is_set: bool) {
+        self.is_held = is_set;
+        run(&format!("hold --api {}{}", api(index), if is_set { "" } else { " --cancel" }));
+
+        for other in self.running() {
+            test_support::wait_for("the other daemons to follow", || {
+                let (_, status, _) = outcome(&cluster_host(&["status", "--api", &api(other)]));
+                let has_noticed = status.contains("this machine is held") == is_set;
+                (has_noticed && is_up(other) == Some(self.serves(other))).then_some(())
+            });
+        }
+    }
+
+    fn add_table(&mut self) {
+        self.services.push(Service::default());
+        self.write_config();
+        self.start(self.services.len() - 1);
+    }
+
+    fn write_config(&self) {
+        let mut config = COMMON.to_owned();
+        for (index, name) in SERVICES.iter().enumerate().take(self.services.len()) {
+            let table = if index == 0 { "node".to_owned() } else { format!("services.{name}") };
+            let node = format!("{name}-{}@10.77.0.1", self.place);
+            writeln!(config, "{table} = {{ name = '{node}', service = '{name}', port = 800{index} }}")
+                .unwrap();
+        }
+        write_file(CONFIG.as_ref(), &config);
+    }
+
+    /// Reboots with new node names. A service's own hold belongs to its node, so only the machine's remains.
+    fn move_elsewhere(&mut self) {
+        self.place += 1;
+        for service in &mut self.services {
+            service.is_held = false;
+        }
+        self.reboot();
+    }
+
+    fn reboot(&mut self) {
+        println!("rebooting at place {}", self.place);
+        for index in Vec::from_iter(self.running()) {
+            self.stop(index, Signal::QUIT);
+        }
+
+        self.boots += 1;
+        fs::write(BOOT_ID, self.boots.to_string()).unwrap();
+        self.write_config();
+        for index in 0..self.services.len() {
+            self.services[index].is_drained = false;
+            self.start(index);
+        }
+    }
+
+    fn start(&mut self, index: usize) {
+        let name = SERVICES[index];
+        println!("starting {name}");
+        let starter = self.lab.starter(1);
+        let mut command = tied(&starter[0]);
+        command.args(&starter[1..]).args([env!("CARGO_BIN_EXE_cluster-host"), "run", "--config", CONFIG]);
+        command.args(["--listen", &api(index)]);
+        if index > 0 {
+            command.args(["--instance", name]);
+        }
+        // This is what the systemd units get.
+        command.env("STATE_DIRECTORY", format!("/run/lib/cluster-host-machine:/run/lib/{name}"));
+
+        let daemon = Process::start(&mut command);
+        let was_up = daemon.wait_for("its first answer", || is_up(index));
+        self.services[index].daemon = Some(daemon);
+        assert_eq!(was_up, self.serves(index), "{name} at its start");
+    }
+
+    fn stop(&mut self, index: usize, signal: Signal) {
+        println!("stopping {} with {signal:?}", SERVICES[index]);
+        let daemon = self.services[index].daemon.take().unwrap();
+        daemon.signal(signal);
+        daemon.wait();
+    }
+
+    fn running(&self) -> impl Iterator<Item = usize> {
+        (0..self.services.len()).filter(|index| self.services[*index].daemon.is_some())
+    }
+
+    /// The model.
+    fn serves(&self, index: usize) -> bool {
+        let service = &self.services[index];
+        !(self.is_held || service.is_held || service.is_drained)
+    }
+
+    fn check(&self, watcher: &Host) {
+        for index in self.running() {
+            let name = SERVICES[index];
+            assert_eq!(is_up(index), Some(self.serves(index)), "{name}");
+            watcher.wait_for(&format!("DNS to follow {name}"), || {
+                let is_listed = self.lab.within(2, || ask(8600, name)).contains(&format!("800{index}"));
+                (is_listed == self.serves(index)).then_some(())
+            });
+        }
+    }
+}
+
+/// Returns a service's default socket.
+fn api(index: usize) -> String {
+    match index {
+        0 => "unix:/run/cluster-host.sock".to_owned(),
+        _ => format!("unix:/run/cluster-host@{}.sock", SERVICES[index]),
+    }
+}
+
+/// Returns whether a service is up according to its own daemon, if that answers.
+fn is_up(index: usize) -> Option<bool> {
+    let output = cluster_host(&["members", "--json", "--api", &api(index)]);
+    let list: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+    let node = list["members"].as_array()?.iter().find(|member| member["self"] == true)?;
+    Some(node["state"] == "up")
+}
+
+/// Runs a command that must succeed, and returns its output.
+fn run(command: &str) -> String {
+    println!("cluster-host {command}");
+    let (code, printed, errors) = outcome(&cluster_host(&Vec::from_iter(command.split(' '))));
+    assert_eq!(code, Some(0), "{printed}{errors}");
+    printed
+}
