@@ -13,6 +13,7 @@ mod forming;
 mod guide;
 mod harness;
 mod imports;
+mod library;
 mod liveness;
 mod plugins;
 mod recipes;

@@ -1,4 +1,8 @@
 #![doc = include_str!("../README.md")]
+//!
+//! Start with [`Cluster::builder`], or read the [guide].
+//!
+#![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/guides/embedding.md")]
 #![forbid(unsafe_code)]
 
 mod builder;

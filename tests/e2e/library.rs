@@ -1,0 +1,75 @@
+//! A Rust program's node next to the rest of the project: the daemon, its command line, and plugins.
+
+use cluster_host::{ApiServer, Listener};
+use cluster_plugin::{ExportKind, from_file};
+use libcluster::{Cluster, ClusterBuilder, Secret, Topology};
+use serde_json::json;
+use strategy_epmd::EpmdOptions;
+use test_support::{free_port, wait_for};
+
+use crate::harness::host::{FAULTY, Host, Launch, Plugins, cluster_host, outcome, private_directory};
+
+const SECRET: &str = "a secret for the tests";
+
+fn node() -> ClusterBuilder {
+    Cluster::builder("library", Secret::inline(SECRET)).service("cache", 8080).bind(([127, 0, 0, 1], 0))
+}
+
+fn wait_up(cluster: &Cluster, count: usize) {
+    wait_for("the members", || (cluster.members().up().count() == count).then_some(()));
+}
+
+/// The application's runtime has one thread, which this test never lets run.
+#[tokio::test]
+async fn a_daemon_and_its_commands_work_with_a_node_whose_application_blocks() {
+    let cluster = node().start().unwrap();
+    let directory = private_directory();
+    let api = format!("unix:{}/api.sock", directory.path().display());
+    let _server = ApiServer::start(cluster.engine(), Listener::bind(&api.parse().unwrap()).unwrap()).unwrap();
+
+    let plugins = Plugins::with(&[]);
+    let config = format!(
+        "cluster = 'library'\nsecret = '{SECRET}'\nseeds = ['{}']\n\
+         failure_detector = {{ bind = '127.0.0.1', port = {} }}\nnode = {{ service = 'web', name = 'web@127.0.0.1' }}",
+        cluster.local_addr(),
+        free_port()
+    );
+    let daemon = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    daemon.wait_up(&[cluster.name().as_str(), "web@127.0.0.1"]);
+    wait_up(&cluster, 2);
+
+    wait_for("a healthy status", || {
+        let (code, status, _) = outcome(&cluster_host(&["status", "--api", &api]));
+        (code == Some(0) && status.contains("cache") && status.contains("web")).then_some(())
+    });
+    assert!(cluster_host(&["drain", "--api", &api]).status.success());
+    daemon.wait("the drain", |view| view.members[cluster.name().as_str()]["state"] == "leaving");
+}
+
+#[test]
+fn a_linked_strategy_and_a_plugin_file_find_members() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let options = json!({ "nodes": ["b@127.0.0.3"] });
+    let loaded = from_file(plugins.path().join(FAULTY), ExportKind::Strategy, "fixed", options).unwrap();
+    let unwatched = Topology::new().failure_detector(false);
+
+    let cluster = node()
+        .topology("linked", unwatched.clone().strategy(EpmdOptions::new(["a@127.0.0.2"])))
+        .topology("loaded", unwatched.strategy(loaded))
+        .start()
+        .unwrap();
+    wait_up(&cluster, 3);
+}
+
+#[test]
+fn a_strategy_that_cannot_work_is_refused_at_the_start() {
+    let list = || EpmdOptions::new(["a@127.0.0.2"]);
+    for (builder, expected) in [
+        (node().strategy(EpmdOptions::new(["no host"])), "strategy epmd: config is not valid: hosts"),
+        (node().connector(list()), "epmd is a strategy, not a connector"),
+        (node().strategy(list()).seeds(["127.0.0.1:1"]), "a list of seeds can't be combined"),
+    ] {
+        let error = builder.start().unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
