@@ -332,7 +332,7 @@ fn a_watcher_that_has_missed_a_rotation_is_found() {
             write_file(&hosts[index].config_file(), &original[index].replace(SECRET, &secrets));
             assert!(hosts[index].cli("reload").status.success());
         };
-        let wait_secrets = |index: usize, expected: serde_json::Value| {
+        let wait_secrets = |index: usize, expected: Value| {
             hosts[index]
                 .wait_for("the secrets", || (hosts[index].get("/v1/secrets") == expected).then_some(()));
         };

@@ -1,9 +1,10 @@
 //! Runs random commands on a machine with real daemons, and compares who serves with a model of three flags.
 
-use std::{fmt::Write as _, fs};
+use std::{fmt::Write as _, fs, path::PathBuf};
 
 use rustix::process::Signal;
-use test_support::{Process, random, tied, write_file};
+use serde_json::Value;
+use test_support::{Process, http::Client, random, tied, wait_for, write_file};
 
 use crate::harness::{
     dns::ask,
@@ -113,9 +114,8 @@ impl Machine<'_> {
         run(&format!("hold --api {}{}", api(index), if is_set { "" } else { " --cancel" }));
 
         for other in self.running() {
-            test_support::wait_for("the other daemons to follow", || {
-                let (_, status, _) = outcome(&cluster_host(&["status", "--api", &api(other)]));
-                let has_noticed = status.contains("this machine is held") == is_set;
+            wait_for("the other daemons to follow", || {
+                let has_noticed = get(other, "/v1/holds")?["machine"].is_string() == is_set;
                 (has_noticed && is_up(other) == Some(self.serves(other))).then_some(())
             });
         }
@@ -211,17 +211,25 @@ impl Machine<'_> {
 }
 
 /// Returns a service's default socket.
-fn api(index: usize) -> String {
+fn socket(index: usize) -> PathBuf {
     match index {
-        0 => "unix:/run/cluster-host.sock".to_owned(),
-        _ => format!("unix:/run/cluster-host@{}.sock", SERVICES[index]),
+        0 => "/run/cluster-host.sock".into(),
+        _ => format!("/run/cluster-host@{}.sock", SERVICES[index]).into(),
     }
 }
 
-/// Returns whether a service is up according to its own daemon, if that answers.
+fn api(index: usize) -> String {
+    format!("unix:{}", socket(index).display())
+}
+
+/// Returns the JSON at a path of a service's daemon, if that answers.
+fn get(index: usize, path: &str) -> Option<Value> {
+    serde_json::from_str(Client::socket(socket(index)).get(path).ok()?.body()).ok()
+}
+
+/// Returns whether a service is up according to its own daemon.
 fn is_up(index: usize) -> Option<bool> {
-    let output = cluster_host(&["members", "--json", "--api", &api(index)]);
-    let list: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+    let list = get(index, "/v1/members")?;
     let node = list["members"].as_array()?.iter().find(|member| member["self"] == true)?;
     Some(node["state"] == "up")
 }

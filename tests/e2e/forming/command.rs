@@ -132,13 +132,14 @@ fn the_saved_list_follows_a_replacement_and_a_restart_gets_the_new_addresses() {
     fs::remove_file(first.path(RECORD)).unwrap();
     wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);
 
-    // Both machines return with other addresses, and the program comes before the other daemon.
+    // Both machines return with other addresses, and one program comes before the other.
     let lan = Lan::new();
     let mut moved = boot(&lan, 6, "CHECK");
+    let mut other = boot(&lan, 5, "CHECK");
+    moved.daemon.wait("the other daemon", |view| view.members.len() == 2);
     fs::rename(first.path("data"), moved.path("data")).unwrap();
     moved.form("--join-only");
     moved.process().wait_line("waiting for 1 more of 2");
-    let mut other = boot(&lan, 5, "CHECK");
     fs::rename(replacement.path("data"), other.path("data")).unwrap();
     other.form("--join-only");
     let start = moved.start();

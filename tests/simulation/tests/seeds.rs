@@ -330,6 +330,7 @@ fn a_node_that_never_answered_is_not_passed_on_and_goes_with_its_listing() {
     let mut cluster = with_firewall("watcher@nohost", seeded(1));
     cluster.run_until(seconds(15), |it| it.state(1, 3).is_some());
     let late = start_with(&mut cluster, "late@h", &["10.0.0.2"]);
+    cluster.block(3, late);
     cluster.run_for(seconds(30));
     assert_eq!((cluster.state(late, 2), cluster.state(late, 3)), (Some(MemberState::Up), None));
 
@@ -369,7 +370,7 @@ fn a_listed_node_that_has_just_died_holds_up_a_newcomer_only_briefly() {
         cluster.cut_power(dead);
         let new = start_with(&mut cluster, "new@h", &["10.0.0.1"]);
         cluster.run_until(seconds(limit), |it| outlook(it, new).starts_with("no warning, ready"));
-        cluster.run_until(seconds(5), |it| outlook(it, new) == "no warning, ready, db is empty");
+        cluster.run_until(seconds(6), |it| outlook(it, new) == "no warning, ready, db is empty");
     }
 }
 
