@@ -195,8 +195,8 @@ test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Ne
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" --bundle "$(BUNDLE)" \
 	    --directory "$(TARGET)/pods" $(SCENARIOS)
 
-# Commit of the last release. Until 0.1 is published, it is the last commit that added a feature of 0.1 to the formats.
-UPGRADE_FROM ?= 42e02e315dbaf2cd252e2ee7bd04a2ebdef602c6
+# Commit of the last release. Until 0.1 is published, it is the last commit that changed the formats of 0.1.
+UPGRADE_FROM ?= 6b59044c8464d6f24fd41d9e38f7ce09479a5c77
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
