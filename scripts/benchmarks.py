@@ -33,6 +33,7 @@ BENCHMARKS = {
     "load": [[*PYTHON, "tests.lab.load", *PROGRAM]],
     "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *os.environ.get("STATE_OPTIONS", "").split()]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
+    "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
     "detector": [[*PYTHON, "tests.lab.detector", *options.split()] for options in DETECTOR_RUNS],
 }
 

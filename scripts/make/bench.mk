@@ -3,7 +3,7 @@
 bench bench-detector: MORE_PACKAGES = cluster-host-bundle
 
 .PHONY: bench
-bench: plugins setup-bench setup-real ## Run the benchmarks, and write their page. Needs micromamba. Options: BENCHMARKS, such as proxies
+bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and write their page. Needs micromamba. Options: BENCHMARKS, such as proxies
 	$(if $(filter-out release,$(PROFILE)),$(error make bench measures only the profile release; remove PROFILE))
 	$(CARGO) build --locked --profile bench --package benches
 	$(CARGO) build --manifest-path examples/tonic/Cargo.toml --target-dir "$(TARGET)/tonic"

@@ -132,7 +132,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-recipes test-forming test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-recipes test-forming test-library test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -158,6 +158,17 @@ test-plugin-release: debug setup-tests ## Release a new plugin, and upgrade a ru
 test-forming: debug setup-real ## Form clusters of etcd and NATS with the guide's recipes. Needs micromamba. Options: FORMING, such as --help
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh $(LAB).forming \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(FORMING)
+
+# These programs have their own Cargo workspace, so the other checks do not include them.
+.PHONY: library-build
+library-build:
+	$(CARGO) build --manifest-path examples/Cargo.toml --target-dir "$(TARGET)/library"
+
+.PHONY: test-library
+test-library: library-build setup-tests ## Take the Rust library's examples through restarts and dead machines
+	cd examples && $(CARGO) fmt --check
+	$(WITH) namespaces ip nft python3 -- $(LAB).library cache --programs "$(TARGET)/library/debug"
+	$(WITH) namespaces ip nft python3 -- $(LAB).library ractor --programs "$(TARGET)/library/debug"
 
 .PHONY: test-elixir-real
 test-elixir-real: export MIX_COMPILE_OPTIONS = --warnings-as-errors

@@ -8,6 +8,7 @@ detector       test-networks, bench-detector, bench  the failure detector under 
 failover       test-failover                         Erlang connections to a node that its source has dropped
 fixed_servers  test-servers, bench                   HAProxy with our DNS, next to a fixed server list
 forming        test-forming                          the recipes that form etcd and NATS clusters
+library        test-library, bench                   the Rust library's examples, and the library next to chitchat
 load           faults, bench                         what clients cost a daemon with 5,000 members
 machines       test-machines                         the guides, on three machines with a real systemd
 netsplits      test-netsplits                        `disconnect_after` with real Erlang nodes
