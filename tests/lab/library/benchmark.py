@@ -20,12 +20,12 @@ ROUNDS = 5
 # chitchat learns how often heartbeats arrive, and is slow to report a death until it has.
 WARM_UP_SECONDS = 60
 REST_SECONDS = 20
-# The gossip interval at which chitchat reports a death about as fast as we do.
-TUNED_INTERVAL_MS = 250
 SETUPS = {
     "`libcluster`": ["libcluster-node"],
     "chitchat, defaults": ["chitchat-node"],
-    f"chitchat, gossip every {TUNED_INTERVAL_MS} ms": ["chitchat-node", str(TUNED_INTERVAL_MS)],
+    # Two ways to make it report a death about as fast as we do: more gossip, or less patience.
+    "chitchat, 220 ms": ["chitchat-node", "220"],
+    "chitchat, 500 ms and phi 3": ["chitchat-node", "500", "3"],
 }
 ROWS = {
     "join": ("A start until all nodes see each other", "{:.2f} s"),

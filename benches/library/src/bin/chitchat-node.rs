@@ -15,7 +15,7 @@ use chitchat::{
 async fn main() -> Result<()> {
     let arguments = Vec::from_iter(env::args().skip(1));
     let [address, seed, tuning @ ..] = arguments.as_slice() else {
-        bail!("usage: chitchat-node IP:PORT SEED [GOSSIP_INTERVAL_MS]");
+        bail!("usage: chitchat-node IP:PORT SEED [GOSSIP_INTERVAL_MS [PHI_THRESHOLD]]");
     };
 
     // The interval has no public default. This is the one in the `Default` that chitchat defines for its own tests.
@@ -25,6 +25,9 @@ async fn main() -> Result<()> {
         gossip_interval = Duration::from_millis(milliseconds.parse()?);
         // Otherwise, the initial estimate of 5 s would slow down a young cluster's reports.
         detector.initial_interval = gossip_interval;
+    }
+    if let Some(threshold) = tuning.get(1) {
+        detector.phi_threshold = threshold.parse()?;
     }
 
     let listen_addr = address.parse()?;
