@@ -16,7 +16,7 @@ from tests.lab.processes import memory_of, run
 from tests.lab.tables import marked, table
 
 NODES = 5
-ROUNDS = 5
+ROUNDS = 4
 # chitchat learns how often heartbeats arrive, and is slow to report a death until it has.
 WARM_UP_SECONDS = 60
 REST_SECONDS = 20
@@ -30,6 +30,7 @@ SETUPS = {
 ROWS = {
     "join": ("A start until all nodes see each other", "{:.2f} s"),
     "death": ("A dead machine until all survivors report it", "{:.2f} s"),
+    "later_death": ("The same, just after another node has joined", "{:.2f} s"),
     "packets": ("Packets that a node sends per second", "{:.1f}"),
     "memory": ("A node's unreclaimable memory", "{:.2f} MiB"),
     "crates": ("Crates on top of tokio", "{}"),
@@ -75,7 +76,7 @@ def measure(programs, program, *tuning):
             # Each round meets the nodes' timers in another phase.
             pause_seconds = 1 + replacement / ROUNDS
             time.sleep(pause_seconds)
-            # The oldest node but the seed dies, because chitchat knows it best.
+            # The oldest node but the seed dies. Its packets are dropped first, so that nothing announces it.
             victim = members.pop(1)
             fleet.network.block(f"iif v{victim}")
             died_at = now()
@@ -88,7 +89,8 @@ def measure(programs, program, *tuning):
             fleet.start(replacement)
             joins.append(fleet.wait_for_cluster(members) - started_at)
 
-    return result | {"death": statistics.median(deaths), "join": statistics.median(joins)}
+    # Only the first death meets survivors that have all warmed up.
+    return result | {"death": deaths[0], "later_death": statistics.median(deaths[1:]), "join": statistics.median(joins)}
 
 
 def measure_rest(fleet, members):
