@@ -67,7 +67,7 @@ prints 'can select: web, api' cluster-host members --instance exporter
 touch exporter.log
 JOURNAL_STREAM=$(stat -c %d:%i exporter.log) start exporter
 exporter=$!
-await '\n<4>cluster_host\S+ node is not up reason="its check fails' cat exporter.log
+await '\n<4>libcluster\S+ node is not up reason="its check fails' cat exporter.log
 await 'exporter@127.0.0.1' curl --silent 'http://127.0.0.1:4444/v1/prometheus/targets?service=exporter'
 touch alive
 await 'this node: web\S+ is up\nthis node: api\S+ is up\nthis node: exporter\S+ is up' cluster-host status
