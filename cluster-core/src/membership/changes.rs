@@ -260,6 +260,8 @@ impl Membership {
 
         if self.connectors.get(&connector).is_some_and(|it| it.spec.ends_with_node) {
             self.tie_to_node(node, &mut demand);
+            // Such a connection waits for the node's answer, which has the port that a list may lack.
+            addresses = self.merged_addresses(node).into_iter().map(str::to_owned).collect();
         }
         Demand { addresses: addresses.into(), ..demand }
     }

@@ -131,6 +131,29 @@ impl Membership {
         record.and_then(Record::description).filter(is_other).unwrap_or(&reported.node).addresses()
     }
 
+    /// Returns a member's addresses without repeats, beginning with those that it has announced itself.
+    pub(super) fn merged_addresses<'a>(&'a self, name: &'a NodeName) -> Vec<&'a str> {
+        let local = self.local.as_ref().filter(|local| local.name() == name);
+        let description = local.or_else(|| self.records.get(name)?.description());
+        let (heartbeats, lists): (Vec<_>, Vec<_>) =
+            self.reports(name).map(|(_, reported)| reported).partition(|reported| reported.is_heartbeat);
+
+        // The addresses in heartbeats have passed their strategy's filters, so they replace those in the answers.
+        let answer = if heartbeats.is_empty() { description } else { None };
+        let reported = heartbeats.iter().chain(&lists).flat_map(|reported| self.addresses(reported));
+        let is_allowed = |address: &&str| {
+            local.is_some() || self.reports(name).any(|(it, _)| it.spec.allow.contains(address))
+        };
+
+        let mut addresses = Vec::new();
+        for address in answer.into_iter().flat_map(Node::addresses).filter(is_allowed).chain(reported) {
+            if !addresses.contains(&address) {
+                addresses.push(address);
+            }
+        }
+        addresses
+    }
+
     /// Builds the member that reflects a decision.
     pub(super) fn member(&self, name: &NodeName, mut decision: Decision, wall: SystemTime) -> Member {
         let record = self.records.get(name);
@@ -143,22 +166,11 @@ impl Membership {
             decision.state = if has_been_up { MemberState::Down } else { MemberState::Discovered };
         }
 
+        let addresses = self.merged_addresses(name);
+
         // What the node says about itself takes precedence over any list.
         let (heartbeats, lists): (Vec<_>, Vec<_>) =
             self.reports(name).map(|(_, reported)| reported).partition(|reported| reported.is_heartbeat);
-        // The addresses in heartbeats have passed their strategy's filters, so they replace those in the answers.
-        let answer = if heartbeats.is_empty() { description } else { None };
-        let reported = heartbeats.iter().chain(&lists).flat_map(|reported| self.addresses(reported));
-        let is_allowed = |address: &&str| {
-            local.is_some() || self.reports(name).any(|(it, _)| it.spec.allow.contains(address))
-        };
-        let mut addresses: Vec<&str> = Vec::new();
-        for address in answer.into_iter().flat_map(Node::addresses).filter(is_allowed).chain(reported) {
-            if !addresses.contains(&address) {
-                addresses.push(address);
-            }
-        }
-
         // A description has replaced the heartbeats, which may be older.
         let heartbeats = if description.is_some() { &[][..] } else { &heartbeats };
         let reported = heartbeats.iter().chain(&lists).map(|reported| &reported.node);

@@ -1,5 +1,6 @@
 //! Plugins leave a program's global state alone. This test has a process to itself, because it sets the panic hook.
-#![cfg(all(test, feature = "loader"))]
+#![cfg(test)]
+#![cfg(feature = "loader")]
 
 use std::{
     env, fs,

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     env,
     error::Error,
-    net::{IpAddr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     num::NonZeroU16,
     time::Duration,
 };
@@ -22,7 +22,7 @@ use crate::{
     engine::EngineBuilder,
     error::StartError,
     limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
-    net::{InterfaceAddress, choose_address},
+    net::{InterfaceAddress, choose_address, host_and_port, is_loopback_host},
     topology::Topology,
     writer::EventWriter,
 };
@@ -48,6 +48,8 @@ pub struct ClusterBuilder {
     timeout: Duration,
     is_ready: bool,
     default_topology: Option<Topology>,
+    /// Whether `seeds` was called. The first node of a cluster passes an empty list.
+    uses_seeds: bool,
     topologies: Vec<(String, Topology)>,
 }
 
@@ -70,6 +72,7 @@ impl Cluster {
             timeout: TIMEOUT_DEFAULT,
             is_ready: true,
             default_topology: None,
+            uses_seeds: false,
             topologies: Vec::new(),
         }
     }
@@ -146,7 +149,8 @@ impl ClusterBuilder {
     }
 
     /// Adds nodes to join through. See [`Topology::seeds`].
-    pub fn seeds(self, seeds: impl IntoIterator<Item: ToString>) -> Self {
+    pub fn seeds(mut self, seeds: impl IntoIterator<Item: ToString>) -> Self {
+        self.uses_seeds = true;
         self.change_default(|topology| topology.seeds(seeds))
     }
 
@@ -209,12 +213,14 @@ impl ClusterBuilder {
     /// Returns a [`StartError`] if a setting is invalid, the secret can't be read, or the port is taken. Seeds that don't
     /// answer are no error: the node keeps trying, and its topology is `degraded` until then.
     pub fn start(mut self) -> Result<Cluster, StartError> {
+        self.check_connector_has_nodes()?;
         if self.default_topology.is_some() || self.topologies.is_empty() {
             self.topologies
                 .push((DEFAULT_TOPOLOGY.to_owned(), self.default_topology.take().unwrap_or_default()));
         }
         self.check_secrets()?;
         let address = self.choose_address()?;
+        self.check_bind_reaches(address)?;
 
         let thread = EngineBuilder::start_thread()?;
         let on_thread = thread.enter();
@@ -226,7 +232,7 @@ impl ClusterBuilder {
         let local_addr =
             if bound.ip().is_unspecified() { SocketAddr::new(address, bound.port()) } else { bound };
         let node = self.node(address, public.port())?;
-        let listing = Node::new(node.name.clone()).attribute(ADVERTISE_ATTRIBUTE, &public.to_string());
+        let listing = listing(&node, public);
 
         let mut desired = DesiredState {
             detector: Some(self.detector(public)),
@@ -254,6 +260,44 @@ impl ClusterBuilder {
     fn change_default(mut self, change: impl FnOnce(Topology) -> Topology) -> Self {
         self.default_topology = Some(change(self.default_topology.take().unwrap_or_default()));
         self
+    }
+
+    fn all_seeds(&self) -> Vec<String> {
+        self.topologies.iter().flat_map(|(_, topology)| topology.seeds.clone()).collect()
+    }
+
+    /// Catches a connector on the builder that was meant for a named topology, and would never be called.
+    fn check_connector_has_nodes(&self) -> Result<(), StartError> {
+        let has_only_connector =
+            !self.uses_seeds && self.default_topology.as_ref().is_some_and(Topology::is_sourceless);
+        match self.topologies.first() {
+            Some((name, _)) if has_only_connector => Err(StartError::invalid(
+                "connect",
+                format!(
+                    "it applies to the default topology, which finds no nodes; set it on the topology {name} instead"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// A socket on loopback can't talk to other machines, so the node would stay alone.
+    fn check_bind_reaches(&self, address: IpAddr) -> Result<(), StartError> {
+        if self.advertise.is_some() || !self.bind.is_some_and(|bind| bind.ip().is_loopback()) {
+            return Ok(());
+        }
+
+        let seeds = self.all_seeds();
+        let seed_addresses = seeds.iter().filter_map(|seed| host_and_port(seed).0.parse::<IpAddr>().ok());
+        match seed_addresses.chain([address]).find(|ip| !ip.is_loopback()) {
+            Some(outside) => Err(StartError::invalid(
+                "bind",
+                format!(
+                    "it's on loopback, but {outside} is not; bind 0.0.0.0, or one of this machine's addresses"
+                ),
+            )),
+            None => Ok(()),
+        }
     }
 
     fn check_secrets(&self) -> Result<(), StartError> {
@@ -289,7 +333,14 @@ impl ClusterBuilder {
             return Ok(of_pod.address.addr());
         }
 
-        let seeds = Vec::from_iter(self.topologies.iter().flat_map(|(_, topology)| topology.seeds.clone()));
+        // An offline laptop can still run a cluster of its own. With other seeds, the network may just be late.
+        let seeds = self.all_seeds();
+        let is_offline = all.iter().all(|it| it.address.addr().is_loopback());
+        if is_offline && !seeds.is_empty() && seeds.iter().all(|seed| is_loopback_host(host_and_port(seed).0))
+        {
+            return Ok(Ipv4Addr::LOCALHOST.into());
+        }
+
         choose_address(&all, None, &seeds).map(|chosen| chosen.address.addr()).map_err(|_candidates| {
             let list = Vec::from_iter(all.iter().map(ToString::to_string)).join(", ");
             let problem = format!(
@@ -375,4 +426,16 @@ impl ClusterBuilder {
                 .to_owned()),
         }
     }
+}
+
+/// Returns the entry for a registry, which is complete even for a topology that doesn't use the failure detector.
+fn listing(node: &DesiredNode, detector: SocketAddr) -> Node {
+    let mut listing = Node::new(node.name.clone()).attribute(ADVERTISE_ATTRIBUTE, &detector.to_string());
+    for address in &node.addresses {
+        listing = listing.address(address);
+    }
+    if let Some(service) = node.attributes.get(SERVICE_ATTRIBUTE) {
+        listing = listing.attribute(SERVICE_ATTRIBUTE, service);
+    }
+    listing
 }

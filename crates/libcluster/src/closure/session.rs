@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, error::Error, pin::pin, sync::Arc, time::Duration};
 
-use cluster_core::{Node, NodeName, Reason};
+use cluster_core::{Node, NodeName, Reason, host_and_port};
 use cluster_sdk::host::{ConnectionChange, HostCallbacks, OperationOutcome};
 use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
 use tokio::{
@@ -53,7 +53,8 @@ impl Peer {
 
     /// Returns the address of the peer's service, as `host:port`. If it has announced no port, this is only a host.
     pub fn address(&self) -> &str {
-        self.node.addresses().next().unwrap_or_else(|| self.name().host())
+        let with_port = self.node.addresses().find(|address| host_and_port(address).1.is_some());
+        with_port.or_else(|| self.node.addresses().next()).unwrap_or_else(|| self.name().host())
     }
 
     /// Returns one of the peer's attributes, such as `service`, as it was when this connection began.
@@ -122,7 +123,7 @@ impl Connect {
         let opened = tokio::select! {
             biased;
             () = peer.established.notified() => Ok(()),
-            ended = &mut session => ended.and_then(|()| Err(Reason::new("the closure returned without a connection").with_help(help))),
+            ended = &mut session => ended.and_then(|()| Err(Reason::new("the closure returned too early").with_help(help))),
             () = sleep(within) => Err(Reason::new(format!("not established within {within:?}")).with_help(help)),
         };
         if let Err(reason) = opened {

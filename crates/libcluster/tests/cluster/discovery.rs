@@ -1,11 +1,18 @@
 //! Closures as strategies.
 
-use std::{convert::Infallible, future::ready, sync::Arc, thread, time::Duration};
+use std::{
+    convert::Infallible,
+    future::{pending, ready},
+    sync::Arc,
+    thread,
+    time::Duration,
+};
 
 use libcluster::{Health, Node, Topology};
 use parking_lot::Mutex;
+use tokio::sync::mpsc;
 
-use crate::{node, wait_ports, wait_until, wait_up};
+use crate::{in_time, node, wait_ports, wait_until, wait_up};
 
 const INTERVAL: Duration = Duration::from_millis(20);
 
@@ -25,6 +32,25 @@ async fn a_closure_lists_the_members_from_shared_state() {
     for node in &nodes {
         wait_ports(&mut node.watch("cache"), &[1, 2, 3]).await;
     }
+}
+
+#[tokio::test]
+async fn a_peer_has_its_own_port_even_if_the_list_has_none() {
+    let server = node("ports").service("cache", 6379).start().unwrap();
+    let entry = Node::new(server.name().clone())
+        .address("127.0.0.1")
+        .attribute("failure_detector", &server.local_addr().to_string());
+
+    let (sender, mut dialed) = mpsc::unbounded_channel();
+    let _client = node("ports")
+        .discover(move || ready(Ok::<_, Infallible>(vec![entry.clone()])))
+        .connect(move |peer| {
+            sender.send(peer.address().to_owned()).unwrap();
+            pending::<Result<(), Infallible>>()
+        })
+        .start()
+        .unwrap();
+    assert_eq!(in_time(dialed.recv()).await.unwrap(), "127.0.0.1:6379");
 }
 
 #[tokio::test]

@@ -21,6 +21,12 @@ fn a_setting_that_cannot_be_honored_is_an_error() {
         (base().name("@"), "name: "),
         (base().address([0, 0, 0, 0]), "address: "),
         (base().advertise(([127, 0, 0, 1], 0)), "advertise: "),
+        (base().address([192, 0, 2, 1]), "bind: it's on loopback, but 192.0.2.1 is not"),
+        (base().seeds(["192.0.2.2:7950"]), "bind: it's on loopback, but 192.0.2.2 is not"),
+        (
+            with(Topology::new()).connect(|_| ready(Ok::<_, Infallible>(()))),
+            "connect: it applies to the default topology",
+        ),
         (base().timeout(Duration::ZERO), "timeout: "),
         (base().attribute("service", "db"), "attribute \"service\": it's reserved"),
         (base().attribute("key", &"x".repeat(700)), "attributes: they need"),
