@@ -145,8 +145,12 @@ fn read(file: &Path, last: Option<String>) -> Option<String> {
 
 fn save(directory: Option<&Path>, reason: Option<&str>) -> Result<(), String> {
     match (directory, reason) {
-        (Some(directory), _) => write(directory, reason)
-            .map_err(|error| format!("cannot write to {}: {error}", directory.display())),
+        (Some(directory), _) => write(directory, reason).map_err(|error| {
+            format!(
+                "cannot write to {}: {error}; make it writable, or set $STATE_DIRECTORY to a place that is",
+                directory.display()
+            )
+        }),
         (None, Some(_)) => Err("the daemon has neither $STATE_DIRECTORY nor $HOME".to_owned()),
         (None, None) => Ok(()),
     }
