@@ -65,4 +65,7 @@ pub mod fuzz {
 mod pages {
     #[doc = include_str!("../../docs/guides/embedding.md")]
     struct Embedding;
+
+    #[doc = include_str!("../../README.md")]
+    struct Readme;
 }

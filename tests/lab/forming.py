@@ -208,10 +208,6 @@ class Program:
 class Etcd(Program):
     heading, executable = "etcd", "etcd"
 
-    def __init__(self, site):
-        super().__init__(site)
-        assert self.command in (ROOT / "README.md").read_text(), "the README shows another command"
-
     def write(self, machine):
         return self.site.run(machine, f"etcdctl put key {VALUE}")
 
