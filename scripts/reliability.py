@@ -38,7 +38,9 @@ def faults(results):
     rows = []
     for result in results:
         shown = f"after {result['shown_after_s']:.1f} s: {result['shown']}" if result["shown"] else "not shown"
-        rows.append([result["fault"], result["injected"], shown, result["lost"], f"{result['recovered_after_s']:.1f} s"])
+        rows.append(
+            [result["fault"], result["injected"], shown, result["lost"], f"{result['recovered_after_s']:.1f} s"]
+        )
     bars = [(result["fault"], round(result["recovered_after_s"], 1)) for result in results]
     picture = plot("faults", "Seconds from the end of the fault to the recovery", sorted(bars, key=lambda bar: bar[1]))
     return table(["Fault", "Injection", "Shown", "Lost", "Recovery"], rows) + picture
@@ -53,7 +55,10 @@ def simulations(results):
         rows.append([f"{len(times):,}", result["nodes"], result["minutes"], result["seed"], *recovery])
     bars = [(f"{low} to {low + 5} s", sum(low <= time < low + 5 for time in all_times)) for low in range(0, 65, 5)]
     picture = plot("sim", "Simulated clusters by their time to recover", bars)
-    return table(["Clusters", "Nodes", "Minutes with faults", "Seed", "Median recovery", "Longest recovery"], rows) + picture
+    return (
+        table(["Clusters", "Nodes", "Minutes with faults", "Seed", "Median recovery", "Longest recovery"], rows)
+        + picture
+    )
 
 
 def fuzzing(logs):

@@ -21,7 +21,7 @@ jobs:
       matrix:
         set:
           - test
-          - lint check-fuzz docs workflows
+          - lint check-fuzz docs workflows python-style
           - test-long
           - test-servers test-elixir-real
           - sim-small

@@ -61,6 +61,12 @@ workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micr
 	scripts/setup/tests.sh workflows
 	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint .github/workflows/*.yml cluster-host/templates/release.yml
 
+.PHONY: python-style
+python-style: ## Check the Python code and its format with ruff. Needs micromamba
+	scripts/setup/tests.sh ruff
+	"$(TARGET)/real/ruff/bin/ruff" check --no-cache
+	"$(TARGET)/real/ruff/bin/ruff" format --no-cache --diff
+
 .PHONY: reference
 reference: ## Generate configuration.md and cli.md in docs/reference/
 	UPDATE_EXPECT=1 $(CARGO) test --lib --test e2e -- reference_is_up_to_date

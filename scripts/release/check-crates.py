@@ -16,7 +16,14 @@ def run(*command, **options):
 metadata = json.loads(run("cargo", "metadata", "--format-version=1", "--no-deps", stdout=subprocess.PIPE))
 crates = {crate["name"]: crate["version"] for crate in metadata["packages"] if crate["publish"] != []}
 build = pathlib.Path(metadata["target_directory"], "crates")
-run("cargo", "package", "--no-verify", "--allow-dirty", f"--target-dir={build}", *(f"--package={name}" for name in crates))
+run(
+    "cargo",
+    "package",
+    "--no-verify",
+    "--allow-dirty",
+    f"--target-dir={build}",
+    *(f"--package={name}" for name in crates),
+)
 
 license_text = pathlib.Path(metadata["workspace_root"], "LICENSE").read_bytes()
 workspace = build / "unpacked"

@@ -63,7 +63,7 @@ def standard(package, shared):
     if terms == "MIT":
         own = (pathlib.Path(__file__).resolve().parents[2] / "LICENSE").read_text(encoding="utf-8")
         authors = ", ".join(package["authors"]) or f"The {package['name']} authors"
-        return f"Copyright (c) {authors}\n\n{own[own.index('Permission is hereby granted'):].strip()}"
+        return f"Copyright (c) {authors}\n\n{own[own.index('Permission is hereby granted') :].strip()}"
     if terms == "Zlib":
         return ZLIB.format(authors=", ".join(package["authors"]))
     sys.exit(f"licences: {package['name']} {package['version']} ({terms}) contains no text; add it to standard()")

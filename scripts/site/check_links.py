@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Fails if a page of the built site links to a file or an anchor that the site doesn't have.
 
-    scripts/site/check_links.py DIRECTORY
+scripts/site/check_links.py DIRECTORY
 """
 
 import sys

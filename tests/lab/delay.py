@@ -33,7 +33,11 @@ def main():
         timeout = max(0, queue[0][0] - time.monotonic()) if queue else None
         if select.select([ports], [], [], timeout)[0]:
             frame, (_, _, direction, *_) = ports.recvfrom(1 << 17)
-            if frame[ETHER_TYPE] == b"\x08\x00" and frame[PROTOCOL] in protocols and direction == socket.PACKET_OTHERHOST:
+            if (
+                frame[ETHER_TYPE] == b"\x08\x00"
+                and frame[PROTOCOL] in protocols
+                and direction == socket.PACKET_OTHERHOST
+            ):
                 heapq.heappush(queue, (time.monotonic() + random.uniform(seconds_min, seconds_max), frame))
         while queue and queue[0][0] <= time.monotonic():
             _, frame = heapq.heappop(queue)

@@ -85,7 +85,9 @@ SETUPS = {
 }
 # These take every core, so they run after the others. With one scheduler, all processes wait in the same queue.
 BUSY_SETUPS = {
-    "busy-control": Setup("TLS, dns_cluster's rule", has_tls=True, schedulers=1, runner="dns_cluster", never_closes=True),
+    "busy-control": Setup(
+        "TLS, dns_cluster's rule", has_tls=True, schedulers=1, runner="dns_cluster", never_closes=True
+    ),
     "busy": Setup("DNS, TLS", has_tls=True, schedulers=1),
 }
 SETUPS |= BUSY_SETUPS
@@ -122,7 +124,9 @@ class FailoverMesh(Mesh):
         source = f"[{{topologies, [{{lab, [{topology}]}}]}}]"
         if setup.source == "query":
             source = f'[{{query, <<"{QUERY}">>}}, {{interval, 1000}}]'
-        detector = f"[{{disconnect_after, {setup.disconnect_after}}}]" if setup.has_vote else str(setup.has_detector).lower()
+        detector = (
+            f"[{{disconnect_after, {setup.disconnect_after}}}]" if setup.has_vote else str(setup.has_detector).lower()
+        )
         return f"netsplit_node:join({detector}, {source})"
 
     def start_sidecar(self, node):
@@ -135,10 +139,17 @@ class FailoverMesh(Mesh):
             config = {{ query = "{QUERY}", polling_interval = "1s" }}
             [topologies.lab.connect.erlang]
             cookie_env = "COOKIE"
-            disconnect_live = "{'never' if self.variant.never_closes else 'auto'}"
-            {f'tls = {{ {tls} }}' if self.variant.has_tls else ''}
+            disconnect_live = "{"never" if self.variant.never_closes else "auto"}"
+            {f"tls = {{ {tls} }}" if self.variant.has_tls else ""}
         """)
-        command = ["env", "COOKIE=netsplits", self.directory / "cluster_host/priv/cluster-host", "run", "--config", config]
+        command = [
+            "env",
+            "COOKIE=netsplits",
+            self.directory / "cluster_host/priv/cluster-host",
+            "run",
+            "--config",
+            config,
+        ]
         with self.network.inside(node):
             self.sidecars[node] = spawn([*command, "--listen", f"unix:{config}.sock"], stdout=self.log, stderr=self.log)
 
@@ -376,12 +387,20 @@ def main():
 def parse_arguments():
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
     epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
-    parser = argparse.ArgumentParser(description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help="default: all")
+    parser = argparse.ArgumentParser(
+        description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help="default: all"
+    )
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS), help="default: all")
     parser.add_argument("--runs", type=int, default=1, help="runs of each fault in each setup (default: 1)")
-    parser.add_argument("--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package")
-    parser.add_argument("--package", type=Path, default=ROOT / "elixir", help="the package's source, to measure another version")
+    parser.add_argument(
+        "--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package"
+    )
+    parser.add_argument(
+        "--package", type=Path, default=ROOT / "elixir", help="the package's source, to measure another version"
+    )
     parser.add_argument("--logs", type=Path, default=target / "bench/failover", help="directory of the logs")
     return parser.parse_args()
 
@@ -457,7 +476,9 @@ def compare_with_control(groups):
         # Only code inside the returning node can limit it, so the guide states the price for sidecars.
         is_comparable = len(records) >= COMPARED_RUNS_MIN and SETUPS[setup].runner == "package"
         if is_comparable and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
-            problems.append(f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}")
+            problems.append(
+                f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}"
+            )
     return problems
 
 
@@ -472,10 +493,14 @@ def check_pair_harm(records):
 
 
 def print_table(groups):
-    print("\n| Fault | Setup | Runs | Runs that closed | Runs that hurt healthy nodes | Connections that those lost | Runs after which `global` hung | Until `nodedown`: median, worst |")
+    print(
+        "\n| Fault | Setup | Runs | Runs that closed | Runs that hurt healthy nodes | Connections that those lost | Runs after which `global` hung | Until `nodedown`: median, worst |"
+    )
     print("|---|---|---|---|---|---|---|---|")
     for (name, setup), records in sorted(groups.items(), key=lambda item: list(FAULTS).index(item[0][0])):
-        counts = " | ".join(str(sum(it[field] for it in records)) for field in ("has_closed", "is_hurt", "hurt", "has_hung"))
+        counts = " | ".join(
+            str(sum(it[field] for it in records)) for field in ("has_closed", "is_hurt", "hurt", "has_hung")
+        )
         times = [it["closing"] for it in records if it["closing"] is not None]
         closing = f"{median(times):.2f} s, {max(times):.2f} s" if times else "–"
         print(f"| {FAULTS[name].label} | {SETUPS[setup].label} | {len(records)} | {counts} | {closing} |")

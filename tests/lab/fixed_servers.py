@@ -126,7 +126,9 @@ def measure_tonic(options):
             site.start(machine, [options.tonic.resolve(), "serve", "0.0.0.0:8080"])
         api = f"unix:{site.directory}/0.sock"
         calls = read_lines(site.start(0, [options.tonic.resolve(), "call", api, "web"], subprocess.PIPE))
-        events = read_lines(site.start(0, [options.program.resolve(), "events", "--follow", "--json", "--api", api], subprocess.PIPE))
+        events = read_lines(
+            site.start(0, [options.program.resolve(), "events", "--follow", "--json", "--api", api], subprocess.PIPE)
+        )
         times = []
         for run in range(TONIC_DEATHS):
             wait_until("both instances", lambda: site.lookup() == set(INSTANCES))
@@ -138,8 +140,18 @@ def measure_tonic(options):
             listed = min(at for at, line in events if at > died and b"node_down" in line)
             times.append((failed - died, listed - died))
     failed, listed = map(statistics.mean, zip(*times))
-    cells = [f"{failed:.2f} s", f"{listed:.2f} s", f"{failed / listed:.2f}", ratio_goal(failed / listed, TONIC_RATIO_MAX)]
-    titles = ["Dead machine until the last failed call of a tonic client", "Until the member list changes", "Ratio", "Goal"]
+    cells = [
+        f"{failed:.2f} s",
+        f"{listed:.2f} s",
+        f"{failed / listed:.2f}",
+        ratio_goal(failed / listed, TONIC_RATIO_MAX),
+    ]
+    titles = [
+        "Dead machine until the last failed call of a tonic client",
+        "Until the member list changes",
+        "Ratio",
+        "Goal",
+    ]
     print("\n" + table(titles, [cells]))
 
 
@@ -164,7 +176,13 @@ def second_address(machine):
 
 class Site:
     def __init__(self, options, directory):
-        self.options, self.directory, self.network, self.processes, self.daemons = options, directory, Network(5), [], {}
+        self.options, self.directory, self.network, self.processes, self.daemons = (
+            options,
+            directory,
+            Network(5),
+            [],
+            {},
+        )
 
     def start(self, machine, command, output=subprocess.DEVNULL):
         with self.network.inside(machine):
@@ -183,7 +201,14 @@ addresses = ["{address(machine)}:8080", "{second_address(machine)}:8080"]'''
 strategy = "epmd"
 config.hosts = {json.dumps([f"n@{address(member)}" for member in MEMBERS])}
 connect = "none"''')
-        command = [self.options.program.resolve(), "run", "--config", config, "--plugins", self.options.plugins.resolve()]
+        command = [
+            self.options.program.resolve(),
+            "run",
+            "--config",
+            config,
+            "--plugins",
+            self.options.plugins.resolve(),
+        ]
         self.daemons[machine] = self.start(machine, [*command, f"--listen=unix:{self.directory}/{machine}.sock"])
 
     def start_proxies(self):

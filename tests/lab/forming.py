@@ -152,7 +152,9 @@ def moved(site):
     site.write()
     site.move_founders(3, 4, 5)
     site.check()
-    assert site.is_static or all(site.starts(machine) == ["restart"] for machine in (3, 4, 5)), "it took a second restart"
+    assert site.is_static or all(site.starts(machine) == ["restart"] for machine in (3, 4, 5)), (
+        "it took a second restart"
+    )
 
 
 def named(site):
@@ -178,7 +180,10 @@ def shared(site):
         other.power_off(*FOUNDERS)
 
 
-SCENARIOS = {it.__name__: it for it in (apart, three_added, partition, power_cut, replaced, wiped, adopted, moved, named, shared, together)}
+SCENARIOS = {
+    it.__name__: it
+    for it in (apart, three_added, partition, power_cut, replaced, wiped, adopted, moved, named, shared, together)
+}
 # The only recipe that a scenario applies to.
 ONLY_FOR = {"moved": "nats", "named": "etcd", "shared": "etcd"}
 WITH_CONTROL = ("power_cut", "wiped", "moved")
@@ -300,7 +305,9 @@ class MongoDb(Program):
     heading, executable = "MongoDB", "mongod"
 
     def evaluate(self, machine, code, options="replicaSet=rs"):
-        return self.site.run(machine, f"mongosh --quiet 'mongodb://{address(machine)}/?{options}' --eval {shlex.quote(code)}")
+        return self.site.run(
+            machine, f"mongosh --quiet 'mongodb://{address(machine)}/?{options}' --eval {shlex.quote(code)}"
+        )
 
     def write(self, machine):
         return self.evaluate(machine, f"db.shop.insertOne({{ value: '{VALUE}' }}, {{ writeConcern: {{ w: 3 }} }})")
@@ -413,8 +420,12 @@ seeds = {json.dumps([address(it) for it in (*FOUNDERS, 3)])}
         words = shlex.split(self.program.command)
         template = words[words.index("--format") + 1] if "--format" in words else "{host}"
         entries = [template.format(host=address(it)) for it in FOUNDERS]
-        variables = f"CLUSTER_START=new CLUSTER_PEERS={','.join(entries)} CLUSTER_SELF={template.format(host=address(machine))}"
-        self.supervise(machine, f"env {variables} CLUSTER_ADDRESS={address(machine)} CLUSTER_FIRST={address(0)} {words[-1]}")
+        variables = (
+            f"CLUSTER_START=new CLUSTER_PEERS={','.join(entries)} CLUSTER_SELF={template.format(host=address(machine))}"
+        )
+        self.supervise(
+            machine, f"env {variables} CLUSTER_ADDRESS={address(machine)} CLUSTER_FIRST={address(0)} {words[-1]}"
+        )
 
     def supervise(self, machine, command):
         # As with systemd, no process of one attempt outlives it.
@@ -457,7 +468,9 @@ seeds = {json.dumps([address(it) for it in (*FOUNDERS, 3)])}
 
     def starts(self, machine):
         """Returns the value of CLUSTER_START for each attempt so far."""
-        return re.findall(r"starting with CLUSTER_START=(\w+)", self.log(machine, "program").read_text(errors="replace"))
+        return re.findall(
+            r"starting with CLUSTER_START=(\w+)", self.log(machine, "program").read_text(errors="replace")
+        )
 
     def check_starts(self, kind, *machines):
         for machine in () if self.is_static else machines:
@@ -478,7 +491,9 @@ seeds = {json.dumps([address(it) for it in (*FOUNDERS, 3)])}
         """Returns the output of a script that has succeeded."""
         with self.network.inside(machine):
             command = self.shell(machine, script)
-            done = subprocess.run(command, env=self.environment, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX)
+            done = subprocess.run(
+                command, env=self.environment, capture_output=True, text=True, timeout=COMMAND_SECONDS_MAX
+            )
         assert done.returncode == 0, f"{script}: {done.stdout}{done.stderr}"
         return done.stdout
 
@@ -518,7 +533,9 @@ secret = "the secret of the tests"
 seeds = ["{address(SEED)}"]
 dns.listen = "127.0.0.1:53"
 {table}""")
-        self.watchers[machine] = self.spawn(machine, "watcher", f"exec cluster-host run --config {self.config(machine)}")
+        self.watchers[machine] = self.spawn(
+            machine, "watcher", f"exec cluster-host run --config {self.config(machine)}"
+        )
 
     def config(self, machine):
         return self.directory / f"{machine}.toml"

@@ -102,25 +102,31 @@ class Lab(ExitStack):
     def proxy_daemon(self, members, config="", log=subprocess.DEVNULL):
         """Starts a daemon that reads its members from a file, and serves DNS and an API port with a token."""
         nodes = [
-            dict(name=f"n{number}@{address(number)}", addresses=[f"{address(number)}:80"], attributes=dict(service=service(number)))
+            dict(
+                name=f"n{number}@{address(number)}",
+                addresses=[f"{address(number)}:80"],
+                attributes=dict(service=service(number)),
+            )
             for number in range(members)
         ]
         config += f"""
 dns = {{ listen = "127.0.0.1:{DNS_PORT}", domain = "consul" }}
-api.token_file = "{self.write('token', TOKEN)}"
+api.token_file = "{self.write("token", TOKEN)}"
 
 [topologies.catalog]
 strategy = "file"
 failure_detector = false
 connect = "none"
-config.path = "{self.write('nodes.json', json.dumps(nodes))}"
+config.path = "{self.write("nodes.json", json.dumps(nodes))}"
 """
         daemon = self.daemon("proxy", config, "--listen", f"127.0.0.1:{API_PORT}", log=log)
         wait_until("the members", lambda: count_answers(DNS_PORT, service(members - 1)) == SERVICE_SIZE)
         return daemon
 
     def consul(self, name, config):
-        common = dict(node_name=name, data_dir=str(self.directory / name), disable_update_check=True, disable_host_node_id=True)
+        common = dict(
+            node_name=name, data_dir=str(self.directory / name), disable_update_check=True, disable_host_node_id=True
+        )
         file = self.write(f"{name}.json", json.dumps(common | config))
         return self.start(["consul", "agent", "-config-file", file], stdout=subprocess.DEVNULL)
 
@@ -254,7 +260,10 @@ def cost(process, action, times):
 @contextmanager
 def streams(count):
     with ExitStack() as stack:
-        clients = [stack.enter_context(socket.create_connection(("127.0.0.1", API_PORT), WAIT_SECONDS_MAX)) for _ in range(count)]
+        clients = [
+            stack.enter_context(socket.create_connection(("127.0.0.1", API_PORT), WAIT_SECONDS_MAX))
+            for _ in range(count)
+        ]
         for number, client in enumerate(clients):
             path = f"/v1/endpoints/{service(number * SERVICE_SIZE % MEMBERS)}?follow=true"
             client.sendall(f"GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {TOKEN}\r\n\r\n".encode())
@@ -388,7 +397,10 @@ def test(options):
                     request(API_PORT, "/healthz")
                     request(API_PORT, "/v1/endpoints/s0")
                     time.sleep(0.2)
-            print(f"{label}: a death was reported after {seconds:.1f} s, with {trio.false_downs()} false reports", flush=True)
+            print(
+                f"{label}: a death was reported after {seconds:.1f} s, with {trio.false_downs()} false reports",
+                flush=True,
+            )
             if seconds > TEST_DEATH_SECONDS_MAX or trio.false_downs():
                 return "error: the load has delayed the failure detector"
     return 0
@@ -418,7 +430,9 @@ topologies.lan = {{ {discovery} }}
         return daemons
 
     setups = {
-        "gossip": start_services("gossip", 7950, 'strategy = "authenticated_gossip", config.multicast_if = "127.0.0.1"'),
+        "gossip": start_services(
+            "gossip", 7950, 'strategy = "authenticated_gossip", config.multicast_if = "127.0.0.1"'
+        ),
         "seeds": start_services("seeds", 8950, 'seeds = ["127.0.0.1"]'),
     }
     time.sleep(20)
@@ -431,7 +445,9 @@ topologies.lan = {{ {discovery} }}
             ratio = ours / theirs[kind]
             goal = ratio_goal(ratio, 1)
             lines.append([f"{label}, with {setup}", f"{ours:.1f} MiB", f"{theirs[kind]:.1f} MiB", f"{ratio:.2f}", goal])
-    return table([f"Memory for {SERVICES} services", f"{SERVICES} daemons", "One Consul client", "Ratio", "Goal"], lines)
+    return table(
+        [f"Memory for {SERVICES} services", f"{SERVICES} daemons", "One Consul client", "Ratio", "Goal"], lines
+    )
 
 
 PARTS = {"queries": queries, "deaths": deaths, "machine": machine}

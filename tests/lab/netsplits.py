@@ -42,7 +42,9 @@ VARIANTS = {
     "delay": Variant("Round trips of 80 to 120 ms", delay=(0.04, 0.06)),
     "large": Variant("20 nodes", size=20),
     "dns": Variant("DNS, `disconnect_after: 3_000`", disconnect_after=3000, has_dns=True),
-    "custom": Variant("The same, with a custom strategy", disconnect_after=3000, has_dns=True, has_custom_strategy=True),
+    "custom": Variant(
+        "The same, with a custom strategy", disconnect_after=3000, has_dns=True, has_custom_strategy=True
+    ),
 }
 # The faults in which it matters who lists the nodes, and who connects them again.
 CUSTOM_STRATEGY_FAULTS = ["death", "outage", "split", "restart", "drained_death", "dropped_machine"]
@@ -364,18 +366,30 @@ def main():
     failed = [record for record in records if record["problems"]]
     for record in failed:
         print(f"---- {record['fault']} ({record['variant']}): {'; '.join(record['problems'])}\n{record['log']}")
-    print(f"test result: {'FAILED' if failed or is_late else 'ok'}. {len(records) - len(failed)} passed; {len(failed)} failed")
+    print(
+        f"test result: {'FAILED' if failed or is_late else 'ok'}. {len(records) - len(failed)} passed; {len(failed)} failed"
+    )
     return 1 if failed or is_late else 0
 
 
 def parse_arguments():
     target = ROOT / os.environ.get("CARGO_TARGET_DIR", "target")
     epilog = "\n".join(["faults:", *(f"  {name:18}{function.label}" for name, function in FAULTS.items())])
-    parser = argparse.ArgumentParser(description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--faults", nargs="+", choices=FAULTS, metavar="FAULT", help="default: all; with DNS, `death` and those that need DNS")
+    parser = argparse.ArgumentParser(
+        description=__doc__, epilog=epilog, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
+    parser.add_argument(
+        "--faults",
+        nargs="+",
+        choices=FAULTS,
+        metavar="FAULT",
+        help="default: all; with DNS, `death` and those that need DNS",
+    )
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS), help="default: all")
     parser.add_argument("--runs", type=int, default=4, help="runs of each fault in each variant (default: 4)")
-    parser.add_argument("--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package")
+    parser.add_argument(
+        "--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package"
+    )
     parser.add_argument("--logs", type=Path, default=target / "bench/netsplits", help="directory of the logs")
     options = parser.parse_args()
     if any(FAULTS[name].needs_dns for name in options.faults or []) and set(options.variants) != {"dns"}:
@@ -424,7 +438,9 @@ def run_fault(mesh, name):
     ended = now()
     complete_at = mesh.wait_until_complete(HEALING_SECONDS_MAX)
     is_hurt = any({loss.observer, loss.subject} <= {*run.healthy} for loss in mesh.losses)
-    problems = run.problems + ["healthy nodes lost a connection"] * is_hurt + ["the cluster does not heal"] * (not complete_at)
+    problems = (
+        run.problems + ["healthy nodes lost a connection"] * is_hurt + ["the cluster does not heal"] * (not complete_at)
+    )
     mesh.note(f"victims {run.victims}, problems {problems}")
     has_closed = mesh.has_lost(run.healthy, run.victims)
     healing = complete_at - ended if complete_at and has_closed else None
@@ -454,8 +470,13 @@ def print_closing_times(records):
 def print_strategy_times(deaths):
     """Compares a custom strategy with the built-in one, which ran at the same time. Returns whether it misses the goal."""
     is_late, rows = False, []
-    for message, field, runs_min in (("node_down", "report", REPORT_RATIO_RUNS_MIN), ("nodedown", "closing", RATIO_RUNS_MIN)):
-        built_in, custom = ([it[field] for it in deaths if it["variant"] == name and it[field]] for name in ("dns", "custom"))
+    for message, field, runs_min in (
+        ("node_down", "report", REPORT_RATIO_RUNS_MIN),
+        ("nodedown", "closing", RATIO_RUNS_MIN),
+    ):
+        built_in, custom = (
+            [it[field] for it in deaths if it["variant"] == name and it[field]] for name in ("dns", "custom")
+        )
         if not built_in or not custom:
             return False
         ratio = median(custom) / median(built_in)
@@ -465,7 +486,9 @@ def print_strategy_times(deaths):
         verdict = " **MISSED**" * is_missed if is_judged else f" (judged from {runs_min} runs)"
         cells = [f"{median(times):.2f} s, {max(times):.2f} s" for times in (built_in, custom)]
         rows.append(f"| `{message}` | {len(custom)} | {' | '.join(cells)} | {ratio:.2f}{verdict} |")
-    print("\n| A machine dies | Runs | Built-in strategy: median, worst | Custom strategy: median, worst | Ratio of the medians |")
+    print(
+        "\n| A machine dies | Runs | Built-in strategy: median, worst | Custom strategy: median, worst | Ratio of the medians |"
+    )
     print("|---|---|---|---|---|", *rows, sep="\n")
     return is_late
 
@@ -474,7 +497,13 @@ def table(records, key, labels):
     groups = defaultdict(list)
     for record in records:
         groups[labels[record[key]].label].append(record)
-    header = [key.capitalize(), "Runs", "Connections closed", "Healthy nodes lost one", "Connected again: median, worst"]
+    header = [
+        key.capitalize(),
+        "Runs",
+        "Connections closed",
+        "Healthy nodes lost one",
+        "Connected again: median, worst",
+    ]
     rows = [header, ["---"] * len(header)]
     for label, group in [*groups.items(), ("**All**", records)]:
         healing = [record["healing"] for record in group if record["healing"] is not None]

@@ -83,7 +83,10 @@ class Site:
         for machine in self.network.nodes:
             config = self.write(f"{machine}.toml", daemon_config(machine))
             listen = f"--listen=unix:{directory}/{machine}.sock"
-            self.start(machine, [options.program.resolve(), "run", "--config", config, "--plugins", options.plugins.resolve(), listen])
+            self.start(
+                machine,
+                [options.program.resolve(), "run", "--config", config, "--plugins", options.plugins.resolve(), listen],
+            )
             config = self.write(f"{machine}.json", json.dumps(consul_config(machine, directory)))
             self.start(machine, ["consul", "agent", "-config-file", config])
             with self.network.inside(machine):
@@ -104,7 +107,9 @@ class Site:
     def start(self, machine, command):
         with self.network.inside(machine):
             output = subprocess.DEVNULL
-            self.processes.append(spawn(command, cwd=ROOT / "tests/e2e/liveness/services", stdout=output, stderr=output))
+            self.processes.append(
+                spawn(command, cwd=ROOT / "tests/e2e/liveness/services", stdout=output, stderr=output)
+            )
         return self.processes[-1]
 
     def start_applications(self):
@@ -200,7 +205,11 @@ def consul_config(machine, directory):
     if machine == 0:
         return config | {"server": True, "bootstrap_expect": 1}
     check = {"http": "http://127.0.0.1:8080/", "interval": "1s", "timeout": "1s"}
-    return config | {"retry_join": [address(0)], "retry_interval": "1s", "service": {"name": "web", "port": 8080, "check": check}}
+    return config | {
+        "retry_join": [address(0)],
+        "retry_interval": "1s",
+        "service": {"name": "web", "port": 8080, "check": check},
+    }
 
 
 if __name__ == "__main__":

@@ -48,7 +48,9 @@ class Lab(unittest.TestCase):
     def unpack(self, pattern):
         """Unpacks an archive of dist/, and returns its directory."""
         archives = list(REPOSITORY.glob(f"dist/{pattern}.tar.gz"))
-        self.assertEqual(len(archives), 1, f"dist/ must contain one {pattern}.tar.gz; run make dist for both values of ARCH")
+        self.assertEqual(
+            len(archives), 1, f"dist/ must contain one {pattern}.tar.gz; run make dist for both values of ARCH"
+        )
         run("tar", "--extract", "--file", archives[0], cwd=self.directory)
         return self.directory / archives[0].name.removesuffix(".tar.gz")
 

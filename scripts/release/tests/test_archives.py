@@ -46,7 +46,9 @@ class Archives(Lab):
             installed = self.directory / debian
             run("dpkg-deb", "--extract", package, installed)
             run("cmp", archive / "bin/cluster-host", installed / "usr/bin/cluster-host")
-            self.assertEqual(files(archive / "lib/cluster-host/plugins"), files(installed / "usr/lib/cluster-host/plugins"))
+            self.assertEqual(
+                files(archive / "lib/cluster-host/plugins"), files(installed / "usr/lib/cluster-host/plugins")
+            )
             self.assertEqual(files(archive / "docs"), files(REPOSITORY / "docs"))
             self.assertEqual(files(installed / "usr/share/doc/cluster-host/docs"), files(REPOSITORY / "docs"))
             self.assertEqual(dead_links(archive), [])
@@ -85,7 +87,9 @@ class Archives(Lab):
 
     def test_the_static_program_reports_that_it_cannot_load_plugin_files(self):
         root, program = self.static_root(NATIVE)
-        (self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "lib/cluster-host/plugins").rename(root / "plugins")
+        (self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "lib/cluster-host/plugins").rename(
+            root / "plugins"
+        )
         result = subprocess.run([*program, "plugins", "--plugins=/plugins"], capture_output=True, text=True)
         self.assertIn("is linked statically, and cannot load plugin files", result.stdout + result.stderr)
 
@@ -93,7 +97,9 @@ class Archives(Lab):
         plugins = self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu") / "lib/cluster-host/plugins"
         program = self.unpack(f"cluster-host-bundle-*-{NATIVE}-linux-dynamic") / "cluster-host"
         config = '{ hosts = ["a@127.0.0.1"] }'
-        subprocess.run([program, "plugins", "test", plugins / "libstrategy_epmd.so", "epmd", "--config", config], check=True)
+        subprocess.run(
+            [program, "plugins", "test", plugins / "libstrategy_epmd.so", "epmd", "--config", config], check=True
+        )
 
     def static_root(self, arch):
         """Returns a root with the static program and /etc, and the command that runs the program there."""

@@ -43,9 +43,18 @@ class Image(Lab):
         """Returns the root of the image, and its configuration."""
         policy = write(self.directory / "policy.json", '{"default": [{"type": "insecureAcceptAnything"}]}')
         buildah = ["buildah", "--storage-driver=vfs", f"--root={self.directory}/images"]
-        build = [*buildah, "build", f"--signature-policy={policy}", "--quiet", "--format=docker", f"--platform={PLATFORMS[arch]}"]
+        build = [
+            *buildah,
+            "build",
+            f"--signature-policy={policy}",
+            "--quiet",
+            "--format=docker",
+            f"--platform={PLATFORMS[arch]}",
+        ]
         base = run(*build, self.base(arch)).split()[-1]
-        image = run(*build, "--pull=never", "--build-arg=FILES=dist", f"--build-arg=BASE={base}", REPOSITORY).split()[-1]
+        image = run(*build, "--pull=never", "--build-arg=FILES=dist", f"--build-arg=BASE={base}", REPOSITORY).split()[
+            -1
+        ]
         container = run(*buildah, "from", f"--signature-policy={policy}", "--pull=never", image).strip()
         config = json.loads(run(*buildah, "inspect", container))["Docker"]["config"]
         return pathlib.Path(run(*buildah, "mount", container).strip()), config
@@ -56,7 +65,9 @@ class Image(Lab):
         for directory in ["proc", "run", "var/lib"]:
             (root / directory).mkdir(parents=True)
         loader = re.search(r"interpreter: (.*)]", run("readelf", "--segments", "/bin/sh"))[1]
-        glibc = [f"/lib/{NATIVE}-linux-gnu/{name}" for name in ["libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0"]]
+        glibc = [
+            f"/lib/{NATIVE}-linux-gnu/{name}" for name in ["libc.so.6", "libm.so.6", "libdl.so.2", "libpthread.so.0"]
+        ]
         run("cp", "--parents", "--dereference", loader, *glibc, root)
         return write(root.parent / "Dockerfile", "FROM scratch\nCOPY root/ /\n").parent
 
@@ -68,21 +79,38 @@ class Image(Lab):
         self.start("etcd", "etcd", f"--data-dir={self.directory}/etcd", "--unsafe-no-fsync")
         tokens = write(self.directory / "tokens.csv", "admin,admin,1,system:masters\n")
         self.start(
-            "apiserver", "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", f"--advertise-address={SERVER}",
-            f"--cert-dir={self.directory}", f"--token-auth-file={tokens}", "--authorization-mode=RBAC",
-            "--service-account-issuer=https://kubernetes.default.svc", f"--service-account-key-file={key}",
-            f"--service-account-signing-key-file={key}", "--service-cluster-ip-range=10.96.0.0/16",
+            "apiserver",
+            "kube-apiserver",
+            "--etcd-servers=http://127.0.0.1:2379",
+            f"--advertise-address={SERVER}",
+            f"--cert-dir={self.directory}",
+            f"--token-auth-file={tokens}",
+            "--authorization-mode=RBAC",
+            "--service-account-issuer=https://kubernetes.default.svc",
+            f"--service-account-key-file={key}",
+            f"--service-account-signing-key-file={key}",
+            "--service-cluster-ip-range=10.96.0.0/16",
         )
         self.wait_for(True, self.is_ready)
         kubeconfig = {
             "current-context": "test",
             "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
-            "clusters": [{"name": "test", "cluster": {"server": f"https://{SERVER}:6443", "certificate-authority": str(self.authority)}}],
+            "clusters": [
+                {
+                    "name": "test",
+                    "cluster": {"server": f"https://{SERVER}:6443", "certificate-authority": str(self.authority)},
+                }
+            ],
             "users": [{"name": "test", "user": {"token": "admin"}}],
         }
         self.start(
-            "controllers", "kube-controller-manager", "--controllers=deployment,replicaset,endpointslice", "--leader-elect=false",
-            "--secure-port=0", "--kubeconfig", write(self.directory / "kubeconfig", json.dumps(kubeconfig)),
+            "controllers",
+            "kube-controller-manager",
+            "--controllers=deployment,replicaset,endpointslice",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--kubeconfig",
+            write(self.directory / "kubeconfig", json.dumps(kubeconfig)),
         )
         self.api("api/v1/nodes", {"metadata": {"name": "machine"}})
 
@@ -97,7 +125,9 @@ class Image(Lab):
         self.api("api/v1/namespaces/store/secrets", {"metadata": {"name": "shop"}, "stringData": {"cookie": COOKIE}})
         for manifest in (REPOSITORY / "scripts/release/tests/sidecar.yaml").read_text().split("---\n"):
             version, kind = re.search(r"apiVersion: (\S+)\nkind: (\S+)", manifest).groups()
-            self.api(f"{'api' if version == 'v1' else 'apis'}/{version}/namespaces/store/{kind.lower()}s", manifest, "yaml")
+            self.api(
+                f"{'api' if version == 'v1' else 'apis'}/{version}/namespaces/store/{kind.lower()}s", manifest, "yaml"
+            )
 
     def start_pod(self, pod, address, image, config):
         """Does the work of the scheduler and the kubelet. Returns the command `members`, and the log of the application."""
@@ -109,7 +139,13 @@ class Image(Lab):
         network = ["ip", "netns", "exec", name]
         run("ip", "netns", "add", name)
         run("ip", "link", "add", address, "up", "master", "pods", "type", "veth", "peer", "eth0", "netns", name)
-        run(*network, "ip", "-batch", "-", input=f"address add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n")
+        run(
+            *network,
+            "ip",
+            "-batch",
+            "-",
+            input=f"address add {address}/24 dev eth0\nlink set eth0 up\nlink set lo up\n",
+        )
 
         root = self.directory / name
         run("cp", "--archive", "--link", image, root)
@@ -122,21 +158,34 @@ class Image(Lab):
         user, group = config["User"].split(":")
         variables = self.variables(pod, sidecar)
         container = [
-            *network, "env", "--ignore-environment", *config["Env"], *(f"{key}={value}" for key, value in variables.items()),
-            f"KUBERNETES_SERVICE_HOST={SERVER}", "KUBERNETES_SERVICE_PORT=6443",
-            "/usr/bin/unshare", f"--root={root}", "--mount-proc", f"--setuid={user}", f"--setgid={group}",
+            *network,
+            "env",
+            "--ignore-environment",
+            *config["Env"],
+            *(f"{key}={value}" for key, value in variables.items()),
+            f"KUBERNETES_SERVICE_HOST={SERVER}",
+            "KUBERNETES_SERVICE_PORT=6443",
+            "/usr/bin/unshare",
+            f"--root={root}",
+            "--mount-proc",
+            f"--setuid={user}",
+            f"--setgid={group}",
         ]
         self.start(f"{name}-sidecar", *container, *config["Entrypoint"])
         self.start(f"{name}-epmd", *network, "epmd")
         node = ["-name", variables["RELEASE_NODE"], "-setcookie", variables["RELEASE_COOKIE"], "-start_epmd", "false"]
         self.wait_for(True, lambda: ":4369" in run(*network, "ss", "--listening", "--tcp", "--numeric"))
-        return [*container, "cluster-host", "members"], self.start(name, *network, "erl", "-noinput", *node, "-eval", APPLICATION)
+        return [*container, "cluster-host", "members"], self.start(
+            name, *network, "erl", "-noinput", *node, "-eval", APPLICATION
+        )
 
     def volume(self, pod, volume):
         """Returns the files of a ConfigMap, or else those of the service account."""
         if "configMap" in volume:
             return self.api(f"api/v1/namespaces/store/configmaps/{volume['configMap']['name']}")["data"]
-        token = self.api(f"api/v1/namespaces/store/serviceaccounts/{pod['spec']['serviceAccountName']}/token", {"spec": {}})
+        token = self.api(
+            f"api/v1/namespaces/store/serviceaccounts/{pod['spec']['serviceAccountName']}/token", {"spec": {}}
+        )
         return {"token": token["status"]["token"], "namespace": "store", "ca.crt": self.authority.read_text()}
 
     def variables(self, pod, container):

@@ -107,7 +107,9 @@ def parse_arguments():
         option(f"--{step}-seconds", seconds, f"duration of the step {step}", type=float, metavar="SECONDS")
     option("--detector-option", [], "line for the table [failure_detector]", action="append", metavar="TOML")
     option("--gossip-option", [], "line for the options of gossip", action="append", metavar="TOML")
-    parser.add_argument("--without-detector", action="store_true", help="measure the strategies alone; seeds need the detector")
+    parser.add_argument(
+        "--without-detector", action="store_true", help="measure the strategies alone; seeds need the detector"
+    )
     parser.add_argument("--report", action="store_true", help="measure nothing; write the report and the plot again")
     parser.add_argument("--check", action="store_true", help="measure nothing; check the tools and the ARP table")
     options = parser.parse_args()
@@ -126,7 +128,9 @@ def measure(options):
     prepare(options, names)
     outcomes = [run_together(options, options.setups, size, chosen) for size in options.nodes if chosen]
     if changes := [step for step in steps.CHANGES_OF_CLUSTERS if step.__name__ in names]:
-        outcomes += [run_together(options, [setup], size, changes) for size in options.nodes for setup in options.setups]
+        outcomes += [
+            run_together(options, [setup], size, changes) for size in options.nodes for setup in options.setups
+        ]
     if "join" in names:
         setups = [name for name in options.setups if name in JOIN_SETUPS]
         outcomes += [run_together(options, setups, size, [steps.join]) for size in options.nodes]

@@ -42,7 +42,15 @@ ROWS = [
     Row("{restarts} restarts: CPU time per node", "roll", "cpu_ms", " ms", ratio_max=0.5, size=100),
     Row("A third is cut off, until all others report it", "zone", "seconds", " s", ratio_max=0.2, size=100),
     Row("A third is cut off: packets sent per node", "zone", "sent", ratio_max=3, size=100),
-    Row("Cold start with seeds, until the cluster is complete", "cold", "seconds", " s", ratio_max=1, size=100, setups=("seed",)),
+    Row(
+        "Cold start with seeds, until the cluster is complete",
+        "cold",
+        "seconds",
+        " s",
+        ratio_max=1,
+        size=100,
+        setups=("seed",),
+    ),
     Row("The same with multicast", "cold", "seconds", " s", ratio_max=1.5, size=100, setups=("gossip",)),
     Row("Cold start: packets sent per node", "cold", "sent"),
     Row("Cold start: CPU time per node", "cold", "cpu_ms", " ms"),
@@ -69,9 +77,17 @@ def render(results):
     """Returns the report. It contains `MISSED` if a goal is missed."""
     parts = []
     for size in results.sizes():
-        parts += [f"### {size} nodes", size_table(results, size), "\n".join(f"- {note}" for note in notes(results, size))]
+        parts += [
+            f"### {size} nodes",
+            size_table(results, size),
+            "\n".join(f"- {note}" for note in notes(results, size)),
+        ]
     if results.cases:
-        parts += ["### Faults of real networks", cases_table(results), "\n".join(f"- {note}" for note in case_notes(results))]
+        parts += [
+            "### Faults of real networks",
+            cases_table(results),
+            "\n".join(f"- {note}" for note in case_notes(results)),
+        ]
     if results.records("beam", BEAM_NODES, "beam"):
         parts += ["### Elixir nodes", beam_table(results)]
     return "\n\n".join(filter(None, parts))
@@ -144,10 +160,18 @@ def case_notes(results):
 def beam_table(results):
     tick = results.figure("beam", BEAM_NODES, "beam", "nodedown_seconds")
     lines = [
-        [row.label, cell(row, results.figure(setup, BEAM_NODES, "beam", row.field), tick), format_figure(tick, row.unit), goal(row)]
+        [
+            row.label,
+            cell(row, results.figure(setup, BEAM_NODES, "beam", row.field), tick),
+            format_figure(tick, row.unit),
+            goal(row),
+        ]
         for setup, row in BEAM_ROWS.items()
     ]
-    return table([f"Power loss among {BEAM_NODES} Elixir nodes", "At all survivors", "`nodedown` by Erlang's tick", "Goal"], lines)
+    return table(
+        [f"Power loss among {BEAM_NODES} Elixir nodes", "At all survivors", "`nodedown` by Erlang's tick", "Goal"],
+        lines,
+    )
 
 
 def cell(row, ours, theirs, has_goal=True, is_valid=True):

@@ -95,7 +95,17 @@ class Mesh:
         flags += f" +S {self.variant.schedulers}:{self.variant.schedulers}"
         flags += " -proto_dist inet_tls -ssl_dist_optfile tls.conf" * self.variant.has_tls
         flags += f" -erl_epmd_port {FIXED_PORT}" * self.variant.has_fixed_port
-        command = ["erl", *flags.split(), "-name", self.names[node], "-setcookie", "netsplits", "-s", "netsplit_node", "main"]
+        command = [
+            "erl",
+            *flags.split(),
+            "-name",
+            self.names[node],
+            "-setcookie",
+            "netsplits",
+            "-s",
+            "netsplit_node",
+            "main",
+        ]
         pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, bufsize=1)
         with self.network.inside(node):
             self.processes[node] = process = subprocess.Popen(

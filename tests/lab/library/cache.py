@@ -84,7 +84,9 @@ class Traffic:
     def wait_for_answer(self, machine):
         since = now()
         wanted = f"{address(machine)}:{PORT}"
-        wait_for(f"an answer from {wanted}", lambda: any(at > since and owner == wanted for at, owner in self.successes))
+        wait_for(
+            f"an answer from {wanted}", lambda: any(at > since and owner == wanted for at, owner in self.successes)
+        )
 
     def summary(self):
         return f"{len(self.failures)} of {len(self.failures) + len(self.successes)} requests failed"

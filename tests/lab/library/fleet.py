@@ -41,7 +41,9 @@ class Fleet:
         for machine in machines:
             command = [self.program, f"{address(machine)}:{self.port}", *self.arguments]
             with self.network.inside(machine):
-                process = spawn(command, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+                process = spawn(
+                    command, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+                )
             self.processes[machine] = process
             self.lines[machine] = read_lines(process)
 

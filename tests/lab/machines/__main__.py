@@ -53,7 +53,9 @@ def unit(command):
 
 def wait_all_up(machines):
     for machine in machines:
-        machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE '^(web|worker|exporter) +up +3 of 3 +3 ') = 3")
+        machine.wait_for(
+            "cluster-host services; test $(cluster-host services | grep -cE '^(web|worker|exporter) +up +3 of 3 +3 ') = 3"
+        )
         machine.wait_for("test $(grep -o ':8080' /etc/nginx/conf.d/upstream-web.conf | wc -l) = 3")
 
 
@@ -94,7 +96,9 @@ def install(machines, files):
     config = block("services.md", "[services.web]") + WORKER + block("services.md", "[topologies.hosted]")
     config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("nginx.md", "[[on_event]]")
     machines[0].copy(*files)
-    machines[0].run("dpkg --extract cluster-host_0.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done")
+    machines[0].run(
+        "dpkg --extract cluster-host_0.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done"
+    )
 
     for machine in machines:
         if machine is not machines[0]:
@@ -111,7 +115,9 @@ def install(machines, files):
         machine.write("/etc/systemd/system/worker.service", unit("/bin/sleep infinity"))
         machine.write("/srv/cluster.toml", config)
         machine.run(block("services.md", "dpkg --install") + "systemctl enable --now web worker")
-        machine.write("/etc/cluster-host/hosted.json", block("services.md", "rds.example").replace("shop.rds.example", "10.0.9.9"))
+        machine.write(
+            "/etc/cluster-host/hosted.json", block("services.md", "rds.example").replace("shop.rds.example", "10.0.9.9")
+        )
         machine.run(block("services.md", "enable --now cluster-host@web"))
 
     advice = "systemctl enable --now cluster-host@worker"
@@ -136,7 +142,9 @@ def set_up_nginx(machines):
 def check_resolver(machine):
     machine.wait_for("resolvectl query web.service.cluster.internal")
     for _ in range(10):
-        machine.run("resolvectl query www.example.org | grep 10.0.9.8; resolvectl query web.service.cluster.internal | grep 10.0.0.3")
+        machine.run(
+            "resolvectl query www.example.org | grep 10.0.9.8; resolvectl query web.service.cluster.internal | grep 10.0.0.3"
+        )
     machine.run("resolvectl service _db._tcp.service.cluster.internal | grep :5432")
 
 
@@ -153,7 +161,9 @@ def rotate_secret(machines):
     with traffic(machines[0]):
         for value, listed in [(f"[{old}, {new}]", "#1 +#1 #2"), (f"[{new}, {old}]", "#1 +#1 #2"), (new, "#1 +#1")]:
             for machine in machines:
-                machine.run(f"install -o cluster-host -m 400 new /etc/cluster-host/; sed -i 's|^secret = .*|secret = {value}|' {CONFIG}")
+                machine.run(
+                    f"install -o cluster-host -m 400 new /etc/cluster-host/; sed -i 's|^secret = .*|secret = {value}|' {CONFIG}"
+                )
             time.sleep(1)
             machines[0].wait_for(f"cluster-host secrets; test $(cluster-host secrets | grep -cE ' {listed}$') = 12")
 
@@ -172,7 +182,9 @@ def reboot_each(machines):
 def hold_machine(machines):
     """A hold covers the machine, and outlasts a reboot"""
     machine, observer = machines[2], machines[0]
-    is_held = f"test $(cluster-host members --state leaving --attribute maintenance=disk | grep -c @{machine.address}) = 3"
+    is_held = (
+        f"test $(cluster-host members --state leaving --attribute maintenance=disk | grep -c @{machine.address}) = 3"
+    )
     with traffic(observer):
         # This unit can only learn of the hold from the directory that it shares with the others.
         machine.run("systemctl stop cluster-host@exporter")
@@ -192,11 +204,15 @@ def read_journal(machines):
         printf '[services.job]\\ncheck.exec = ["pgrep", "sleep"]\\n' >> {CONFIG}
         systemctl start cluster-host@job
     """)
-    machine.wait_for("journalctl --unit cluster-host@job --priority warning --output cat | grep '^cluster_host.*sandbox'")
+    machine.wait_for(
+        "journalctl --unit cluster-host@job --priority warning --output cat | grep '^cluster_host.*sandbox'"
+    )
     machine.run(f"sed -i '/^.services.job/,$d' {CONFIG}")
     machine.wait_for("journalctl --unit cluster-host@job --priority warning | grep 'stop and disable cluster-host@job'")
     machine.run("systemctl is-active cluster-host@job; systemctl stop cluster-host@job")
-    machine.run("! systemctl start cluster-host@job; journalctl --unit cluster-host@job --priority err | grep 'no table'")
+    machine.run(
+        "! systemctl start cluster-host@job; journalctl --unit cluster-host@job --priority err | grep 'no table'"
+    )
     wait_all_up(machines)
 
 
@@ -205,19 +221,31 @@ def form_clusters(machines):
     for machine in machines:
         machine.run("systemctl stop etcd nats-server; rm -rf /var/lib/etcd/*")
         for service, unit_name in [("etcd", "etcd"), ("nats", "nats-server")]:
-            machine.write(f"/etc/systemd/system/{unit_name}.service.d/form.conf", block("forming.md", f"form --instance {service}"))
-            machine.run(block("forming.md", f"cat > start-{service}") + f"""
+            machine.write(
+                f"/etc/systemd/system/{unit_name}.service.d/form.conf",
+                block("forming.md", f"form --instance {service}"),
+            )
+            machine.run(
+                block("forming.md", f"cat > start-{service}")
+                + f"""
                 install start-{service} /usr/local/bin/
                 echo '{block("forming.md", f"[services.{service}]")}' >> {CONFIG}
                 systemctl daemon-reload
                 systemctl enable --now cluster-host@{service} {unit_name}
-            """)
+            """
+            )
 
     def check(kind):
         for machine in machines:
-            machine.wait_for("cluster-host services; test $(cluster-host services | grep -cE '^(etcd|nats) +up +3 of 3') = 2")
-            machine.wait_for("curl --silent 127.0.0.1:8222/jsz | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'")
-            machine.run(f"test $(journalctl --boot --unit etcd --unit nats-server | grep -c 'CLUSTER_START={kind} .*1.*2.*3') = 2")
+            machine.wait_for(
+                "cluster-host services; test $(cluster-host services | grep -cE '^(etcd|nats) +up +3 of 3') = 2"
+            )
+            machine.wait_for(
+                "curl --silent 127.0.0.1:8222/jsz | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'"
+            )
+            machine.run(
+                f"test $(journalctl --boot --unit etcd --unit nats-server | grep -c 'CLUSTER_START={kind} .*1.*2.*3') = 2"
+            )
 
     check("new")
     machines[0].run("etcdctl put key value")
@@ -240,10 +268,15 @@ def main():
     parser = argparse.ArgumentParser(prog=__package__, description=__doc__)
     parser.add_argument("--program", type=Path, required=True)
     parser.add_argument("--plugins", type=Path, required=True)
-    parser.add_argument("--packages", type=Path, required=True, help="directory with the .deb files that this machine lacks")
+    parser.add_argument(
+        "--packages", type=Path, required=True, help="directory with the .deb files that this machine lacks"
+    )
     options = parser.parse_args()
     if os.getpid() != 1:
-        os.execvp("unshare", ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", *sys.orig_argv])
+        os.execvp(
+            "unshare",
+            ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", *sys.orig_argv],
+        )
     os.umask(0o022)
     sys.stdout.reconfigure(line_buffering=True)
 
@@ -253,14 +286,26 @@ def main():
         dnsmasq --conf-file=/dev/null --no-resolv --no-hosts --pid-file= --user=root --local=/#/ --address=/example.org/10.0.9.8
     """)
     directory = Path(tempfile.mkdtemp(dir="/run"))
-    files = [build_package(options.program.resolve(), options.plugins.resolve(), directory), *options.packages.glob("*.deb")]
+    files = [
+        build_package(options.program.resolve(), options.plugins.resolve(), directory),
+        *options.packages.glob("*.deb"),
+    ]
     machines = [Machine(number, directory) for number in (1, 2, 3)]
     try:
         for machine in machines:
             machine.wait_booted()
         print(install.__doc__)
         install(machines, files)
-        for step in [set_up_nginx, set_up_resolver, rotate_secret, reboot_each, hold_machine, read_journal, form_clusters, retire_machine]:
+        for step in [
+            set_up_nginx,
+            set_up_resolver,
+            rotate_secret,
+            reboot_each,
+            hold_machine,
+            read_journal,
+            form_clusters,
+            retire_machine,
+        ]:
             print(step.__doc__)
             step(machines)
         print("test result: ok")

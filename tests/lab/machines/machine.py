@@ -46,7 +46,9 @@ class Machine:
         self.name = f"machine{number}"
         self.root = directory / self.name / "root"
         self.console = directory / self.name / "console"
-        self.cgroups = [it / f"cluster-lab-{directory.name}-{number}" for it in CGROUPS if (it / "cgroup.procs").exists()]
+        self.cgroups = [
+            it / f"cluster-lab-{directory.name}-{number}" for it in CGROUPS if (it / "cgroup.procs").exists()
+        ]
         self.boots = 0
         run(f"""
             mkdir -p {self.root.parent}/{{upper,work,root}}
@@ -74,15 +76,23 @@ class Machine:
         code = REBOOT
         while code == REBOOT:
             with self.console.open("a") as log:
-                self.nspawn = subprocess.Popen(["bash", "-ec", command], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                self.nspawn = subprocess.Popen(
+                    ["bash", "-ec", command], stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                )
             self.boots += 1
             code = self.nspawn.wait()
 
     def try_run(self, script):
         """Runs a script as root, and returns the finished process."""
-        init = subprocess.run(["pgrep", "--exact", "systemd", "--parent", str(self.nspawn.pid)], text=True, capture_output=True)
+        init = subprocess.run(
+            ["pgrep", "--exact", "systemd", "--parent", str(self.nspawn.pid)], text=True, capture_output=True
+        )
         enter = ["nsenter", "--target", init.stdout.strip() or "0", "--all", "--root", "--wd=" + str(self.root)]
-        environment = {"PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
+        environment = {
+            "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+            "DEBIAN_FRONTEND": "noninteractive",
+            "LC_ALL": "C",
+        }
         command = [*enter, "bash", "-euo", "pipefail", "-c", f"cd /srv\n{script}"]
         return subprocess.run(command, env=environment, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
 

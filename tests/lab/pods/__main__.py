@@ -55,7 +55,9 @@ def parse_options():
     def path(text):
         return Path(text).resolve()
 
-    parser = argparse.ArgumentParser(prog=__package__, description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser = argparse.ArgumentParser(
+        prog=__package__, description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     parser.add_argument("--program", type=path, required=True, help="cluster-host")
     parser.add_argument("--plugins", type=path, required=True, help="the directory with libstrategy_k8s.so")
     parser.add_argument("--bundle", type=path, required=True, help="cluster-host-bundle, for the Elixir package")

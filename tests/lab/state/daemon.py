@@ -60,7 +60,9 @@ class Site(ExitStack):
         file.parent.mkdir(exist_ok=True)
         file.with_suffix(".new").write_text(json.dumps(nodes))
         file.with_suffix(".new").rename(file)
-        options = f'strategy = "file", connect = "none", failure_detector = false, prune.after = "0s", config.path = "{file}"'
+        options = (
+            f'strategy = "file", connect = "none", failure_detector = false, prune.after = "0s", config.path = "{file}"'
+        )
         return f"topologies.{topology} = {{ {options} }}\n"
 
 
@@ -83,7 +85,9 @@ class Daemon:
     def start(self):
         command = [self.build.program, "run", "--config", self.config, "--plugins", self.build.plugins]
         command += ["--listen", self.api, "--listen", f"127.0.0.1:{self.port}", "--log-level", "error"]
-        env = dict(HOME=self.home, XDG_STATE_HOME=self.home, LD_PRELOAD=self.site.library, SYNC_DELAY=self.home / "delay")
+        env = dict(
+            HOME=self.home, XDG_STATE_HOME=self.home, LD_PRELOAD=self.site.library, SYNC_DELAY=self.home / "delay"
+        )
         self.process = spawn(command, env={**os.environ, **env})
         self.site.callback(end, self.process)
 

@@ -143,7 +143,9 @@ class FixedList:
                 self.command(machine, "attributes", f"next={version}")
             self.restart(machine, version)
             after = self.members(machine)
-            has_attribute = all(member["attributes"].get("next") == version for member in after["members"] if member["self"])
+            has_attribute = all(
+                member["attributes"].get("next") == version for member in after["members"] if member["self"]
+            )
             assert after["epoch"] == epoch and has_attribute, f"machine {machine} has lost its state"
 
     def restart(self, machine, version):
@@ -162,7 +164,9 @@ class FixedList:
             with self.network.isolated(victim):
                 died = now()
                 self.daemons[victim].send_signal(signal.SIGSTOP)
-                wait_until("the reports of a death", lambda: all(name(victim) in self.losses(it, died) for it in survivors))
+                wait_until(
+                    "the reports of a death", lambda: all(name(victim) in self.losses(it, died) for it in survivors)
+                )
                 reported = max(self.losses(it, died)[name(victim)] for it in survivors)
                 # The victim must be gone before its network returns, or it would answer and be `up` again.
                 end(self.daemons[victim])
@@ -196,7 +200,9 @@ class FixedList:
             try:
                 response = client.recv(512)
             except OSError:
-                assert was_restarting or self.restarting == WATCHER or watcher is not self.daemons[WATCHER], "DNS does not answer"
+                assert was_restarting or self.restarting == WATCHER or watcher is not self.daemons[WATCHER], (
+                    "DNS does not answer"
+                )
                 return
         missing = [machine for machine in expected if b"\0\4" + socket.inet_aton(address(machine)) not in response]
         assert not missing, f"DNS lacks the machines {missing}"
@@ -213,7 +219,9 @@ class FixedList:
         for machine in MACHINES:
             wait_until(f"all instances at machine {machine}", lambda: is_complete(machine))
             if machine not in self.followers:
-                self.followers[machine] = self.spawn(machine, self.client(machine, "old", "events", "--follow", "--json"), subprocess.PIPE)
+                self.followers[machine] = self.spawn(
+                    machine, self.client(machine, "old", "events", "--follow", "--json"), subprocess.PIPE
+                )
                 self.events[machine] = read_lines(self.followers[machine])
             result = self.members(machine)
             position = (result["epoch"], result["revision"])
@@ -250,11 +258,15 @@ class FixedList:
         config, installed = self.directory / f"{machine}.toml", self.versions / self.running[machine]
         config.write_text(f'secret = "{SECRET}"\n{role}\n{self.discovery}')
         command = [installed / "cluster-host", "run", "--config", config, "--plugins", installed / "plugins"]
-        self.daemons[machine] = self.spawn(machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory)
+        self.daemons[machine] = self.spawn(
+            machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory
+        )
 
     def spawn(self, machine, command, output=None, **variables):
         with self.network.inside(machine):
-            self.processes.append(spawn(command, env=os.environ | variables, stdout=output or self.log, stderr=self.log))
+            self.processes.append(
+                spawn(command, env=os.environ | variables, stdout=output or self.log, stderr=self.log)
+            )
         return self.processes[-1]
 
 
