@@ -205,7 +205,7 @@ def read_journal(machines):
         systemctl start cluster-host@job
     """)
     machine.wait_for(
-        "journalctl --unit cluster-host@job --priority warning --output cat | grep '^cluster_host.*sandbox'"
+        "journalctl --unit cluster-host@job --priority warning --output cat | grep '^libcluster.*sandbox'"
     )
     machine.run(f"sed -i '/^.services.job/,$d' {CONFIG}")
     machine.wait_for("journalctl --unit cluster-host@job --priority warning | grep 'stop and disable cluster-host@job'")
