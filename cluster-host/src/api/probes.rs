@@ -10,9 +10,9 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+#[cfg(feature = "metrics")]
 use axum::body::Bytes;
 use axum::{Router, extract::State, http::Uri, response::Response, routing::get};
-#[cfg(feature = "metrics")]
 use libcluster::net::connection_limit;
 
 use super::{
