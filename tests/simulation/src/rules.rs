@@ -207,8 +207,12 @@ impl Rules {
             let silence = now - heartbeat.copied().unwrap_or(self.started_at);
             let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
             let is_dead = answer.is_none_or(|(_, answers)| !answers);
-            // Only a seed has told us of such a node, so it goes as soon as none does.
-            let is_hearsay = heartbeat.is_none() && answer.is_none() && before.incarnation.is_none();
+            // Only a seed has told this topology of such a node, so it goes as soon as none does. The registry may
+            // know its incarnation, and then keeps it as a member.
+            let is_hearsay = topology == GOSSIP
+                && heartbeat.is_none()
+                && answer.is_none()
+                && (before.incarnation.is_none() || is_in(REGISTRY, after));
             assert!(
                 has_left
                     || is_hearsay
