@@ -2,6 +2,7 @@
 
 use std::{convert::Infallible, future::ready, thread, time::Duration};
 
+use cluster_core::ConnectionState;
 use libcluster::{
     Cluster, Node, Peer, Secret, Snapshot, Topology,
     engine::{DesiredNode, DesiredState, DetectorOptions, Engine, EngineBuilder, EventWriter, Stop},
@@ -34,6 +35,11 @@ fn start(cluster: &str, topology: Topology) -> (Cluster, mpsc::UnboundedReceiver
 /// A topology whose connections never time out during a test.
 fn patient() -> Topology {
     Topology::new().connect_timeout(Duration::from_secs(600))
+}
+
+fn has_connection(snapshot: &Snapshot) -> bool {
+    let peers = snapshot.members.values().filter(|member| !member.is_self);
+    peers.flat_map(|peer| peer.topologies.iter()).any(|topology| topology.connection == ConnectionState::Up)
 }
 
 async fn wait_reason(cluster: &Cluster, text: &str) {
@@ -87,6 +93,8 @@ async fn a_connection_is_dropped_when_its_peer_leaves_even_during_a_drain() {
         let second = node("leave").seeds([first.local_addr()]).ready(false).start().unwrap();
         let mut session = in_time(sessions.recv()).await.unwrap();
         session.peer.established();
+        // An attempt that is still in flight starts over when its peer becomes ready.
+        wait_until(&first, has_connection).await;
         second.set_ready(true);
         wait_up(&first, 2).await;
         wait_up(&second, 2).await;
