@@ -128,6 +128,7 @@ fn the_saved_list_follows_a_replacement_and_a_restart_gets_the_new_addresses() {
     assert!(first.spawn_in("other", "--expect 1", "true").wait().success());
 
     second.daemon.signal(Signal::QUIT);
+    wait_record(&replacement, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);
     wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);
     fs::remove_file(first.path(RECORD)).unwrap();
     wait_record(&first, r#"["10.0.0.1:7001","10.0.0.4:7004"]"#);

@@ -34,7 +34,8 @@ fn the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
         web_host.host.wait_for("the error", || web_host.host.log().contains("does not exist").then_some(()));
 
         let browser = Browser::start();
-        browser.block(&["*/v1/topologies"]);
+        // The status would also replace the summary, with a warning that a new daemon isn't ready yet.
+        browser.block(&["*/v1/topologies", "*/v1/status"]);
         browser.open(&web_host.address());
         browser.wait_text(".tile", "a@h");
         assert_eq!(browser.text("#summary"), "Loading the topologies …");

@@ -1,6 +1,13 @@
 //! The web page as an operator uses it: with the mouse, by keyboard, and while the daemon does not respond.
 
-use std::{net::TcpStream, thread, time::Duration};
+use std::{
+    net::TcpStream,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+};
 
 use super::WebHost;
 use crate::harness::{
@@ -25,6 +32,7 @@ struct Node {
 /// Accepts connections and keeps them open, until this value is dropped.
 struct Service {
     port: u16,
+    is_stopping: Arc<AtomicBool>,
     accepting: Option<thread::JoinHandle<()>>,
 }
 
@@ -32,26 +40,23 @@ impl Service {
     fn start(port: u16) -> Self {
         let listener = test_support::listen(port);
         let port = listener.local_addr().unwrap().port();
+        let is_stopping = Arc::new(AtomicBool::new(false));
+        let should_stop = Arc::clone(&is_stopping);
         let accepting = thread::spawn(move || {
             let mut connections = Vec::new();
-            for connection in listener.incoming() {
-                let connection = connection.unwrap();
-                // A connection that sends a byte comes from `drop`, and ends this thread.
-                connection.set_read_timeout(Some(Duration::from_millis(20))).unwrap();
-                if connection.peek(&mut [0]).is_ok_and(|bytes| bytes == 1) {
-                    return;
-                }
-                connections.push(connection);
+            while !should_stop.load(Ordering::SeqCst) {
+                connections.push(listener.accept().unwrap());
             }
         });
-        Self { port, accepting: Some(accepting) }
+        Self { port, is_stopping, accepting: Some(accepting) }
     }
 }
 
 impl Drop for Service {
     fn drop(&mut self) {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
-        std::io::Write::write_all(&mut stream, b"x").unwrap();
+        self.is_stopping.store(true, Ordering::SeqCst);
+        // This wakes the thread. It fails if a daemon's connection has already done that.
+        let _woken = TcpStream::connect(("127.0.0.1", self.port));
         self.accepting.take().unwrap().join().unwrap();
     }
 }
