@@ -204,9 +204,7 @@ def read_journal(machines):
         printf '[services.job]\\ncheck.exec = ["pgrep", "sleep"]\\n' >> {CONFIG}
         systemctl start cluster-host@job
     """)
-    machine.wait_for(
-        "journalctl --unit cluster-host@job --priority warning --output cat | grep '^libcluster.*sandbox'"
-    )
+    machine.wait_for("journalctl --unit cluster-host@job --priority warning --output cat | grep '^libcluster.*sandbox'")
     machine.run(f"sed -i '/^.services.job/,$d' {CONFIG}")
     machine.wait_for("journalctl --unit cluster-host@job --priority warning | grep 'stop and disable cluster-host@job'")
     machine.run("systemctl is-active cluster-host@job; systemctl stop cluster-host@job")
