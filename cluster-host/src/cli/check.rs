@@ -124,7 +124,7 @@ fn report(
     let source = (format == Format::Snippets).then(|| config::read(path).unwrap_or_default());
     for diagnostic in diagnostics {
         let text = match &source {
-            Some(source) => snippet::render(diagnostic, source) + "\n",
+            Some(source) => snippet::render(diagnostic, source, output::Colour::detect()) + "\n",
             None => diagnostic.to_string(),
         };
         // Standard output has only the result, and warnings aren't part of it.

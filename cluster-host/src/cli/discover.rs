@@ -11,6 +11,7 @@ use cluster_sdk::{ConfigDuration, ExportKind, LocalNode, host::PluginError};
 use super::{
     Exit,
     logging::{self, LogLevel},
+    output::Colour,
     plugins::DaemonArgs,
     print_error,
     sudo::Inputs,
@@ -102,7 +103,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
     if args.json {
         show::json(&args.name, view, &result, out)?;
     } else {
-        show::text(view, &result, out)?;
+        show::text(view, &result, out, Colour::detect())?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -14,7 +14,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
-    output::{coloured, headline, members_summary, plain},
+    output::{Colour, headline, members_summary, plain},
     print_error,
 };
 use crate::text::prefixed;
@@ -51,12 +51,13 @@ pub(super) struct EventsArgs {
 }
 
 pub(super) async fn run(args: EventsArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
+    let colour = Colour::detect();
     let (client, filter) = (args.api.client().await?, args.filter.parse()?);
     let mut print_event = |event: &Message| -> Result<(), CommandError> {
         if args.json {
             writeln!(out, "{}", event.data)?;
         } else {
-            print(out, event, &event.parse()?)?;
+            print(out, event, &event.parse()?, colour)?;
         }
         // Whoever is reading from a pipe needs the line right away.
         Ok(out.flush()?)
@@ -123,20 +124,25 @@ async fn stdout_closed() {
 }
 
 /// Prints one line: the time, the kind, the node, its new state, what changed, the topology, the reason and the cursor.
-pub(super) fn print(out: &mut dyn Write, message: &Message, update: &Update) -> io::Result<()> {
+pub(super) fn print(
+    out: &mut dyn Write,
+    message: &Message,
+    update: &Update,
+    colour: Colour,
+) -> io::Result<()> {
     let (at, details, reason, is_isolated) = match update {
         Update::Resync(resync) => {
             let summary = format!("  {}", members_summary(&resync.members));
             (resync.at, summary, resync.reason.as_deref(), resync.isolated)
         }
         Update::Event(event) => {
-            (event.at, details(event), event.reason.as_ref().map(Reason::message), event.is_isolated)
+            (event.at, details(event, colour), event.reason.as_ref().map(Reason::message), event.is_isolated)
         }
     };
 
     let kind = &message.kind;
     let padding = " ".repeat("topology_changed".len().saturating_sub(kind.len()));
-    write!(out, "{}  {}{padding}{details}", humantime::format_rfc3339_millis(at), coloured(kind))?;
+    write!(out, "{}  {}{padding}{details}", humantime::format_rfc3339_millis(at), colour.word(kind))?;
     if let Some(reason) = reason {
         write!(out, "  reason=\"{}\"", headline(reason))?;
     }
@@ -144,13 +150,13 @@ pub(super) fn print(out: &mut dyn Write, message: &Message, update: &Update) -> 
     writeln!(out, "{isolated}  cursor={}", message.id)
 }
 
-fn details(event: &Event) -> String {
+fn details(event: &Event, colour: Colour) -> String {
     let changed = (!event.changed.is_empty()).then(|| plain(&event.changed.join(",")));
     let parts = [
         prefixed("  ", event.node.as_ref()),
-        prefixed("  ", event.member.as_ref().map(|member| coloured(member.state.as_str()))),
+        prefixed("  ", event.member.as_ref().map(|member| colour.word(member.state.as_str()))),
         prefixed("  changed=", changed),
-        prefixed("  ", event.status.as_ref().map(|status| coloured(status.health.as_str()))),
+        prefixed("  ", event.status.as_ref().map(|status| colour.word(status.health.as_str()))),
         prefixed("  topology=", event.topology.as_ref()),
     ];
     parts.concat()

@@ -17,7 +17,7 @@ use libcluster::engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{age, bold, cause, coloured, count, due, missing_text, pairs, plain, until},
+    output::{Colour, age, cause, count, due, missing_text, pairs, plain, until},
     print_error, print_response,
 };
 use crate::{
@@ -67,7 +67,7 @@ pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, 
     }
 
     let known: Explanation = response.json()?;
-    print(out, &known, &client.topologies().await?.topologies, clock::now().wall)?;
+    print(out, &known, &client.topologies().await?.topologies, clock::now().wall, Colour::detect())?;
     if known.member.is_none() {
         writeln!(out, "\n{}", unknown(&client, &args.node).await?)?;
     } else if client.members().await?.isolated {
@@ -86,7 +86,7 @@ pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
     let mut text = Vec::new();
     // Writing to memory cannot fail.
     if let Some(known) = &known {
-        drop(print(&mut text, known, &host.topologies(), now));
+        drop(print(&mut text, known, &host.topologies(), now, Colour::Off));
     }
     if known.is_none_or(|known| known.member.is_none()) {
         let members: Vec<_> = host.members().members.values().cloned().collect();
@@ -172,8 +172,9 @@ pub(super) fn print(
     known: &Explanation,
     topologies: &[Topology],
     now: SystemTime,
+    colour: Colour,
 ) -> io::Result<()> {
-    writeln!(out, "{}", bold(&plain(&summary(known, now))))?;
+    writeln!(out, "{}", colour.bold(&plain(&summary(known, now))))?;
     for Topology { name, status, .. } in topologies {
         if status.health != Health::Running && known.reported_by.iter().any(|report| report.topology == *name)
         {
@@ -185,7 +186,7 @@ pub(super) fn print(
         writeln!(
             out,
             "\n  state        {} since {}",
-            coloured(member.state.as_str()),
+            colour.word(member.state.as_str()),
             when(member.since, now)
         )?;
         for (title, text) in [
@@ -215,7 +216,7 @@ pub(super) fn print(
         writeln!(out, "\nconnections")?;
     }
     for connection in &known.connections {
-        print_connection(out, connection, now)?;
+        print_connection(out, connection, now, colour)?;
     }
     Ok(())
 }
@@ -324,12 +325,17 @@ fn print_report(out: &mut dyn Write, report: &ReportDetails, now: SystemTime) ->
     Ok(())
 }
 
-fn print_connection(out: &mut dyn Write, connection: &ConnectionDetails, now: SystemTime) -> io::Result<()> {
+fn print_connection(
+    out: &mut dyn Write,
+    connection: &ConnectionDetails,
+    now: SystemTime,
+    colour: Colour,
+) -> io::Result<()> {
     write!(
         out,
         "  {}  {} since {}",
         connection.connector,
-        coloured(connection.state.as_str()),
+        colour.word(connection.state.as_str()),
         when(connection.since, now)
     )?;
     if connection.failures > 0 {

@@ -10,7 +10,7 @@ use cluster_client::{Hook, Hooks};
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Table, age, headline, until},
+    output::{Colour, Table, age, headline, until},
     print_response,
 };
 use crate::clock;
@@ -31,24 +31,27 @@ pub(super) async fn run(args: HooksArgs, out: &mut dyn Write) -> Result<Exit, Co
     if args.json {
         return print_response(out, &response);
     }
-    print(out, &response.json::<Hooks>()?.hooks, clock::now().wall)?;
+    print(out, &response.json::<Hooks>()?.hooks, clock::now().wall, Colour::detect())?;
     Ok(Exit::Success)
 }
 
 /// Prints a table. A failure that a hook has recovered from appears only in the JSON.
-pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime) -> io::Result<()> {
-    let mut table = Table::new(&[
-        "NAME",
-        "LAG",
-        "DELIVERED",
-        "FAILED",
-        "GIVEN UP",
-        "LAST SUCCESS",
-        "NEXT ATTEMPT",
-        "CURSOR",
-        "ACTION",
-        "REASON",
-    ]);
+pub(super) fn print(out: &mut dyn Write, hooks: &[Hook], now: SystemTime, colour: Colour) -> io::Result<()> {
+    let mut table = Table::new(
+        &[
+            "NAME",
+            "LAG",
+            "DELIVERED",
+            "FAILED",
+            "GIVEN UP",
+            "LAST SUCCESS",
+            "NEXT ATTEMPT",
+            "CURSOR",
+            "ACTION",
+            "REASON",
+        ],
+        colour,
+    );
     for hook in hooks {
         let next_attempt = hook.next_attempt.map(|at| until(at, now).unwrap_or_else(|| "now".to_owned()));
         table.row(&[

@@ -10,7 +10,7 @@ use std::{
 
 use cluster_core::{ConnectionState, Member, MemberTopology, NodeName};
 
-use super::output::{Table, age, removal};
+use super::output::{Colour, Table, age, removal};
 use crate::text::joined;
 
 /// Prints the whole table. If the daemons' `versions` are known, they get a column before the reason.
@@ -19,6 +19,7 @@ pub(super) fn print(
     members: &[Arc<Member>],
     versions: &BTreeMap<NodeName, String>,
     now: SystemTime,
+    colour: Colour,
 ) -> io::Result<()> {
     let mut titles = vec!["NAME", "STATE", "SINCE", "TOPOLOGIES", "ADDRESSES"];
     if !versions.is_empty() {
@@ -26,7 +27,7 @@ pub(super) fn print(
     }
     titles.push("REASON");
 
-    let mut table = Table::new(&titles);
+    let mut table = Table::new(&titles, colour);
     for member in members {
         let name = format!("{}{}", member.name, if member.is_self { " (self)" } else { "" });
         let since = age(member.since, now);

@@ -11,7 +11,7 @@ use super::{
     ApiArgs, CommandError, Exit,
     filter::FilterArgs,
     member_table,
-    output::{cause, few, plain},
+    output::{Colour, cause, few, plain},
     print_error, print_response,
 };
 use crate::clock;
@@ -64,7 +64,13 @@ pub(super) async fn run(args: MembersArgs, out: &mut dyn Write) -> Result<Exit, 
         return print_response(out, &response);
     }
 
-    member_table::print(out, &members.members, &client.daemon().await?.member_versions, clock::now().wall)?;
+    member_table::print(
+        out,
+        &members.members,
+        &client.daemon().await?.member_versions,
+        clock::now().wall,
+        Colour::detect(),
+    )?;
     if members.isolated {
         writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
     }

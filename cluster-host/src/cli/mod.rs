@@ -208,7 +208,6 @@ enum Exit {
 }
 
 /// Returns the command-line definition, for generating man pages.
-#[doc(hidden)]
 #[must_use]
 pub fn command() -> clap::Command {
     help::with_groups(Cli::command())
@@ -248,11 +247,6 @@ pub fn main_with(plugins: &[&'static PluginEntry]) -> ExitCode {
 }
 
 fn dispatch(command: CliCommand) -> ExitCode {
-    // The daemon's standard output is for its parent process, even on a terminal.
-    if !matches!(command, CliCommand::Run(_)) {
-        output::detect_colour();
-    }
-
     match command {
         CliCommand::Run(args) => run::run(args),
         CliCommand::Check(args) => print(check::check, &args),

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use cluster_sdk::host::SchemaNode;
 use serde_json::Value;
 
-use super::output::Table;
+use super::output::{Colour, Table};
 use crate::text::joined;
 
 /// How deep to descend into nested tables.
@@ -37,11 +37,11 @@ impl OptionTable {
         Self(table.properties().flat_map(|(key, option)| rows(table, key, option, NESTING_MAX)).collect())
     }
 
-    pub(super) fn print(&self, out: &mut dyn Write) -> io::Result<()> {
+    pub(super) fn print(&self, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
         if self.0.is_empty() {
             return writeln!(out, "No options.");
         }
-        let mut table = Table::new(&["OPTION", "TYPE", "DEFAULT", "DESCRIPTION"]);
+        let mut table = Table::new(&["OPTION", "TYPE", "DEFAULT", "DESCRIPTION"], colour);
         for OptionRow { name, type_name, default, description } in &self.0 {
             table.row(&[name, type_name, default, description]);
         }
@@ -162,7 +162,7 @@ mod tests {
 
     fn printed(schema: &Value) -> String {
         let mut out = Vec::new();
-        OptionTable::new(schema).print(&mut out).unwrap();
+        OptionTable::new(schema).print(&mut out, Colour::Off).unwrap();
         String::from_utf8(out).unwrap()
     }
 

@@ -3,7 +3,7 @@
 use std::{
     fmt::Display,
     io::{self, IsTerminal as _, Write},
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -26,9 +26,36 @@ const STATES: [MemberState; 4] =
 /// The titles of the columns whose words are coloured.
 const COLOURED_COLUMNS: [&str; 3] = ["STATE", "HEALTH", "RESULT"];
 
-/// Whether to colour the output. It's plain until [`detect_colour`] has run. Like standard output, which it
-/// describes, it belongs to the whole process.
-static IS_COLOURED: OnceLock<bool> = OnceLock::new();
+/// Whether text is styled for a terminal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Colour {
+    On,
+    Off,
+}
+
+impl Colour {
+    /// Turns colours on if standard output is a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
+    pub(super) fn detect() -> Self {
+        let is_wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+            && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
+        if is_wanted && is_for_terminal() { Self::On } else { Self::Off }
+    }
+
+    /// Colours a word that names a state, health, check result or event kind.
+    pub(super) fn word(self, word: &str) -> String {
+        match (self, colour_of(word)) {
+            (Self::On, Some(colour)) => word.with(colour).to_string(),
+            _ => word.to_owned(),
+        }
+    }
+
+    pub(super) fn bold(self, text: &str) -> String {
+        match self {
+            Self::On => text.bold().to_string(),
+            Self::Off => text.to_owned(),
+        }
+    }
+}
 
 /// Combines the errors into one, with a line for each.
 pub(super) fn config_error(errors: &[Diagnostic]) -> anyhow::Error {
@@ -40,32 +67,9 @@ pub(super) fn print_json(out: &mut dyn Write, value: &impl Serialize) -> anyhow:
     Ok(writeln!(out, "{}", serde_json::to_string_pretty(value)?)?)
 }
 
-/// Turns colours on if standard output is a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
-pub(super) fn detect_colour() {
-    let wanted = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
-        && std::env::var_os("TERM").is_none_or(|term| term != "dumb");
-    IS_COLOURED.get_or_init(|| wanted && is_for_terminal());
-}
-
 /// Whether standard output ends up on a terminal. Under `sudo`, it gets there through root's process.
 pub(super) fn is_for_terminal() -> bool {
     Handover::received().map_or_else(|| io::stdout().is_terminal(), |handover| handover.is_for_terminal)
-}
-
-pub(super) fn is_coloured() -> bool {
-    IS_COLOURED.get() == Some(&true)
-}
-
-/// Colours a word that names a state, health, check result or event kind.
-pub(super) fn coloured(word: &str) -> String {
-    match colour_of(word) {
-        Some(colour) if is_coloured() => word.with(colour).to_string(),
-        _ => word.to_owned(),
-    }
-}
-
-pub(super) fn bold(text: &str) -> String {
-    if is_coloured() { text.bold().to_string() } else { text.to_owned() }
 }
 
 /// Returns the colour for a state, health, check result or event kind.
@@ -87,10 +91,10 @@ pub(super) struct Table {
 
 impl Table {
     /// Creates a table with these column titles. If there are none, it has no header row.
-    pub(super) fn new(titles: &[&str]) -> Self {
+    pub(super) fn new(titles: &[&str], colour: Colour) -> Self {
         let mut grid = comfy_table::Table::new();
         grid.load_style(NOTHING).force_no_tty().style_text_only();
-        if is_coloured() {
+        if colour == Colour::On {
             grid.enforce_styling();
         }
         if !titles.is_empty() {

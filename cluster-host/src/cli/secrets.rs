@@ -5,7 +5,11 @@ use std::io::Write;
 use clap::Args;
 use cluster_client::SecretHolder;
 
-use super::{ApiArgs, CommandError, Exit, output::Table, print_error};
+use super::{
+    ApiArgs, CommandError, Exit,
+    output::{Colour, Table},
+    print_error,
+};
 
 /// Show which secrets each member and watcher holds
 #[derive(Debug, Args)]
@@ -34,7 +38,7 @@ pub(super) async fn run(args: SecretsArgs, out: &mut dyn Write) -> Result<Exit, 
     if args.json {
         writeln!(out, "{}", serde_json::json!(holders))?;
     } else {
-        let mut table = Table::new(&["DAEMON", "SENDS WITH", "ACCEPTS"]);
+        let mut table = Table::new(&["DAEMON", "SENDS WITH", "ACCEPTS"], Colour::detect());
         for SecretHolder { daemon, secrets, .. } in &holders {
             let numbers = Vec::from_iter(secrets.iter().map(|number| format!("#{number}")));
             let first = numbers.first().map_or("no answer", String::as_str);

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Table, few, pairs},
+    output::{Colour, Table, few, pairs},
     print_error,
 };
 
@@ -62,7 +62,7 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
         if args.json {
             writeln!(out, "{}", json!(selected))?;
         } else {
-            print_endpoints(out, &selected)?;
+            print_endpoints(out, &selected, Colour::detect())?;
         }
         return Ok(Exit::success_if(!selected.endpoints.is_empty()));
     }
@@ -75,17 +75,17 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
     } else if services.is_empty() {
         writeln!(out, "no member has a service; set `service` in [node]")?;
     } else {
-        print_table(out, &services)?;
+        print_table(out, &services, Colour::detect())?;
     }
     Ok(Exit::Success)
 }
 
-fn print_endpoints(out: &mut dyn Write, selected: &Endpoints) -> io::Result<()> {
+fn print_endpoints(out: &mut dyn Write, selected: &Endpoints, colour: Colour) -> io::Result<()> {
     if selected.endpoints.is_empty() {
         return writeln!(out, "no endpoints; 'cluster-host services' lists the services and their instances");
     }
 
-    let mut table = Table::new(&["ENDPOINT", "NODE", "ATTRIBUTES"]);
+    let mut table = Table::new(&["ENDPOINT", "NODE", "ATTRIBUTES"], colour);
     for endpoint in &selected.endpoints {
         table.row(&[&endpoint.address, &endpoint.node, &pairs(endpoint.attributes.iter())]);
     }
@@ -100,8 +100,8 @@ fn print_endpoints(out: &mut dyn Write, selected: &Endpoints) -> io::Result<()> 
     Ok(())
 }
 
-pub(super) fn print_table(out: &mut dyn Write, services: &[Service]) -> io::Result<()> {
-    let mut table = Table::new(&["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"]);
+pub(super) fn print_table(out: &mut dyn Write, services: &[Service], colour: Colour) -> io::Result<()> {
+    let mut table = Table::new(&["SERVICE", "STATE", "UP", "ENDPOINTS", "NOT UP"], colour);
     for service in services {
         let up = service.up;
         let state = match (up, service.not_up.len()) {

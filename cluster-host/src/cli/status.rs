@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{
     ApiArgs, CommandError, Exit,
     machine::LocalDaemon,
-    output::{bold, coloured, headline, members_summary, plain},
+    output::{Colour, headline, members_summary, plain},
     services,
 };
 
@@ -38,6 +38,7 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
+    let colour = Colour::detect();
     let daemons = args.api.daemons().await?;
     let nodes = Vec::from_iter(daemons.iter().filter_map(LocalDaemon::member));
     let (mut overview, mut checks) = (None, Vec::new());
@@ -81,18 +82,18 @@ pub(super) async fn run(args: StatusArgs, out: &mut dyn Write) -> Result<Exit, C
             writeln!(out, "this node: none, so the daemon only watches")?;
         }
         for node in nodes {
-            writeln!(out, "this node: {} is {}", node.name, coloured(node.state.as_str()))?;
+            writeln!(out, "this node: {} is {}", node.name, colour.word(node.state.as_str()))?;
         }
         writeln!(out, "cluster:   {}\n", members_summary(&members))?;
-        print_services(out, services)?;
-        print_warnings(out, &checks)?;
+        print_services(out, services, colour)?;
+        print_warnings(out, &checks, colour)?;
     }
 
     let has_failure = checks.iter().any(|check| check.result == Verdict::Fail);
     Ok(Exit::success_if(!has_failure))
 }
 
-fn print_services(out: &mut dyn Write, mut services: Vec<Service>) -> io::Result<()> {
+fn print_services(out: &mut dyn Write, mut services: Vec<Service>, colour: Colour) -> io::Result<()> {
     if services.is_empty() {
         return Ok(());
     }
@@ -102,25 +103,25 @@ fn print_services(out: &mut dyn Write, mut services: Vec<Service>) -> io::Result
     services.sort_by_key(|service| (service.up > 0, service.not_up.is_empty()));
     services.truncate(SERVICES_MAX);
 
-    services::print_table(out, &services)?;
+    services::print_table(out, &services, colour)?;
     if total > SERVICES_MAX {
         writeln!(out, "'cluster-host services' lists all {total} services")?;
     }
     writeln!(out)
 }
 
-fn print_warnings(out: &mut dyn Write, warnings: &[StatusCheck]) -> io::Result<()> {
+fn print_warnings(out: &mut dyn Write, warnings: &[StatusCheck], colour: Colour) -> io::Result<()> {
     if warnings.is_empty() {
         return writeln!(out, "no warnings");
     }
 
     for StatusCheck { name, topology, result, message, help, .. } in warnings.iter().take(WARNINGS_MAX) {
-        let result = coloured(if *result == Verdict::Fail { "fail" } else { "warn" });
+        let result = colour.word(if *result == Verdict::Fail { "fail" } else { "warn" });
         let subject = match topology {
             Some(topology) => format!("topology {topology}"),
             None => plain(name),
         };
-        writeln!(out, "{result}  {}: {}", bold(&subject), headline(message))?;
+        writeln!(out, "{result}  {}: {}", colour.bold(&subject), headline(message))?;
 
         for line in help.iter().flat_map(|help| help.lines()) {
             writeln!(out, "      {}", plain(line))?;

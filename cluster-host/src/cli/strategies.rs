@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{
     Exit,
     options::OptionTable,
-    output::{Table, print_json},
+    output::{Colour, Table, print_json},
     plugins::DaemonArgs,
     print_error,
     sudo::Inputs,
@@ -55,7 +55,7 @@ pub(crate) fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<E
 }
 
 fn list(registry: &PluginRegistry, json: bool, out: &mut dyn Write) -> Result<()> {
-    let mut table = Table::new(&[]);
+    let mut table = Table::new(&[], Colour::detect());
     let mut listing = BTreeMap::new();
     for (kind, key) in [(ExportKind::Strategy, "strategies"), (ExportKind::Connector, "connectors")] {
         let mut offers = Vec::new();
@@ -114,7 +114,7 @@ fn describe(
             writeln!(out, "\n{}", offer.description)?;
         }
         writeln!(out)?;
-        OptionTable::new(&offer.schema).print(out)?;
+        OptionTable::new(&offer.schema).print(out, Colour::detect())?;
     }
     Ok(())
 }

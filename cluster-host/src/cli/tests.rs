@@ -14,7 +14,7 @@ use cluster_core::{ConnectionState, Event, EventKind, Explanation, Health, Membe
 use expect_test::expect;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::*;
+use super::{output::Colour, *};
 use crate::api::{
     Limits,
     tests::fake_host::{
@@ -49,7 +49,7 @@ fn members_are_a_table() {
         n1@10.0.0.7  down     58s    gossip mesh=down  10.0.0.7:9000 [fd00::7]:9000  connection lost: "peer" reset
         n2@h         down     58s    gossip mesh=down  10.0.0.7:9000 [fd00::7]:9000  mesh: connection refused
         n3@h         leaving  60s    -                 -                             bye�]0;pwned��n4@h up
-    "#]].assert_eq(&printed(|out| member_table::print(out, &members, &[].into(), now())));
+    "#]].assert_eq(&printed(|out| member_table::print(out, &members, &[].into(), now(), Colour::Off)));
 }
 
 fn message(event: &Event) -> Message {
@@ -72,7 +72,7 @@ fn each_event_is_one_line() {
         [event(8, EventKind::NodeUp, Some(bare_member("n2@h", MemberState::Up))), failed, left, changed]
     {
         let message = message(&event);
-        lines += &printed(|out| events::print(out, &message, &message.parse().unwrap()));
+        lines += &printed(|out| events::print(out, &message, &message.parse().unwrap(), Colour::Off));
     }
     let members =
         [member("n1@h"), bare_member("n2@h", MemberState::Up), bare_member("n3@h", MemberState::Up)];
@@ -80,7 +80,7 @@ fn each_event_is_one_line() {
         let members: Vec<Arc<Member>> = members[..count].iter().cloned().map(Arc::new).collect();
         let resync = Resync::new(cursor(12), members, None, at(12));
         let message = Message { id: cursor(12).to_string(), kind: "resync".to_owned(), data: String::new() };
-        lines += &printed(|out| events::print(out, &message, &Update::Resync(resync)));
+        lines += &printed(|out| events::print(out, &message, &Update::Resync(resync), Colour::Off));
     }
     expect![[r#"
         2026-01-01T00:00:00.008Z  node_up           n2@h  up  cursor=0192a5c7d1e8f402:8
@@ -113,7 +113,7 @@ fn topologies_are_a_table_with_details_below() {
           unmanaged connections: x@h
           counters: datagrams_bad=4 pages=2
     "#]]
-        .assert_eq(&printed(|out| topologies::print(out, &topologies, now())));
+        .assert_eq(&printed(|out| topologies::print(out, &topologies, now(), Colour::Off)));
 }
 
 /// The lines can be copied. Control characters are replaced.
@@ -143,7 +143,7 @@ fn prints_suggested_fixes_below_the_topologies() {
         ---
         - �x
     "#]]
-    .assert_eq(&printed(|out| topologies::print(out, &topologies, now())));
+    .assert_eq(&printed(|out| topologies::print(out, &topologies, now(), Colour::Off)));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn explanation_begins_with_a_summary() {
               58s ago  failed: connection refused
               59s ago  succeeded
     "#]]
-    .assert_eq(&printed(|out| explain::print(out, &known, &[topology()], now())));
+    .assert_eq(&printed(|out| explain::print(out, &known, &[topology()], now(), Colour::Off)));
 }
 
 #[test]
@@ -179,7 +179,7 @@ fn summary_has_the_state_the_reason_and_the_next_attempt() {
     let summary = |change: &dyn Fn(&mut Explanation)| {
         let mut known = full.clone();
         change(&mut known);
-        let text = printed(|out| explain::print(out, &known, &[], now()));
+        let text = printed(|out| explain::print(out, &known, &[], now(), Colour::Off));
         text.lines().next().unwrap().to_owned() + "\n"
     };
     let set = |known: &mut Explanation, state, connection| {
@@ -297,7 +297,7 @@ fn hooks_are_a_table_with_the_current_errors() {
         pager      3       7          2       0         59s           4s            0192a5c7d1e8f402:7  post https://pager.example/events  503 Service Unavailable
         recovered  0       7          2       0         57s           -             0192a5c7d1e8f402:7  post https://pager.example/events  -
         new        resync  7          2       0         -             -             0192a5c7d1e8f402:7  post https://pager.example/events  disk full
-    "#]].assert_eq(&printed(|out| hooks::print(out, &hooks, now())));
+    "#]].assert_eq(&printed(|out| hooks::print(out, &hooks, now(), Colour::Off)));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use cluster_core::Reason;
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Table, age, bold, headline, missing_text, pairs, plain, plain_lines},
+    output::{Colour, Table, age, headline, missing_text, pairs, plain, plain_lines},
     print_response,
 };
 use crate::{clock, text::joined};
@@ -32,25 +32,33 @@ pub(super) async fn run(args: TopologiesArgs, out: &mut dyn Write) -> Result<Exi
     if args.json {
         return print_response(out, &response);
     }
-    print(out, &response.json::<Topologies>()?.topologies, clock::now().wall)?;
+    print(out, &response.json::<Topologies>()?.topologies, clock::now().wall, Colour::detect())?;
     Ok(Exit::Success)
 }
 
 /// Prints a table, followed by each topology's details.
-pub(super) fn print(out: &mut dyn Write, topologies: &[Topology], now: SystemTime) -> io::Result<()> {
-    let mut table = Table::new(&[
-        "NAME",
-        "STRATEGY",
-        "CONNECTOR",
-        "HEALTH",
-        "SINCE",
-        "MEMBERS",
-        "LAST REPORT",
-        "RESTARTS",
-        "ISOLATION",
-        "PLUGIN",
-        "REASON",
-    ]);
+pub(super) fn print(
+    out: &mut dyn Write,
+    topologies: &[Topology],
+    now: SystemTime,
+    colour: Colour,
+) -> io::Result<()> {
+    let mut table = Table::new(
+        &[
+            "NAME",
+            "STRATEGY",
+            "CONNECTOR",
+            "HEALTH",
+            "SINCE",
+            "MEMBERS",
+            "LAST REPORT",
+            "RESTARTS",
+            "ISOLATION",
+            "PLUGIN",
+            "REASON",
+        ],
+        colour,
+    );
     for topology in topologies {
         let status = &topology.status;
         table.row(&[
@@ -80,7 +88,7 @@ pub(super) fn print(out: &mut dyn Write, topologies: &[Topology], now: SystemTim
         }
 
         if !details.is_empty() {
-            writeln!(out, "\n{}", bold(name.as_str()))?;
+            writeln!(out, "\n{}", colour.bold(name.as_str()))?;
         }
         for line in details {
             writeln!(out, "  {}", plain(&line))?;
@@ -89,7 +97,7 @@ pub(super) fn print(out: &mut dyn Write, topologies: &[Topology], now: SystemTim
 
     for Topology { name, status, .. } in topologies {
         if let Some(help) = status.reason.as_ref().and_then(Reason::help) {
-            writeln!(out, "\n{}\n{}", bold(&format!("Suggested fix for {name}:")), plain_lines(help))?;
+            writeln!(out, "\n{}\n{}", colour.bold(&format!("Suggested fix for {name}:")), plain_lines(help))?;
         }
     }
     Ok(())

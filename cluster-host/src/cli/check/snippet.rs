@@ -6,12 +6,12 @@ use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
 use toml_parser::{Source, lexer::TokenKind};
 
 use crate::{
-    cli::output::is_coloured,
+    cli::output::Colour,
     config::{Diagnostic, Severity},
 };
 
 /// Renders a diagnostic. `text` is the content of the file it refers to.
-pub(super) fn render(diagnostic: &Diagnostic, text: &str) -> String {
+pub(super) fn render(diagnostic: &Diagnostic, text: &str, colour: Colour) -> String {
     let Diagnostic { severity, file, line, path, message, help, offset, .. } = diagnostic;
     let level = if *severity == Severity::Error { Level::ERROR } else { Level::WARNING };
     let title =
@@ -26,7 +26,7 @@ pub(super) fn render(diagnostic: &Diagnostic, text: &str) -> String {
         (Some(line), None) => title.element(Origin::path(file).line(line)),
         (None, _) => title.element(Origin::path(file)),
     };
-    let renderer = if is_coloured() { Renderer::styled() } else { Renderer::plain() };
+    let renderer = if colour == Colour::On { Renderer::styled() } else { Renderer::plain() };
     renderer.render(&[group.elements(help.iter().map(|help| Level::HELP.message(help)))])
 }
 

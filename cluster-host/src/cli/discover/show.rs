@@ -8,7 +8,7 @@ use cluster_sdk::ConfigDuration;
 use serde_json::json;
 
 use crate::{
-    cli::output::{Table, coloured, count, pairs, plain, plain_lines, print_json},
+    cli::output::{Colour, Table, count, pairs, plain, plain_lines, print_json},
     text::{joined, prefixed},
 };
 
@@ -46,18 +46,23 @@ pub(super) fn json(
     print_json(out, &json)
 }
 
-pub(super) fn text(view: &Discovered, result: &DryRunResult, out: &mut dyn Write) -> io::Result<()> {
+pub(super) fn text(
+    view: &Discovered,
+    result: &DryRunResult,
+    out: &mut dyn Write,
+    colour: Colour,
+) -> io::Result<()> {
     let ttl = prefixed(", for ", view.ttl.map(ConfigDuration::from));
     writeln!(out, "{} view: {}{ttl}", completeness(view), count(view.nodes.len(), "node"))?;
     if let Some(status) = &result.status
         && let Some(reason) = &status.reason
     {
-        writeln!(out, "{}: {}", coloured(status.health.as_str()), self::reason(reason))?;
+        writeln!(out, "{}: {}", colour.word(status.health.as_str()), self::reason(reason))?;
     }
     if view.nodes.is_empty() {
         return Ok(());
     }
-    let mut table = Table::new(&["NAME", "ADDRESSES", "INCARNATION", "ATTRIBUTES"]);
+    let mut table = Table::new(&["NAME", "ADDRESSES", "INCARNATION", "ATTRIBUTES"], colour);
     for node in view.nodes.values() {
         let leaving = if node.is_leaving() { " (leaving)" } else { "" };
         let not_ready = if node.is_ready() { "" } else { " (not ready)" };

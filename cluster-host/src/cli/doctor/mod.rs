@@ -29,7 +29,7 @@ use super::{
     ApiArgs, Exit,
     logging::{self, LogLevel},
     machine::{Machine, local_file},
-    output::{Table, bold, plain, plain_lines, print_json},
+    output::{Colour, Table, plain, plain_lines, print_json},
     plugins::DirectoryArgs,
     sudo::{self, Inputs},
 };
@@ -126,7 +126,7 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
             &json!({ "healthy": healthy, "summary": report.summary(), "checks": Vec::from_iter(checks) }),
         )?;
     } else {
-        print(&report, out)?;
+        print(&report, out, Colour::detect())?;
     }
     Ok(Exit::success_if(healthy).into())
 }
@@ -142,8 +142,8 @@ fn default_config(args: &DoctorArgs, machine: &Machine) -> Option<PathBuf> {
 }
 
 /// Prints the checks as a table, then each suggested fix, and the summary.
-fn print(report: &Report, out: &mut dyn Write) -> io::Result<()> {
-    let mut table = Table::new(&["CHECK", "RESULT", "WHERE", "DETAILS"]);
+fn print(report: &Report, out: &mut dyn Write, colour: Colour) -> io::Result<()> {
+    let mut table = Table::new(&["CHECK", "RESULT", "WHERE", "DETAILS"], colour);
     for entry @ Entry { check, .. } in &report.entries {
         table.row(&[&check.name, &check.result, &entry.subject(), &check.message.replace('\n', " ")]);
     }
@@ -153,8 +153,13 @@ fn print(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         if entry.check.result >= CheckResult::Warn
             && let Some(fix) = &entry.check.help
         {
-            writeln!(out, "\n{}\n{}", bold(&format!("to fix {}", plain(&entry.title()))), plain_lines(fix))?;
+            writeln!(
+                out,
+                "\n{}\n{}",
+                colour.bold(&format!("to fix {}", plain(&entry.title()))),
+                plain_lines(fix)
+            )?;
         }
     }
-    writeln!(out, "\n{}", bold(&plain(&report.summary().replace('\n', " "))))
+    writeln!(out, "\n{}", colour.bold(&plain(&report.summary().replace('\n', " "))))
 }
