@@ -16,6 +16,11 @@ mod builder;
 mod handle;
 mod running;
 
+/// The engine's source of time, which a program that drives it should use too.
+pub mod clock {
+    pub use crate::clock::{now, runtime, sleep_until};
+}
+
 pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 
 pub use self::{
