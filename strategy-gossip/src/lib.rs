@@ -35,6 +35,7 @@ mod message;
 mod platform;
 mod probe;
 mod protection;
+// Not part of the API. The cluster simulation is another crate, and runs the real protocol in virtual time.
 #[doc(hidden)]
 pub mod protocol;
 mod record;
