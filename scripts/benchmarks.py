@@ -14,12 +14,18 @@ from pathlib import Path
 
 from generated import fill, output, versions
 
+ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
 RESULTS = TARGET / "bench"
 PAGE = Path("docs/reference/benchmarks.md")
 PYTHON = [sys.executable, "-B", "-m"]
 PROGRAM = ["--program", TARGET / "release/cluster-host"]
 TONIC = ["--tonic", TARGET / "tonic/debug/tonic-example"]
+BUNDLE = TARGET / "release/cluster-host-bundle"
+# These labs need OTP 29. The other benchmarks use the Erlang on the PATH.
+WITH_NEW_OTP = ["env", f"PATH={(ROOT / TARGET / 'real/beam/bin')}:{os.environ['PATH']}"]
+PODS = [*PROGRAM, "--plugins", "plugins", "--bundle", BUNDLE, "--directory", RESULTS / "pods"]
+POWER_LOSS = "power_loss_ends_ten_times_sooner_than_with_a_service"
 DETECTOR_RUNS = [
     "--nodes 50 --setups gossip list serf --steps timing accuracy join cases beam",
     "--nodes 100 --setups gossip seed serf --steps rest changes",
@@ -34,12 +40,15 @@ BENCHMARKS = {
     "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *os.environ.get("STATE_OPTIONS", "").split()]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
+    "deploys": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
+    "pods": [[*WITH_NEW_OTP, "scripts/isolated.sh", *PYTHON, "tests.lab.pods", *PODS, POWER_LOSS]],
+    "tuning": [[*PYTHON, "tests.lab.detector", "--steps", "curve", "tuned", "--results", RESULTS / "tuning.jsonl"]],
     "detector": [[*PYTHON, "tests.lab.detector", *options.split()] for options in DETECTOR_RUNS],
 }
 
 
 def main():
-    os.chdir(Path(__file__).resolve().parent.parent)
+    os.chdir(ROOT)
     names = sys.argv[1:] or BENCHMARKS
     if unknown := set(names) - set(BENCHMARKS):
         return f"error: there is no benchmark {min(unknown)}; use: {' '.join(BENCHMARKS)}"
@@ -75,6 +84,7 @@ def conditions():
     commands = {
         # The package of Serf 0.9.4 contains a program that prints 0.8.2.
         "Serf": ["sh", "-c", "dpkg-query --show serf || serf version"],
+        "memberlist": ["dpkg-query", "--show", "golang-github-hashicorp-memberlist-dev"],
         "Consul": ["consul", "version"],
         "HAProxy": ["haproxy", "-v"],
         "Elixir": ["elixir", "--short-version"],

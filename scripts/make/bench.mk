@@ -7,12 +7,14 @@ bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and w
 	$(if $(filter-out release,$(PROFILE)),$(error make bench measures only the profile release; remove PROFILE))
 	$(CARGO) build --locked --profile bench --package benches
 	$(CARGO) build --manifest-path examples/tonic/Cargo.toml --target-dir "$(TARGET)/tonic"
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 erlang elixir -- scripts/benchmarks.py $(BENCHMARKS)
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl erlang elixir -- scripts/benchmarks.py $(BENCHMARKS)
 
 .PHONY: bench-detector
-bench-detector: plugins setup-bench ## Measure the failure detector next to Serf. Options: BENCH_OPTIONS, such as --help
+bench-detector: plugins setup-bench ## Measure the failure detector next to Serf and memberlist. Options: BENCH_OPTIONS, such as --help
 	$(LAB).detector --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
 
+# Debian's Go libraries are in /usr/share/gocode, so this downloads no modules.
 .PHONY: setup-bench
 setup-bench:
 	scripts/setup/tests.sh bench
+	GO111MODULE=off GOPATH=/usr/share/gocode go build -o "$(TARGET)/bench/memberlist" benches/memberlist/main.go

@@ -144,7 +144,10 @@ workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 docs) conda_environment docs mdbook=0.5.2 ;;
 ruff) conda_environment ruff ruff=0.16.9 ;;
 deny) conda_environment deny cargo-deny=0.19.0 ;;
-bench) install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs ;;
+bench)
+    install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs \
+        golang-go golang-github-hashicorp-memberlist-dev
+    ;;
 fuzz) install_packages g++ ;;
 *) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, docs, ruff, deny, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

@@ -4,7 +4,8 @@ Each suite's make target installs its tools and puts them on the PATH. To see a 
 `python3 -B -m tests.lab.SUITE --help` from the repository's root.
 
 suite          make targets                          subject
-detector       test-networks, bench-detector, bench  the failure detector under network faults, next to Serf
+deploys        bench                                 Erlang connections in a rolling deploy, next to libcluster's rule
+detector       test-networks, bench-detector, bench  the failure detector under network faults, next to Serf and memberlist
 failover       test-failover                         Erlang connections to a node that its source has dropped
 fixed_servers  test-servers, bench                   HAProxy with our DNS, next to a fixed server list
 forming        test-forming                          the recipes that form etcd and NATS clusters
@@ -12,7 +13,7 @@ library        test-library, bench                   the Rust library's examples
 load           faults, bench                         what clients cost a daemon with 5,000 members
 machines       test-machines                         the guides, on three machines with a real systemd
 netsplits      test-netsplits                        `disconnect_after` with real Erlang nodes
-pods           test-pods                             deploy/kubernetes on a real control plane
+pods           test-pods, bench                      deploy/kubernetes on a real control plane
 proxies        bench                                 how soon DNS and HAProxy follow a failure, next to Consul
 state          faults, bench                         slow disks, crashes, and what an old daemon costs
 upgrade        test-upgrade                          rolling upgrades and rollbacks

@@ -1,4 +1,4 @@
-"""Measures how soon and how accurately a dead node is reported, next to Serf.
+"""Measures how soon and how accurately a dead node is reported, next to Serf and memberlist.
 
 Each node is a process in its own network namespace. The set-ups of one size run at the same time, and begin each step
 together. Results are appended to a file, and the report shows the latest result of each step. The exit code is 1 if a
@@ -15,10 +15,12 @@ steps:
             blip, outage      reports if a node has no network for 0.5 s, or for 3 s
   changes   roll              packets and CPU time of ten restarts; in this group, the set-ups take turns
             zone              time and packets if a third of the machines is cut off
-            cold              time until nodes that start together are one cluster
+            cold              packets and CPU time until nodes that start together are one cluster
   join                        time of a join with seeds after 200 replacements, in new clusters
   cases                       faults of real networks, each in a small cluster of its own
   beam                        power loss among five Elixir nodes, with and without `disconnect_after`
+  curve                       time to report a death, and longest outage survived, for four settings of each program
+  tuned                       50 nodes, next to memberlist with its defaults and tuned to our speed
 
 In `join` and in the cases that need seeds, a seed replaces gossip. With --test, the cases are tests: Serf does
 not run, no result is saved, and the exit code is 1 if a case fails.
@@ -35,10 +37,10 @@ from datetime import datetime, timezone
 from pathlib import Path
 
 from tests.lab import ROOT
-from tests.lab.detector import plot, report, results, steps, suite
+from tests.lab.detector import plot, report, results, steps, suite, tuning
 from tests.lab.detector.cases import CASES, faketime_library
 from tests.lab.detector.cluster import Cluster, CommandError, NodeError
-from tests.lab.detector.setups import BEAM_SETUPS, SETUPS
+from tests.lab.detector.setups import BEAM_SETUPS, CURVE_SETUPS, GENERAL_SETUPS, SETUPS
 from tests.lab.network import NODES_MAX, neighbours_max, nftables
 from tests.lab.processes import become_root, end_with_parent
 
@@ -62,8 +64,8 @@ def main():
     if not options.results.exists():
         sys.exit(f"error: {options.results} has no results")
     latest = results.Results(options.results)
-    if chart := plot.render(latest):
-        options.plot.write_text(chart)
+    if points := tuning.points(latest):
+        options.plot.write_text(plot.render(points))
     print(report.render(latest))
     return 0 if succeeded else 1
 
@@ -84,8 +86,7 @@ def parse_arguments():
     def path(text):
         return Path(text).absolute()
 
-    all_steps = [*steps.GROUPS, "join", "cases", "beam"]
-    setup_names = [name for name in SETUPS if name not in BEAM_SETUPS]
+    all_steps = [*steps.GROUPS, "join", "cases", "beam", "curve", "tuned"]
     parser.add_argument(
         "--steps",
         help="steps or groups (default: all; with --cases, only the cases)",
@@ -96,11 +97,12 @@ def parse_arguments():
     parser.add_argument("--cases", help="cases (default: all)", nargs="+", choices=CASES, metavar="CASE")
     parser.add_argument("--test", action="store_true", help="run the cases as tests")
     option("--nodes", [50], "sizes of the clusters", nargs="+", type=int)
-    option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=setup_names)
+    option("--setups", ["gossip", "list", "serf"], "set-ups", nargs="+", choices=GENERAL_SETUPS)
     option("--program", target / "release/cluster-host", "the daemon", type=path)
     option("--plugins", ROOT / "plugins", "directory with the plugins for gossip and epmd", type=path)
     option("--bundle", target / "release/cluster-host-bundle", "the program of the package for Elixir", type=path)
     option("--serf", "serf", "the program of Serf")
+    option("--memberlist", target / "bench/memberlist", "the program in benches/memberlist", type=path)
     option("--results", target / "bench/failure-detection.jsonl", "raw results; the logs are next to them", type=path)
     option("--plot", target / "bench/failure-detection.svg", "file of the plot", type=path)
     for step, seconds in dict(rest=80, link=40, busy=20, loss=300, split=90).items():
@@ -138,6 +140,10 @@ def measure(options):
         outcomes.append(suite.measure(options))
     if "beam" in names:
         outcomes.append(run_together(options, list(BEAM_SETUPS), report.BEAM_NODES, [steps.beam]))
+    if "curve" in names:
+        outcomes.append(run_together(options, list(CURVE_SETUPS), tuning.CURVE_NODES, tuning.CURVE_STEPS))
+    if "tuned" in names:
+        outcomes.append(run_together(options, list(tuning.COMPARED), tuning.COMPARISON_NODES, tuning.COMPARISON_STEPS))
     return all(outcomes)
 
 
@@ -162,6 +168,8 @@ def check_tools(options, step_names):
         fixes[options.program] = "run `make plugins`, or set --program"
     if "beam" in step_names:
         fixes |= {"mix": "install the package elixir", options.bundle: "run `make elixir`, or set --bundle"}
+    if step_names & {"curve", "tuned"}:
+        fixes[options.memberlist] = "run `make setup-bench`"
     for program, fix in fixes.items():
         if not shutil.which(program):
             sys.exit(f"error: cannot find {program}; {fix}")

@@ -3,6 +3,7 @@
 import math
 from dataclasses import dataclass
 
+from tests.lab.detector import tuning
 from tests.lab.detector.cases import CASES
 from tests.lab.detector.results import format_figure
 from tests.lab.tables import MISSED, marked, table
@@ -42,18 +43,10 @@ ROWS = [
     Row("{restarts} restarts: CPU time per node", "roll", "cpu_ms", " ms", ratio_max=0.5, size=100),
     Row("A third is cut off, until all others report it", "zone", "seconds", " s", ratio_max=0.2, size=100),
     Row("A third is cut off: packets sent per node", "zone", "sent", ratio_max=3, size=100),
-    Row(
-        "Cold start with seeds, until the cluster is complete",
-        "cold",
-        "seconds",
-        " s",
-        ratio_max=1,
-        size=100,
-        setups=("seed",),
-    ),
-    Row("The same with multicast", "cold", "seconds", " s", ratio_max=1.5, size=100, setups=("gossip",)),
     Row("Cold start: packets sent per node", "cold", "sent"),
-    Row("Cold start: CPU time per node", "cold", "cpu_ms", " ms"),
+    # A cold start's duration would only show that all nodes share this machine's cores.
+    Row("Cold start: CPU time of the average node", "cold", "cpu_ms", " ms"),
+    Row("Cold start: CPU time of the busiest node", "cold", "busiest_cpu_ms", " ms"),
     Row("Packets sent per node per second", "rest", "sent", value_max=5),
     Row("Packets received per node per second", "rest", "received", ratio_max=2, setups=GOSSIP),
     Row("CPU time per node per second", "rest", "cpu_ms", " ms", ratio_max=0.7),
@@ -75,7 +68,7 @@ BEAM_ROWS = {
 
 def render(results):
     """Returns the report. It contains `MISSED` if a goal is missed."""
-    parts = []
+    parts = tuning.render(results)
     for size in results.sizes():
         parts += [
             f"### {size} nodes",

@@ -5,7 +5,7 @@ import math
 from collections import namedtuple
 from statistics import median
 
-from tests.lab.detector.setups import BEAM_SETUPS
+from tests.lab.detector.setups import GENERAL_SETUPS
 
 # If `is_lower_bound`, the wait ended at `value` without the expected events.
 Figure = namedtuple("Figure", "value is_lower_bound")
@@ -40,11 +40,12 @@ class Results:
         return self.steps.get((setup, size, step), [])
 
     def sizes(self):
-        return sorted({size for setup, size, _ in self.steps if setup not in BEAM_SETUPS})
+        return sorted({size for setup, size, _ in self.steps if setup in GENERAL_SETUPS})
 
     def setups(self, size):
         """Returns the set-ups of `cluster-host` that have results for this size."""
-        return sorted({setup for setup, nodes, _ in self.steps if nodes == size} - {"serf", *BEAM_SETUPS})
+        measured = {setup for setup, nodes, _ in self.steps if nodes == size}
+        return sorted(setup for setup in GENERAL_SETUPS if setup in measured and setup != "serf")
 
     def figure(self, setup, size, step, field):
         """Returns the median of a field, or None without results."""

@@ -14,6 +14,7 @@ import subprocess
 import sys
 from contextlib import closing
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from tests.lab import DETECTOR_PORT, ROOT
@@ -93,6 +94,23 @@ class Serf(Setup):
 
     def list_members(self, _node):
         return [self.options.serf, "members", "-format=json"]
+
+
+class Memberlist(Setup):
+    """The program in benches/memberlist. `tuning` has options from Consul's `gossip_lan`."""
+
+    events = re.compile(rb"^(?P<kind>up|down) " + NAME_PATTERN)
+    kinds = {b"up": "up", b"down": "down"}
+
+    def __init__(self, options, size, directory, **tuning):
+        super().__init__(options, size, directory)
+        self.tuning = tuning
+
+    def commands(self, node):
+        settings = dict(name=self.name(node), bind=self.nodes[node].address, size=self.size, secret=self.secret)
+        flags = [f"-{key}={value}" for key, value in (settings | self.tuning).items()]
+        seeds = [self.nodes[seed].address for seed in range(SEEDS) if seed != node]
+        return [[self.options.memberlist, *flags, *seeds]]
 
 
 class Daemon(Setup):
@@ -175,6 +193,11 @@ class Gossip(Daemon):
 
     strategy = "authenticated_gossip"
 
+    def __init__(self, options, size, directory, timeout=None):
+        super().__init__(options, size, directory)
+        if timeout:
+            self.detector_options.append(f'timeout = "{timeout}"')
+
     def strategy_options(self, _node):
         return self.options.gossip_option
 
@@ -245,4 +268,26 @@ class BeamClosingLater(Beam):
 
 
 BEAM_SETUPS = {"beam": Beam, "beam-0": BeamClosing, "beam-3000": BeamClosingLater}
-SETUPS = {"gossip": Gossip, "list": FixedList, "seed": Seed, "tcp": Tcp, "serf": Serf, **BEAM_SETUPS}
+
+# memberlist at our packet rate, with the shortest suspicion. A suspect then has little time to refute a rumor, so gossip
+# has to be quicker and more persistent too. With the default gossip, packet loss would cause many false reports.
+TUNED = dict(probe_interval="500ms", probe_timeout="150ms", suspicion_mult=1, retransmit_mult=8, gossip_interval="40ms")
+# Each name has the form PROGRAM:SETTING.
+CURVE_SETUPS = {
+    "cluster-host:400ms": partial(Gossip, timeout="400ms"),
+    "cluster-host:default": Gossip,
+    "cluster-host:2s": partial(Gossip, timeout="2s"),
+    "cluster-host:5s": partial(Gossip, timeout="5s"),
+    "memberlist:fast": partial(
+        Memberlist, **TUNED | dict(probe_interval="200ms", probe_timeout="80ms", suspicion_mult=3)
+    ),
+    "memberlist:tuned": partial(Memberlist, **TUNED),
+    "memberlist:patient": partial(Memberlist, **TUNED | dict(suspicion_mult=4)),
+    "memberlist:default": Memberlist,
+}
+# Suspicion lasts longer in a large cluster, so there memberlist can gossip less often, which saves it CPU time.
+LARGE_TUNED_SETUP = {"memberlist:tuned-large": partial(Memberlist, **TUNED | dict(gossip_interval="100ms"))}
+
+# The choices of --setups. The other setups belong to particular steps.
+GENERAL_SETUPS = {"gossip": Gossip, "list": FixedList, "seed": Seed, "tcp": Tcp, "serf": Serf}
+SETUPS = GENERAL_SETUPS | BEAM_SETUPS | CURVE_SETUPS | LARGE_TUNED_SETUP

@@ -14,7 +14,7 @@ from tests.lab.clock import now
 from tests.lab.detector.cluster import CommandError, NodeError, finish_command
 from tests.lab.detector.setups import SEEDS
 from tests.lab.network import NODES_MAX, address
-from tests.lab.processes import memory_of, spawn
+from tests.lab.processes import cpu_seconds, memory_of, spawn
 
 START_INTERVAL_SECONDS = 0.1
 # A listed node is up before it has answered. So a complete cluster needs more time until its detectors work.
@@ -261,6 +261,7 @@ def cold(cluster, _options):
         cluster.start(node)
     seconds = time_until(cluster, began, RECOVERY_SECONDS_MAX, lambda: cluster.missing() == 0)
     spent = costs()
+    spent["busiest_cpu_ms"] = round(1000 * max(cpu_seconds(processes[-1]) for processes in cluster.processes.values()))
     cluster.wait(SETTLE_SECONDS)
     yield dict(seconds=seconds, limit=RECOVERY_SECONDS_MAX, false_downs=len(cluster.downs), **spent)
 

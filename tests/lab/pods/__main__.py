@@ -11,6 +11,7 @@ import argparse
 import os
 import shutil
 import sys
+import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
@@ -24,6 +25,7 @@ from tests.lab.pods.scenarios import elixir, failover, sidecar
 
 # The slowest ones come first, so that the run doesn't end with one long scenario on its own.
 SCENARIOS = {scenario.__name__: scenario for module in (failover, sidecar, elixir) for scenario in module.SCENARIOS}
+OUTPUT_LOCK = threading.Lock()
 
 
 def main():
@@ -46,7 +48,7 @@ def main():
         runs = [pool.submit(run, name, number, plane, registry, logs) for number, name in enumerate(names, 1)]
     failed = [name for name, outcome in zip(names, runs) if not outcome.result()]
 
-    print(f"{len(names) - len(failed)} of {len(names)} scenarios passed. The logs are in {logs}.")
+    print(f"{len(names) - len(failed)} of {len(names)} scenarios passed. The logs are in {logs}.", file=sys.stderr)
     if failed:
         sys.exit(f"failed: {' '.join(failed)}")
 
@@ -86,8 +88,11 @@ def run(name, number, plane, registry, logs):
 
     verdict = "FAILED" if failure else "ok"
     heading = f"{verdict} {name} ({time.monotonic() - started:.0f} s, load {os.getloadavg()[0]:.0f})"
-    details = [f"    {line}" for line in cluster.figures + failure.splitlines()]
-    print("\n".join([heading, *details]), flush=True)
+    # Standard output has only the figures, as a Markdown list, which `make bench` copies to its page.
+    with OUTPUT_LOCK:
+        print(f"{heading}\n{failure}", end="", file=sys.stderr, flush=True)
+        for figure in cluster.figures:
+            print(f"- {figure}", flush=True)
     return not failure
 
 

@@ -1,0 +1,74 @@
+"""Counts the Erlang connections that a rolling deploy breaks between nodes that it isn't replacing.
+
+As in Kubernetes, DNS drops a node a few seconds before it stops. libcluster disconnects it at once, although it still
+runs. To prevent overlapping partitions, OTP's `global` then disconnects healthy nodes from each other too.
+"""
+
+import argparse
+import multiprocessing
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from tests.lab.erlang.mesh import build
+from tests.lab.failover import SETUPS, FailoverMesh
+from tests.lab.netsplits import HEALING_SECONDS_MAX, form, sleep
+from tests.lab.processes import become_root, end_with_parent
+from tests.lab.tables import marked, table
+
+REPLACEMENTS = 6
+# The time that a `preStop` hook, or the application's own shutdown, keeps a node running after DNS has dropped it.
+SHUTDOWN_SECONDS = 5
+# The failover suite's setups, with the titles of their columns.
+COLUMNS = {"dns": "`ClusterHost`", "dns-control": "libcluster's rule", "query-control": "dns_cluster's rule"}
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--program", type=Path, required=True, help="cluster-host-bundle")
+    parser.add_argument("--logs", type=Path, required=True, help="directory for the logs")
+    options = parser.parse_args()
+    become_root()
+    options.logs.mkdir(parents=True, exist_ok=True)
+
+    with tempfile.TemporaryDirectory() as directory:
+        build(Path(directory), options.program)
+        jobs = [(name, Path(directory), options.logs) for name in COLUMNS]
+        with multiprocessing.get_context("fork").Pool(len(jobs), maxtasksperchild=1) as pool:
+            counts = pool.starmap(deploy, jobs, chunksize=1)
+
+    header = [f"{REPLACEMENTS} replacements among {SETUPS['dns'].size} nodes", *COLUMNS.values(), "Goal"]
+    print(table(header, [["Connections broken between healthy nodes", *map(str, counts), marked("0", counts[0] == 0)]]))
+
+
+def deploy(name, directory, logs):
+    end_with_parent()
+    with (logs / f"{name}.log").open("w", buffering=1) as log:
+        mesh = FailoverMesh(SETUPS[name], directory, log)
+        form(mesh)
+        return sum(replace(mesh, turn % len(mesh.nodes)) for turn in range(REPLACEMENTS))
+
+
+def replace(mesh, node):
+    """Returns how many pairs of the other nodes lost their connection. A pair counts once, however often that happened."""
+    # Every node has to look up the complete list first.
+    sleep(1.5, 2.5)
+    mesh.losses.clear()
+    mesh.note(f"replacing n{node}")
+
+    mesh.dns.omit(node)
+    time.sleep(SHUTDOWN_SECONDS)
+    mesh.stop(node)
+    mesh.start(node)
+    mesh.dns.omit()
+    if not mesh.wait_until_complete(HEALING_SECONDS_MAX):
+        raise RuntimeError(f"the cluster does not heal; see {mesh.log.name}")
+    mesh.send_traffic([node])
+
+    pairs = {frozenset([loss.observer, loss.subject]) for loss in mesh.losses}
+    return sum(node not in pair for pair in pairs)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
