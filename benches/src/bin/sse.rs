@@ -335,12 +335,12 @@ impl Readers {
                 if bytes.is_empty() {
                     return Err("a connection ended".into());
                 }
-                client
-                    .tail
-                    .extend_from_slice(bytes.get(read.saturating_sub(LAST.len())..).unwrap_or_default());
-                let surplus = client.tail.len().saturating_sub(LAST.len());
-                client.tail.drain(..surplus);
-                if client.tail == LAST && !std::mem::replace(&mut client.has_read, true) {
+                // The event needn't be last, because a keep-alive can follow it.
+                let received = [client.tail.as_slice(), bytes].concat();
+                let has_event = received.windows(LAST.len()).rev().any(|window| window == LAST);
+                client.tail = received.rchunks(LAST.len() - 1).next().unwrap_or_default().to_vec();
+                if has_event && !client.has_read {
+                    client.has_read = true;
                     delays.push(ns_each(wall().saturating_sub(begun), 1));
                     last = bytes.to_vec();
                 }
