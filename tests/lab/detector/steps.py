@@ -27,6 +27,8 @@ BEAM_DEATHS = 3
 TICK_INTERVAL_SECONDS = 15
 CHANGE_SECONDS_MAX = 5
 RECOVERY_SECONDS_MAX = 60
+# A Serf node that misses a join learns of it at the next full sync, which comes every 90 s among 100 nodes.
+FORMING_SECONDS_MAX = 200
 CHANGES = 5
 SHORT_FAULTS = 3
 # Reports that a fault causes can arrive after its end.
@@ -47,7 +49,7 @@ ZONE_SECONDS = 15
 
 def form(cluster):
     start_all(cluster)
-    if not cluster.wait_until_complete(RECOVERY_SECONDS_MAX):
+    if not cluster.wait_until_complete(FORMING_SECONDS_MAX):
         raise NodeError(f"the nodes form no cluster: {cluster.missing()} members are missing; see {cluster.log.name}")
     cluster.wait(SETTLE_SECONDS)
 
