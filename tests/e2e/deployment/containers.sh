@@ -114,3 +114,13 @@ await has 3 up
 # If the daemon dies, the container fails, even though the application stops cleanly.
 kill -KILL "$(child "$(child "${containers[3]}")")"
 exits_with 3 1
+
+# A reload signal reaches the application. A daemon that hangs keeps neither it nor the container from stopping.
+CLUSTER_HOST_CONFIG=worker.toml start 6 sh -c 'trap "touch reloaded" HUP; trap "exit 5" TERM; touch trapped; while :; do sleep 0.1; done'
+await test -e trapped
+await has 6 up
+kill -HUP "$(child "${containers[6]}")"
+await test -e reloaded
+kill -STOP "$(child "$(child "${containers[6]}")")"
+stop 6
+exits_with 6 5
