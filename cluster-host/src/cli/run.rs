@@ -329,7 +329,8 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     } = prepared;
     let host = builder.start()?;
     if let Some(Err(error)) = derived_address.as_ref().map(DerivedAddress::save) {
-        warn!(err = %error, help = "set `interface` in [node]", "cannot save the node's address");
+        let help = "make the daemon's state directory writable, or set `interface` in [node]";
+        warn!(err = %error, help, "cannot save the node's address");
     }
     let node = host.handle().node();
     info!(
