@@ -32,6 +32,7 @@ mod api;
 mod check;
 #[cfg(feature = "cli")]
 pub mod cli;
+mod clock;
 mod config;
 #[cfg(feature = "dns")]
 mod dns;
@@ -51,7 +52,6 @@ pub use cluster_plugin::connectors;
 #[cfg(feature = "loader")]
 pub use cluster_plugin::run_plugin_process;
 pub use host::ApiServer;
-use libcluster::engine::clock;
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
 
 /// Entry points of `make fuzz`.
