@@ -215,7 +215,7 @@ async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Re
                 "set the `check.headers` that the application requires, such as host or authorization"
             }
             None if is_refused => {
-                "start the application; it must listen at the address of the check, not only on loopback"
+                "start the application; it must listen at the address of the check, or on all interfaces"
             }
             // systemd sets this variable for its services.
             None if config.exec.is_some() && platform::variable("STATE_DIRECTORY").is_some() => {
