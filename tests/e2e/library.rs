@@ -7,7 +7,10 @@ use serde_json::json;
 use strategy_epmd::EpmdOptions;
 use test_support::{free_port, wait_for};
 
-use crate::harness::host::{FAULTY, Host, Launch, Plugins, cluster_host, outcome, private_directory};
+use crate::harness::{
+    host::{FAULTY, Host, Launch, Plugins, cluster_host, outcome, private_directory},
+    lab,
+};
 
 const SECRET: &str = "a secret for the tests";
 
@@ -44,6 +47,25 @@ async fn a_daemon_and_its_commands_work_with_a_node_whose_application_blocks() {
     });
     assert!(cluster_host(&["drain", "--api", &api]).status.success());
     daemon.wait("the drain", |view| view.members[cluster.name().as_str()]["state"] == "leaving");
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
+    lab::run(1, |lab| {
+        lab::tool("ip", &["-netns", "n1", "link", "delete", "eth0"], "");
+
+        lab.within(1, || {
+            let with_seed = |seed| Cluster::builder("laptop", Secret::inline(SECRET)).seeds([seed]);
+            let first = with_seed("127.0.0.1").service("cache", 8001).start().unwrap();
+            let _second = with_seed("127.0.0.1").service("cache", 8002).start().unwrap();
+            wait_up(&first, 2);
+            assert!(first.name().as_str().ends_with("@127.0.0.1"), "{}", first.name());
+
+            let error = with_seed("192.0.2.1").service("cache", 8003).start().unwrap_err();
+            assert!(error.to_string().contains("pass one to `address`"), "{error}");
+        });
+    });
 }
 
 #[test]
