@@ -47,7 +47,14 @@ def quiet(cluster, _options):
 
 
 def power_losses(cluster, _options):
-    return steps.repeat(cluster, TRIALS, lambda victim: steps.death(cluster, cluster.network.isolated, victim))
+    def measure(victim):
+        record = steps.death(cluster, cluster.network.isolated, victim)
+        # On the curve, the limit of the wait would pass for a measured time.
+        if record["seconds"] is None:
+            raise NodeError(f"a power loss went unreported for {record['limit']} s; see {cluster.log.name}")
+        return record
+
+    return steps.repeat(cluster, TRIALS, measure)
 
 
 def longest_outage(cluster, _options):
@@ -147,7 +154,7 @@ def points(results):
         point = Point(
             *setup.split(":"),
             death=results.figure(setup, CURVE_NODES, "power_losses", "seconds").value,
-            slowest_death=max(record["seconds"] or record["limit"] for record in deaths),
+            slowest_death=max(record["seconds"] for record in deaths),
             outage=outage.value,
             packets=results.figure(setup, CURVE_NODES, "quiet", "sent").value,
         )
