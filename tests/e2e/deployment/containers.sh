@@ -39,7 +39,7 @@ start() {
     containers[$1]=starting
     publish
     HOME=$PWD/home$1 nsenter "--net=/run/netns/c$1" unshare --pid --fork --mount-proc \
-        sh -c 'mount -t tmpfs tmpfs /run && exec cluster-host-entrypoint "$@"' sh "${@:2}" &>>"$1.log" &
+        sh -c 'mount -t tmpfs tmpfs /run && exec setsid cluster-host-entrypoint "$@"' sh "${@:2}" <<<"input of $1" &>>"$1.log" &
     containers[$1]=$!
 }
 ports=0
@@ -111,6 +111,15 @@ touch crash
 exits_with 5 9
 await has 3 up
 
+# A signal to the whole process group, as from Ctrl-C, doesn't end the daemon before the drain.
+CLUSTER_HOST_CONFIG=worker.toml start 8 sh -c \
+    'trap "" TERM; touch ignoring; until cluster-host members | grep self.*leaving; do sleep 0.2; done; exit 8'
+await test -e ignoring
+await has 3 'up up'
+kill -- "-$(child "${containers[8]}")"
+exits_with 8 8
+await has 3 up
+
 # If the daemon dies, the container fails, even though the application stops cleanly.
 kill -KILL "$(child "$(child "${containers[3]}")")"
 exits_with 3 1
@@ -124,3 +133,7 @@ await test -e reloaded
 kill -STOP "$(child "$(child "${containers[6]}")")"
 stop 6
 exits_with 6 5
+
+# The application can read the container's standard input.
+CLUSTER_HOST_CONFIG=worker.toml start 7 grep --quiet 'input of 7'
+exits_with 7 0
