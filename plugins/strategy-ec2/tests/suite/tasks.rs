@@ -24,6 +24,9 @@ fn start(region: &str, endpoint: &str, selector: &str) -> StrategyProcess {
 #[test]
 fn finds_all_running_tasks_of_a_family() {
     let (cloud, region) = (Cloud::shared(), "ap-northeast-1");
+    // moto loads a service at its first request. On a busy machine, that takes longer than the strategy waits.
+    cloud.call_ecs(region, "ListClusters", &json!({}));
+
     let strategy = start(region, &cloud.url(), "family");
     let reason = strategy.wait_for_health("degraded");
     assert!(reason.contains("ClusterNotFoundException"), "{reason}");
