@@ -353,7 +353,7 @@ fn check_refuses_other_strings_by_name_and_prints_no_password() {
         ("", "url = 'postgres://a:hunter2/x@h/d'", "`/` as %2F"),
         ("", "url = 'postgres://a:%hunter2@h/d'", "`%` as %25"),
         ("", "url = 'mysql://a:hunter2@h/d?a=b'", "must begin with postgres://"),
-        ("URL=postgres://h:port/d", "url = { env = 'URL' }", "port must be between 1 and 65535"),
+        ("URL=postgres://a@h:port/d", "url = { env = 'URL' }", "port must be between 1 and 65535"),
     ] {
         clients.write(
             "host.toml",
