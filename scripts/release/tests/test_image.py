@@ -52,9 +52,8 @@ class Image(Lab):
             f"--platform={PLATFORMS[arch]}",
         ]
         base = run(*build, self.base(arch)).split()[-1]
-        image = run(*build, "--pull=never", "--build-arg=FILES=dist", f"--build-arg=BASE={base}", REPOSITORY).split()[
-            -1
-        ]
+        options = ["--pull=never", "--build-arg=FILES=dist", f"--build-arg=BASE={base}"]
+        image = run(*build, *options, REPOSITORY).split()[-1]
         container = run(*buildah, "from", f"--signature-policy={policy}", "--pull=never", image).strip()
         config = json.loads(run(*buildah, "inspect", container))["Docker"]["config"]
         return pathlib.Path(run(*buildah, "mount", container).strip()), config
