@@ -58,8 +58,17 @@ mkdir -p "$stage"/{bin,plugins,completions,man/man1,systemd,include,sbom,deploy}
 # This plugin has its own workspace. It is built in the meantime, because link-time optimisation uses only one
 # core.
 if [[ $plugins == *ec2* ]]; then
-    compile rustc --manifest-path plugins/strategy-ec2/Cargo.toml --target-dir "$build/dist-ec2" \
-        --lib --crate-type cdylib &
+    # Cargo hashes the absolute path of a dependency from outside the workspace into the binary. So we build a
+    # copy of the plugin, which has the SDK inside its workspace.
+    copy=$build/dist-ec2/source
+    rm -rf "$copy"
+    mkdir -p "$copy/sdk"
+    cp -pR plugins/strategy-ec2/{Cargo.lock,README.md,src,tests} "$copy/"
+    ln -s "$PWD"/{Cargo.toml,cluster-core,crates,tests} "$copy/sdk/"
+    sed -e 's|"\.\./\.\./|"sdk/|' -e 's|^\[workspace\]$|&\
+exclude = ["sdk"]|' plugins/strategy-ec2/Cargo.toml >"$copy/Cargo.toml"
+
+    compile rustc --manifest-path "$copy/Cargo.toml" --target-dir "$build/dist-ec2" --lib --crate-type cdylib &
     ec2=$!
 fi
 # Both commands enable the same features, so each dependency is compiled once. The plugins come first: as
@@ -87,7 +96,7 @@ here=$(python3 -c 'import pathlib; print(pathlib.Path.cwd().as_uri())')
 add() {
     local sbom=$4/sbom/${1%.*}.cdx.json
     cp "$built/$1" "$4/$2"
-    sed "s|path+$here/|path+file:///build/libcluster-rs/|g" "$3" >"$sbom"
+    sed "s|$here/|file:///build/libcluster-rs/|g" "$3" >"$sbom"
     [[ $system == macos ]] || scripts/release/check-binary.py "$4/$2" "$sbom" "$glibc"
 }
 add cluster-host-bundle cluster-host cluster-bundle/cluster-host-bundle_bin.cdx.json "$bundle"
