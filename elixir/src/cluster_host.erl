@@ -460,9 +460,8 @@ start(#state{members = Members} = State) ->
     end.
 
 
-%% Where nothing closes connections, a node finds them intact after an outage, and closing one could split Mnesia.
 watch_for_outages(Port, Options) ->
-    case cluster_host_connector:prevents_partitions() andalso cluster_host_config:closes_connections(Options) of
+    case cluster_host_connector:prevents_partitions() andalso cluster_host_config:needs_outage_rule(Options) of
         true -> cluster_host_outage:start(Port);
         false -> ok
     end.

@@ -4,7 +4,7 @@
 -module(cluster_host_config).
 -export([options/1, program/1, dynamic_program/0, start_message/1, functions/1, warnings/1, delegated/1]).
 -export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1, supervisor_options/0]).
--export([instance_options/0, uses_cookie/1, is_alone/1, closes_connections/1]).
+-export([instance_options/0, uses_cookie/1, is_alone/1, needs_outage_rule/1]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
@@ -47,9 +47,8 @@
          }).
 %% Functions that are known to close an Erlang connection. A user's own often exists to keep it open.
 -define(CLOSING_FUNCTIONS, [{erlang, disconnect_node, []}, {'Elixir.Node', disconnect, []}]).
-%% Strategies that don't drop a dead machine: static lists keep it, and to the others it has only gone silent.
--define(KEEPING_STRATEGIES,
-        [<<"epmd">>, <<"erlang_hosts">>, <<"local_epmd">>, <<"gossip">>, <<"authenticated_gossip">>, <<"postgres">>]).
+%% The built-in strategies that look nodes up in DNS.
+-define(DNS_STRATEGIES,    [<<"dns">>, <<"kubernetes_dns">>, <<"kubernetes_dns_srv">>]).
 %% Options of this package, which cluster-host does not receive.
 -define(OWN_OPTIONS,
         [await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie,
@@ -409,20 +408,22 @@ is_guarded(Options) ->
     end.
 
 
-%% Returns whether these options let anything but Erlang's tick close the connection to a dead machine.
--spec closes_connections(map()) -> boolean().
-closes_connections(Options) ->
-    Closes = fun(#{topology := Topology}) -> drops_dead_machines(Topology) andalso disconnects(Topology) end,
-    is_guarded(Options) orelse lists:any(Closes, running(Options)).
+%% Returns whether connections that went dead together should close together. See `cluster_host_outage`.
+%%
+%% That imitates libcluster, which closes every connection when a DNS lookup fails. With any other source, or with the
+%% vote, it would turn an outage that the cluster can ride out into a netsplit.
+-spec needs_outage_rule(map()) -> boolean().
+needs_outage_rule(Options) ->
+    Closes = fun(#{topology := Topology}) -> drops_nodes_by_dns(Topology) andalso disconnects(Topology) end,
+    not is_guarded(Options) andalso lists:any(Closes, running(Options)).
 
 
-drops_dead_machines(#{config := Config} = Topology) ->
-    Strategy = maps:get(strategy, Topology, nil),
-    HasOnlySeeds = Strategy =:= nil orelse maps:get(seeds, Topology, false) =:= true,
+drops_nodes_by_dns(#{config := Config} = Topology) ->
+    UsesDns = lists:member(text(maps:get(strategy, Topology, nil)), ?DNS_STRATEGIES),
+    HasOnlySeeds = maps:get(seeds, Topology, false) =:= true,
     NeverPrunes = text(maps:get(prune, Topology, nil)) =:= <<"never">>,
-    HasPartialAnswers = text(Strategy) =:= <<"dns">> andalso maps:get(prune, Config, true) =:= false,
-    AlwaysKeeps = lists:member(text(Strategy), ?KEEPING_STRATEGIES),
-    not (HasOnlySeeds orelse NeverPrunes orelse HasPartialAnswers orelse AlwaysKeeps).
+    HasPartialAnswers = maps:get(prune, Config, true) =:= false,
+    UsesDns andalso not (HasOnlySeeds orelse NeverPrunes orelse HasPartialAnswers).
 
 
 %% A `connect` that isn't a function names one of cluster-host's connectors, which doesn't call `disconnect`.

@@ -6,6 +6,7 @@
 %%
 %% So connections that went dead together close together. When this node loses one to a machine that the probe has found
 %% dead, it closes those to the other such machines, and never one to a node that has answered since.
+%% `cluster_host_config:needs_outage_rule/1` decides where this rule applies.
 -module(cluster_host_outage).
 -export([start/1, close/1]).
 -export([watch/2]).

@@ -8,10 +8,13 @@ defmodule OutageTest do
   @dns [strategy: "dns", config: [query: "shop.test"]]
   @list [strategy: "epmd", config: [hosts: [:"b@127.0.0.1"]]]
 
-  test "the rule is off unless a topology or disconnect_after closes connections" do
-    a = start("a")
+  test "the rule is on only where a built-in DNS strategy closes connections, and never with disconnect_after" do
+    a = TestLibcluster.start("a")
     start = count_calls(a, {:cluster_host_outage, :start, 1})
     poll = [query: "shop.test", node_basename: "shop"]
+    service = [service: "shop", application_name: "shop"]
+    srv = [namespace: "default"] ++ service
+    vote = [failure_detector: [disconnect_after: 20_000]]
     seeds = [cluster: "shop", failure_detector: true]
 
     for {options, on?} <- [
@@ -24,7 +27,14 @@ defmodule OutageTest do
           {[topologies: [shop: @dns ++ [seeds: true]]] ++ seeds, false},
           {[seeds: ["127.0.0.1"]] ++ seeds, false},
           {[query: "shop.test"], false},
-          {[query: "shop.test", failure_detector: [disconnect_after: 3_000]], true},
+          {[topologies: [shop: [strategy: Shop.Strategy]]], false},
+          {[topologies: [shop: [strategy: "file", config: [path: "/nonexistent/nodes.json"]]]], false},
+          {[query: "shop.test"] ++ vote, false},
+          {[topologies: [shop: @list]] ++ vote, false},
+          {[topologies: [shop: @dns]] ++ vote, false},
+          {[topologies: [shop: @dns], failure_detector: true], true},
+          {[topologies: [shop: [strategy: Cluster.Strategy.Kubernetes.DNS, config: service]]], true},
+          {[topologies: [shop: [strategy: Cluster.Strategy.Kubernetes.DNSSRV, config: srv]]], true},
           {[topologies: [shop: [strategy: Cluster.Strategy.DNSPoll, config: poll]]], true},
           {[topologies: [shop: @dns, tools: @list]], true}
         ] do

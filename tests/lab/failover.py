@@ -71,6 +71,7 @@ SETUPS = {
     "dns": Setup("DNS"),
     "dns-detector": Setup("DNS, failure detector", has_detector=True),
     "dns-vote": Setup("DNS, `disconnect_after: 3_000`", has_vote=True, disconnect_after=3000),
+    "dns-long-vote": Setup("DNS, `disconnect_after: 20_000`", has_vote=True, disconnect_after=20_000),
     "heartbeats-control": Setup("Heartbeats, libcluster's rule", source="heartbeats", runner="libcluster"),
     "heartbeats": Setup("Heartbeats", source="heartbeats"),
     "heartbeats-detector": Setup("Heartbeats, failure detector", source="heartbeats", has_detector=True),
@@ -353,6 +354,23 @@ def exit_in_outage(run):
     run.start_machine(exiting)
 
 
+@fault("Outage of 4 s, and another node exits around then", one_of("heartbeats-control", "heartbeats", "dns-long-vote"))
+def exit_around_outage(run):
+    """Neither the module nor the vote gives up on a node this soon. The exit comes halfway, or 1 s after the end."""
+    [exiting] = run.take()
+    exits_halfway = random.random() < 0.5
+    with run.mesh.network.isolated(random.choice(run.healthy)):
+        time.sleep(2)
+        if exits_halfway:
+            run.mesh.kill(exiting)
+        time.sleep(2)
+    if not exits_halfway:
+        time.sleep(1)
+        run.mesh.kill(exiting)
+    run.await_closing()
+    run.start_machine(exiting)
+
+
 @fault("Nodes are busy for 4 s while another node exits", is_busy)
 def exit_while_busy(run):
     """With TLS, ordinary processes carry the connection, so a busy node is as silent as a dead one."""
@@ -473,8 +491,9 @@ def compare_with_control(groups):
                 problems.append(f"{name} ({setup}): `nodedown` comes {delay:.1f} s after the control's")
         # The damage is a matter of chance, so only a difference of two standard errors counts.
         ours, theirs = ([it["hurt"] for it in group] for group in (records, control))
-        # Only code inside the returning node can limit it, so the guide states the price for sidecars.
-        is_comparable = len(records) >= COMPARED_RUNS_MIN and SETUPS[setup].runner == "package"
+        # Only the package limits it, and only with DNS. The guides state the price for sidecars and other sources.
+        limits_damage = SETUPS[setup].runner == "package" and SETUPS[setup].source == "dns"
+        is_comparable = len(records) >= COMPARED_RUNS_MIN and limits_damage
         if is_comparable and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
             problems.append(
                 f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}"
