@@ -9,7 +9,6 @@
 //! - [`Membership`] derives the members from the reports, and decides which nodes to connect.
 //! - [`EventLog`] stores the events. A subscriber that was interrupted continues at its cursor.
 //! - [`Selected`] has the endpoints of a service: the instances that should receive its requests.
-//! - [`formation`] decides whether an instance of a clustered program founds a cluster or joins one.
 //!
 //! # Features
 //!
@@ -56,8 +55,6 @@ mod endpoints;
 mod event;
 #[cfg(feature = "membership")]
 mod explanation;
-#[cfg(feature = "membership")]
-pub mod formation;
 mod health;
 #[cfg(feature = "membership")]
 mod inspection;

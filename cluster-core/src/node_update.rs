@@ -39,10 +39,6 @@ pub struct UpdatedNode {
     pub member: Arc<Member>,
     /// Whether the failure detector or a strategy sends the change to the other nodes.
     pub announced: bool,
-    /// Whether the node passes its check and is ready in its source, as far as it has either. A drain hides that in the
-    /// member's state.
-    #[serde(default)]
-    pub healthy: bool,
     /// Why the change hasn't reached the state directory. It has taken effect, but a crash of the daemon would undo it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[builder(default)]

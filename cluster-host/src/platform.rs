@@ -12,7 +12,7 @@ use std::{
 use nix::unistd::Gid;
 use rustix::{
     fs::OFlags,
-    process::{Pid, Resource, Rlimit, getrlimit, setrlimit, test_kill_process},
+    process::{Resource, Rlimit, getrlimit, setrlimit},
 };
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
@@ -42,13 +42,6 @@ pub(crate) fn groups(user: &str, gid: Gid) -> io::Result<Vec<u32>> {
 /// Reads a variable from the environment of this process. A value that isn't UTF-8 counts as unset.
 pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok()
-}
-
-/// Whether a process exists and hasn't exited. On macOS, it counts until its parent has reaped it.
-pub(crate) fn is_running(id: u32) -> bool {
-    let pid = i32::try_from(id).ok().and_then(Pid::from_raw);
-    let is_zombie = fs::read_to_string(format!("/proc/{id}/stat")).is_ok_and(|stat| stat.contains(") Z "));
-    !is_zombie && pid.is_some_and(|pid| test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
 }
 
 /// Hides this process's memory from the same user's other processes. macOS does that by default.

@@ -132,7 +132,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-recipes test-forming test-library test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-recipes test-stable-names test-library test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -154,10 +154,10 @@ test-plugin-release: debug setup-tests ## Release a new plugin, and upgrade a ru
 	scripts/setup/cross.sh
 	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(PLUGIN_RELEASE)
 
-.PHONY: test-forming
-test-forming: debug setup-real ## Form clusters of etcd and NATS with the guide's recipes. Needs micromamba. Options: FORMING, such as --help
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh $(LAB).forming \
-	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(FORMING)
+.PHONY: test-stable-names
+test-stable-names: debug setup-real ## Run etcd and NATS with the guide's stable names. Needs micromamba. Options: STABLE_NAMES, such as --help
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh $(LAB).stable_names \
+	    --program "$(TARGET)/debug/cluster-host" $(STABLE_NAMES)
 
 # These programs have their own Cargo workspace, so the other checks do not include them.
 .PHONY: library-build

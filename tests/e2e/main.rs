@@ -9,7 +9,6 @@ mod cli;
 mod connectors;
 mod daemon;
 mod deployment;
-mod forming;
 mod guide;
 mod harness;
 mod imports;

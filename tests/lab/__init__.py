@@ -8,13 +8,13 @@ deploys        bench                                 Erlang connections in a rol
 detector       test-networks, bench-detector, bench  the failure detector under network faults, next to Serf and memberlist
 failover       test-failover                         Erlang connections to a node that its source has dropped
 fixed_servers  test-servers, bench                   HAProxy with our DNS, next to a fixed server list
-forming        test-forming                          the recipes that form etcd and NATS clusters
 library        test-library, bench                   the Rust library's examples, and the library next to chitchat
 load           faults, bench                         what clients cost a daemon with 5,000 members
 machines       test-machines                         the guides, on three machines with a real systemd
 netsplits      test-netsplits                        `disconnect_after` with real Erlang nodes
 pods           test-pods, bench                      deploy/kubernetes on a real control plane
 proxies        bench                                 how soon DNS and HAProxy follow a failure, next to Consul
+stable_names   test-stable-names                     etcd and NATS with stable names, next to a list of addresses
 state          faults, bench                         slow disks, crashes, and what an old daemon costs
 upgrade        test-upgrade                          rolling upgrades and rollbacks
 

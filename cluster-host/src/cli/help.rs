@@ -7,7 +7,7 @@ pub(super) const GROUPS: [(&str, &str); 5] = [
     ("Run the daemon", "run check reload keygen"),
     ("Look at the cluster", "status members services events topologies hooks secrets"),
     ("Troubleshoot", "doctor explain discover"),
-    ("Deploy and maintain nodes", "wait ready form drain hold attributes forget"),
+    ("Deploy and maintain nodes", "wait ready drain hold attributes forget"),
     ("Plugins and setup", "plugins strategies completions"),
 ];
 

@@ -221,15 +221,8 @@ pub(super) async fn resolve(name: Option<&Instance>) -> Option<Instance> {
         return Some(name);
     }
 
-    // `form` asks every second, so leave out the rest of a large cluster.
-    let service = name.to_string();
-    let mut filter = cluster_client::MemberFilter::default();
-    filter.attributes.push((SERVICE_ATTRIBUTE.to_owned(), service.clone()));
-    let instances = Client::local(None).members_matching(&filter).await;
-
-    let is_own = |it: &Arc<Member>| it.is_self && it.attributes.get(SERVICE_ATTRIBUTE) == Some(&service);
-    let is_unnamed = instances.is_ok_and(|list| list.members.iter().any(is_own));
-    (!is_unnamed).then_some(name)
+    let unnamed = LocalDaemon::at_default_socket(None).await;
+    (unnamed.selector() != Some(name.to_string())).then_some(name)
 }
 
 /// Fails if any daemon has returned an error. Each different one is shown once, and the last decides the exit code.

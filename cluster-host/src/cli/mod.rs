@@ -12,7 +12,6 @@ mod events;
 mod explain;
 mod filter;
 mod forget;
-mod form;
 mod help;
 mod hooks;
 mod keygen;
@@ -106,7 +105,6 @@ enum CliCommand {
     Topologies(topologies::TopologiesArgs),
     Reload(reload::ReloadArgs),
     Wait(wait::WaitArgs),
-    Form(form::FormArgs),
     Ready(ready::ReadyArgs),
     Drain(node::DrainArgs),
     Hold(node::HoldArgs),
@@ -270,7 +268,6 @@ fn dispatch(command: CliCommand) -> ExitCode {
         CliCommand::Hooks(args) => request(hooks::run, args),
         CliCommand::Reload(args) => request(reload::run, args),
         CliCommand::Wait(args) => request(wait::run, args),
-        CliCommand::Form(args) => request(async |args, _| form::run(args).await, args),
         CliCommand::Ready(args) => request(ready::run, args),
     }
 }
@@ -331,7 +328,7 @@ fn print_response(out: &mut dyn Write, response: &Response) -> Result<Exit, Comm
 
 /// Prints an error.
 fn print_error(error: &dyn std::fmt::Display) {
-    // Unlike `eprintln!`, this doesn't panic if the log is on a full disk. `form` must still start its program then.
+    // Unlike `eprintln!`, this doesn't panic if the log is on a full disk.
     let _nowhere_to_report = writeln!(io::stderr(), "cluster-host: {error}");
 }
 

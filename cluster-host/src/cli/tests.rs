@@ -341,7 +341,6 @@ fn help_of_each_command_has_an_example() {
         Deploy and maintain nodes:
           wait         Wait until a number of members are up
           ready        Check whether the daemon is ready
-          form         Start a program such as etcd as one cluster with the other instances
           drain        Take a service out of rotation until it restarts
           hold         Take the machine or a service out of rotation until you cancel that
           attributes   Set or remove the local node's attributes, and print the result
@@ -394,10 +393,6 @@ fn invalid_arguments_are_rejected() {
         ("members --api ftp://a:1", "use unix:PATH, http://HOST:PORT or https://HOST:PORT"),
         ("members --cert c.pem", "--key <FILE>"),
         ("explain", "<NODE>"),
-        ("form --data d -- etcd", "--expect <N>"),
-        ("form --expect 0 --data d -- etcd", "1..=15"),
-        ("form --expect 3 --data d", "<COMMAND>"),
-        ("form --expect 3 --data d --format {ip} -- etcd", "write {host}"),
         ("wait --members 3 --peers --state up", "cannot be used with"),
         ("doctor --node a", "invalid value 'a'"),
         ("doctor --without-daemon --api unix:x", "cannot be used with"),

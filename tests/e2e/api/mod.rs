@@ -6,6 +6,7 @@ mod endpoints;
 mod many_clients;
 mod members_and_events;
 mod metrics;
+mod peers;
 mod probes;
 mod prometheus;
 mod remote_access;

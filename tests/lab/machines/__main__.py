@@ -214,26 +214,27 @@ def read_journal(machines):
     wait_all_up(machines)
 
 
-def form_clusters(machines):
-    """Debian's etcd and NATS form their clusters, and keep them through a reboot of all machines"""
+def use_stable_names(machines):
+    """Debian's etcd and NATS form their clusters with stable names, and keep them through a reboot of all machines"""
     for machine in machines:
         machine.run("systemctl stop etcd nats-server; rm -rf /var/lib/etcd/*")
         for service, unit_name in [("etcd", "etcd"), ("nats", "nats-server")]:
+            table = block("stable-names.md", f"[services.{service}]").replace("@s1", f"@{machine.name}")
             machine.write(
-                f"/etc/systemd/system/{unit_name}.service.d/form.conf",
-                block("forming.md", f"form --instance {service}"),
+                f"/etc/systemd/system/{unit_name}.service.d/override.conf",
+                block("stable-names.md", f"ExecStart=start-{service}"),
             )
             machine.run(
-                block("forming.md", f"cat > start-{service}")
+                block("stable-names.md", f"cat > start-{service}")
                 + f"""
                 install start-{service} /usr/local/bin/
-                echo '{block("forming.md", f"[services.{service}]")}' >> {CONFIG}
+                echo '{table}' >> {CONFIG}
                 systemctl daemon-reload
                 systemctl enable --now cluster-host@{service} {unit_name}
             """
             )
 
-    def check(kind):
+    def check():
         for machine in machines:
             machine.wait_for(
                 "cluster-host services; test $(cluster-host services | grep -cE '^(etcd|nats) +up +3 of 3') = 2"
@@ -241,15 +242,13 @@ def form_clusters(machines):
             machine.wait_for(
                 "curl --silent 127.0.0.1:8222/jsz | jq --exit-status '.meta_cluster | .cluster_size == 3 and .leader'"
             )
-            machine.run(
-                f"test $(journalctl --boot --unit etcd --unit nats-server | grep -c 'CLUSTER_START={kind} .*1.*2.*3') = 2"
-            )
+            machine.wait_for("test $(etcdctl member list | grep -c 'started.*node.cluster.internal') = 3")
 
-    check("new")
+    check()
     machines[0].run("etcdctl put key value")
     with ThreadPoolExecutor() as pool:
         list(pool.map(Machine.reboot, machines))
-    check("restart")
+    check()
     machines[1].wait_for("etcdctl get key | grep value")
 
 
@@ -257,9 +256,9 @@ def retire_machine(machines):
     """One command retires a dead machine"""
     wait_all_up(machines)
     machines[2].power_off()
-    machines[0].wait_for("test $(cluster-host members --state down | grep -c @10.0.0.3) = 5")
+    machines[0].wait_for("test $(cluster-host members --state down | grep -cE '@(10.0.0.3|s3)') = 5")
     machines[0].wait_for("cluster-host forget 10.0.0.3")
-    machines[1].wait_for("test $(cluster-host members | grep -c @10.0.0.3) = 0")
+    machines[1].wait_for("test $(cluster-host members | grep -cE '@(10.0.0.3|s3)') = 0")
 
 
 def main():
@@ -301,7 +300,7 @@ def main():
             reboot_each,
             hold_machine,
             read_journal,
-            form_clusters,
+            use_stable_names,
             retire_machine,
         ]:
             print(step.__doc__)

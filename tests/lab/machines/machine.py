@@ -43,7 +43,7 @@ class Machine:
 
     def __init__(self, number, directory):
         self.address = f"10.0.0.{number}"
-        self.name = f"machine{number}"
+        self.name = f"s{number}"
         self.root = directory / self.name / "root"
         self.console = directory / self.name / "console"
         self.cgroups = [

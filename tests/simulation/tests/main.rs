@@ -3,7 +3,6 @@
 
 mod deployments;
 mod detector;
-mod formation;
 mod gossip;
 mod guard;
 mod overload;

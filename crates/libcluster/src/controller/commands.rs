@@ -5,9 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_core::{
-    Explanation, Forgotten, MemberState, NodeName, NodeUpdate, Readiness, SecretHolder, UpdatedNode,
-};
+use cluster_core::{Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, UpdatedNode};
 use tokio::sync::oneshot;
 
 use super::{Controller, failure_detector::FailureDetector, local_node::UpdateError};
@@ -108,17 +106,10 @@ impl Controller {
         let member = self.membership.local_name().and_then(|name| snapshot.members.get(name));
         let member = member.ok_or(UpdateError::NoNode)?;
 
-        let evidence = &member.evidence;
-        let is_drained = member.state == MemberState::Leaving && evidence.readiness == Readiness::Leaving;
-        let is_healthy = member.is_up() || (is_drained && evidence.failure.is_none() && !evidence.unlisted);
         let is_announced =
             self.detector.is_some() || self.active.desired.topologies.values().any(|it| it.has_heartbeats());
 
-        Ok(UpdatedNode::builder()
-            .member(Arc::clone(member))
-            .announced(is_announced)
-            .healthy(is_healthy)
-            .build())
+        Ok(UpdatedNode::builder().member(Arc::clone(member)).announced(is_announced).build())
     }
 
     /// Removes a node that is gone, both here and at the other daemons. Returns `None` for an unknown node.
