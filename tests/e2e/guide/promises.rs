@@ -2,17 +2,42 @@
 
 use std::{fs, path::Path};
 
-use super::repository;
+use super::{BUILT, repository};
 
-/// Whether a source file below a directory contains a text.
-fn has_code(directory: &Path, text: &str) -> bool {
+/// Whether a file with this extension below a directory contains a text.
+fn has_code(directory: &Path, extension: &str, text: &str) -> bool {
     fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).any(|path| {
         if path.is_dir() {
-            return !path.ends_with("target") && has_code(&path, text);
+            let is_source = !path.ends_with(".git") && !BUILT.iter().any(|name| path.ends_with(name));
+            return is_source && has_code(&path, extension, text);
         }
-        let is_rust = path.extension().is_some_and(|extension| extension == "rs");
-        is_rust && fs::read_to_string(path).unwrap().contains(text)
+        let has_extension = path.extension().is_some_and(|it| it == extension);
+        has_extension && fs::read_to_string(path).unwrap().contains(text)
     })
+}
+
+/// Whether a name in the table stands for something in the repository. Its shape says what to look for.
+fn exists(name: &str) -> bool {
+    let root = repository();
+    let has_rule = |text: &str| has_code(&root.join("scripts/make"), "mk", text);
+
+    if let Some(target) = name.strip_prefix("make ") {
+        return has_rule(&format!("\n{target}:"));
+    }
+    if let Some(suite) = name.strip_prefix("tests.lab.") {
+        return has_rule(&format!("$(LAB).{suite} "));
+    }
+    if name.ends_with(".exs") {
+        return root.join("elixir/test").join(name).is_file();
+    }
+    if let Some((_, function)) = name.rsplit_once("::") {
+        return has_code(&root, "rs", &format!("fn {function}()"));
+    }
+
+    // That leaves a crate, a test in it, or a lab's scenario.
+    has_code(&root, "toml", &format!("[package]\nname = \"{name}\""))
+        || has_code(&root, "rs", &format!("fn {name}()"))
+        || has_code(&root.join("tests/lab"), "py", &format!("\ndef {name}("))
 }
 
 #[test]
@@ -26,11 +51,7 @@ fn each_promise_has_an_existing_test() {
         let names: Vec<&str> = tests.split('`').skip(1).step_by(2).collect();
         assert!(!names.is_empty(), "no test is named for: {promise}");
         for name in names {
-            let Some((_, function)) = name.rsplit_once("::") else { continue };
-            assert!(
-                has_code(&repository(), &format!("fn {function}()")),
-                "there is no test {name}, for: {promise}"
-            );
+            assert!(exists(name), "there is no test {name}, for: {promise}");
         }
         promises += 1;
     }
@@ -49,6 +70,6 @@ fn each_smoke_test_exists() {
             Some(module) => format!("mod {module};"),
             None => format!("fn {}", filter.rsplit("::").next().unwrap()),
         };
-        assert!(has_code(&repository(), &text), "no test matches {filter}");
+        assert!(has_code(&repository(), "rs", &text), "no test matches {filter}");
     }
 }
