@@ -18,8 +18,9 @@ defmodule ReadinessTest do
     for observer <- observers, do: wait_until(fn -> ready(observer) == names end)
   end
 
-  defp start_ready(bases, more \\ []) do
-    nodes = Enum.map(bases, &start/1)
+  defp start_ready(bases, more \\ []), do: make_ready(Enum.map(bases, &start/1), more)
+
+  defp make_ready(nodes, more \\ []) do
     for node <- nodes, do: start_tree(node, [{ClusterHost, options(nodes) ++ more}, @child])
     wait_for_ready(nodes, nodes)
     nodes
@@ -49,24 +50,13 @@ defmodule ReadinessTest do
   end
 
   test "subscribers hear each change of the list once, and the guide's ring follows it" do
-    [a] = start_ready(~w(a))
+    a = start_machine("shop", 1)
+    make_ready([a])
     follow(a)
-
-    # This stands in for libring. Its ring is the list of nodes, and every node owns every key.
-    define(a, """
-    defmodule HashRing do
-      def new, do: []
-      def add_nodes([], nodes), do: nodes
-      def key_to_node(nodes, _key), do: nodes
-    end
-
-    #{ring_recipe()}
-    """)
-
-    start_child(a, %{id: :ring, start: {Shop.Ring, :start_link, [nil]}})
+    start_ring(a)
     assert call(a, Shop.Ring, :node_for, [:key]) == [a.name]
 
-    b = start("b")
+    b = start_machine("shop", 2)
     start_tree(b, [{ClusterHost, options([a])}, @child])
     wait_for_ready([a], [a, b])
     both = [a.name, b.name]
@@ -88,6 +78,34 @@ defmodule ReadinessTest do
     :ok = call(b, ClusterHost, :cancel_drain, [])
     wait_until(fn -> b.name in call(a, Shop.Ring, :node_for, [:key]) end)
     assert is_pid(ring) and call(a, Process, :whereis, [Shop.Ring]) == ring
+  end
+
+  test "the guide's ring leaves out the ready nodes of other applications" do
+    shop = start_machine("shop", 3)
+    make_ready([shop, start_machine("billing", 4)])
+    start_ring(shop)
+    assert call(shop, Shop.Ring, :node_for, [:key]) == [shop.name]
+  end
+
+  # epmd takes each name only once, so these nodes have their own addresses and a fixed port instead.
+  defp start_machine(application, number) do
+    arguments = ~w(-erl_epmd_port 9100 -kernel inet_dist_use_interface {127,3,0,#{number}})
+    start("#{application}@127.3.0.#{number}", arguments: arguments)
+  end
+
+  defp start_ring(node) do
+    # This stands in for libring. Its ring is the list of nodes, and every node owns every key.
+    define(node, """
+    defmodule HashRing do
+      def new, do: []
+      def add_nodes([], nodes), do: nodes
+      def key_to_node(nodes, _key), do: nodes
+    end
+
+    #{ring_recipe()}
+    """)
+
+    start_child(node, %{id: :ring, start: {Shop.Ring, :start_link, [nil]}})
   end
 
   defp ring_recipe do
