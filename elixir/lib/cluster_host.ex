@@ -14,8 +14,8 @@ defmodule ClusterHost do
       {ClusterHost, [topologies, [name: Shop.Cluster]]}
       {ClusterHost, query: "shop.internal"}
 
-  Each form accepts the options below. A node without a name is a cluster of one. With `query: :ignore`, a node discovers
-  nobody, but still runs its failure detector if it has a name.
+  Each form accepts the options below. A node without a name is a cluster of one. With `query: :ignore` or `topologies: []`,
+  a node discovers nobody, but still runs its failure detector if it has a name.
 
   ## Options
 

@@ -608,7 +608,7 @@ handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">>
     {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
     Hint =
         case is_alone(State) of
-            true -> "This node is a cluster of one, because it has no name, or its query is :ignore.\n";
+            true -> "This node is a cluster of one, because it has no name, or nothing to discover.\n";
             false -> ""
         end,
     reply_to_all(Answered, iolist_to_binary([Hint, Text])),

@@ -48,7 +48,7 @@
 %% Functions that are known to close an Erlang connection. A user's own often exists to keep it open.
 -define(CLOSING_FUNCTIONS, [{erlang, disconnect_node, []}, {'Elixir.Node', disconnect, []}]).
 %% The built-in strategies that look nodes up in DNS.
--define(DNS_STRATEGIES,    [<<"dns">>, <<"kubernetes_dns">>, <<"kubernetes_dns_srv">>]).
+-define(DNS_STRATEGIES, [<<"dns">>, <<"kubernetes_dns">>, <<"kubernetes_dns_srv">>]).
 %% Options of this package, which cluster-host does not receive.
 -define(OWN_OPTIONS,
         [await_peer, name, program, plugin_directory, readiness, restart_limits, start_timeout, start_cookie,
@@ -172,21 +172,26 @@ has_source(Environment) ->
     lists:any(fun(Key) -> lists:keymember(Key, 1, Environment) end, [topologies, seeds, query]).
 
 
-%% Returns whether the node is a cluster of one, as in tests and development. `options/1` removes each other `query`.
+%% Returns whether the node is a cluster of one, as in tests and development.
 -spec is_alone(map()) -> boolean().
 is_alone(Options) ->
-    not is_alive() orelse is_map_key(query, Options) andalso failure_detector(Options) =:= nil.
+    not is_alive() orelse discovers_nobody(Options) andalso failure_detector(Options) =:= nil.
+
+
+%% `options/1` has turned `seeds`, and each `query` except `ignore`, into topologies.
+discovers_nobody(Options) ->
+    topologies(Options) =:= [].
 
 
 %% Returns the options that apply now. A cluster of one opens no socket, and runs no check or hook.
 -spec in_use(map()) -> map().
 in_use(Options) ->
-    case is_alone(Options) of
-        true -> only(?OWN_OPTIONS, Options);
+    case {is_alone(Options), discovers_nobody(Options)} of
+        {true, _} -> only(?OWN_OPTIONS, Options);
         %% A node that discovers nobody can still be connected, as a FLAME runner is. Without its vote, `disconnect_after`
         %% would be off for the whole cluster.
-        false when is_map_key(query, Options) -> only([cluster, failure_detector, secret | ?OWN_OPTIONS], Options);
-        false -> Options
+        {false, true} -> only([cluster, failure_detector, secret | ?OWN_OPTIONS], Options);
+        {false, false} -> Options
     end.
 
 

@@ -112,6 +112,13 @@ defmodule StartTest do
     end
   end
 
+  test "a named node that discovers nobody starts without the program" do
+    for nobody <- [[query: :ignore], [topologies: []], [topologies: %{}]] do
+      a = start_clustered("a", nobody ++ [program: "/missing"])
+      wait_for_log(a, "without it, this node has no members")
+    end
+  end
+
   test "the start has a time limit" do
     topology = [strategy: "exec", config: [command: ["sleep", "600"], timeout: "10m"]]
     a = start_clustered("a", topologies: [shop: topology], start_timeout: 200)
