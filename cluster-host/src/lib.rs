@@ -48,9 +48,9 @@ mod state;
 mod status;
 mod text;
 
-pub use cluster_plugin::connectors;
+pub use cluster_loader::connectors;
 #[cfg(feature = "loader")]
-pub use cluster_plugin::run_plugin_process;
+pub use cluster_loader::run_plugin_process;
 pub use host::ApiServer;
 pub use net::{AccessConfig, CredentialFileError, ListenAddress, ListenError, Listener, TlsConfig};
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
-use cluster_plugin::{
+use cluster_loader::{
     CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry, Source,
     connectors::{self, stdio},
     open_plugin,

@@ -224,11 +224,11 @@ test-upgrade: debug setup-real ## Roll clusters from the last release to this co
 # Cargo gives dependencies other features for each crate, so this compiles for a long time.
 .PHONY: test-each-crate
 test-each-crate: ## Run `cargo test --package` for each crate on its own
-	for crate in libcluster cluster-{core,client,sdk,detector,plugin,host,host-bundle} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
+	for crate in libcluster cluster-{core,client,sdk,detector,loader,host,host-bundle} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
 	    $(CARGO) test --quiet --package "$$crate"; \
 	done
 
 .PHONY: test-portable
 test-portable: ## Run the tests that need no Linux, such as on macOS
 	$(CARGO) test --locked --no-fail-fast --lib --test strategies --package cluster-host-bundle \
-	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-plugin libcluster strategy-gossip)
+	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-loader libcluster strategy-gossip)

@@ -1,7 +1,7 @@
 //! A Rust program's node next to the rest of the project: the daemon, its command line, and plugins.
 
 use cluster_host::{ApiServer, Listener};
-use cluster_plugin::{ExportKind, from_file};
+use cluster_loader::{ExportKind, from_file};
 use libcluster::{Cluster, ClusterBuilder, Secret, Topology};
 use serde_json::json;
 use strategy_epmd::EpmdOptions;

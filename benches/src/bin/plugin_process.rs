@@ -11,7 +11,7 @@ use std::{
 };
 
 use benches::{Memory, WAIT_MAX, median, ns_each, pause, table, wall};
-use cluster_plugin::{IsolationConfig, PluginRegistry, ProcessConfig, open_plugin};
+use cluster_loader::{IsolationConfig, PluginRegistry, ProcessConfig, open_plugin};
 use cluster_sdk::{Configured, ExportKind};
 use libcluster::{Cluster, Secret, Topology};
 // This dependency makes Cargo build the `.so` file of the plugin next to this program.

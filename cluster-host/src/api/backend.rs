@@ -6,7 +6,7 @@ use cluster_client::{
     Daemon, Forgotten, Hook, NodeUpdate, SecretHolder, ServiceQuery, Topology, UpdatedNode,
 };
 use cluster_core::{EventLog, Explanation, NodeName};
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use futures_util::stream::{self, BoxStream};
 use libcluster::{UpdateError, engine::EndpointUpdate};

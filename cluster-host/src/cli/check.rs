@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::Result;
 use cluster_core::TopologyName;
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use serde::Serialize;
 
 use super::{Exit, output, plugins::DaemonArgs, sudo::Inputs};

@@ -5,7 +5,7 @@ mod show;
 use std::{io::Write, process::ExitCode};
 
 use anyhow::{Context as _, Result};
-use cluster_plugin::{DryRun, open_plugin};
+use cluster_loader::{DryRun, open_plugin};
 use cluster_sdk::{ConfigDuration, ExportKind, LocalNode, host::PluginError};
 
 use super::{

@@ -11,7 +11,7 @@ use std::{
 
 use cluster_client::{Address, Client, Error as ClientError, ErrorKind, Instance};
 use cluster_core::{Member, SERVICE_ATTRIBUTE};
-use cluster_plugin::check_protected;
+use cluster_loader::check_protected;
 use futures_util::future::join_all;
 use nix::unistd::Uid;
 

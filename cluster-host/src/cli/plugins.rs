@@ -14,7 +14,7 @@ mod versions;
 use std::{collections::BTreeSet, io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_plugin::{ContentHash, PluginFile, PluginManifest, RejectedPlugin};
+use cluster_loader::{ContentHash, PluginFile, PluginManifest, RejectedPlugin};
 use cluster_sdk::ExportKind;
 use serde::Serialize;
 

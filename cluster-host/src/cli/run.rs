@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context as _;
 use cluster_client::default_socket;
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use futures_util::FutureExt as _;
 use nix::unistd::Group;
 use tokio::{

@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use cluster_client::{EventMessage, NodeUpdate, Resync};
 use cluster_core::{Delivery, Event, Member, NodeName, Snapshot, Subscription};
-use cluster_plugin::connectors::stdio::{self, OperationResult, send};
+use cluster_loader::connectors::stdio::{self, OperationResult, send};
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value, json};
 use tokio::{

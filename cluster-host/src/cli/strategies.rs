@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, io::Write, process::ExitCode};
 
 use anyhow::{Context as _, Result};
-use cluster_plugin::{LookupError, LookupErrorCause, PluginManifest, PluginRegistry, Source, open_plugin};
+use cluster_loader::{LookupError, LookupErrorCause, PluginManifest, PluginRegistry, Source, open_plugin};
 use cluster_sdk::ExportKind;
 use serde_json::json;
 

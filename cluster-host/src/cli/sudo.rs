@@ -11,7 +11,7 @@ mod links;
 use std::path::Path;
 
 use anyhow::{Result, anyhow, bail};
-use cluster_plugin::check_protected;
+use cluster_loader::check_protected;
 use nix::unistd::Uid;
 
 use self::{environment::Variables, links::OpenError};

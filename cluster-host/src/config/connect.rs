@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, fmt};
 
-use cluster_plugin::{CONNECTOR_DEFAULT, IsolationConfig};
+use cluster_loader::{CONNECTOR_DEFAULT, IsolationConfig};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{
     Deserialize, Deserializer,

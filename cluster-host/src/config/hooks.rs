@@ -8,7 +8,7 @@ use std::{
 };
 
 use cluster_core::{EventKind, TopologyName};
-use cluster_plugin::Variables;
+use cluster_loader::Variables;
 use cluster_sdk::{
     ConfigDuration, Environment, Secret,
     config::key_path,

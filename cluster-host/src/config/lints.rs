@@ -1,7 +1,7 @@
 //! Warnings about settings that are allowed, but probably not intended.
 
 use cluster_core::{SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName};
-use cluster_plugin::CONNECTOR_DEFAULT;
+use cluster_loader::CONNECTOR_DEFAULT;
 use cluster_sdk::ConfigError;
 
 use super::{

@@ -11,7 +11,7 @@ use std::{
 };
 
 use cluster_core::TopologyName;
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::config::{ConfigError, key_path};
 use libcluster::limits::SECRETS_MAX;
 use parking_lot::Mutex;

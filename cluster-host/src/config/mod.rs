@@ -58,7 +58,7 @@ mod validate;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use cluster_plugin::{IsolationConfig, PluginsConfig};
+pub(crate) use cluster_loader::{IsolationConfig, PluginsConfig};
 pub(crate) use libcluster::limits::{ROLE_HELP, role_like_tag};
 
 pub(crate) use self::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{Backoff, membership::PrunePolicy};
-use cluster_plugin::IsolationConfig;
+use cluster_loader::IsolationConfig;
 use cluster_sdk::ConfigDuration;
 use libcluster::engine::{self, DesiredConnector, RestartPolicy};
 use schemars::{JsonSchema, Schema, SchemaGenerator};

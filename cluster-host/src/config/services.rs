@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use cluster_client::Instance;
 use cluster_detector::PORTS;
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::config::{ConfigError, key_path};
 use serde_json::Value;
 

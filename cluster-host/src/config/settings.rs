@@ -8,7 +8,7 @@ use std::{
 
 use cluster_core::{ROLES_ATTRIBUTE, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},

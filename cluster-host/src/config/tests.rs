@@ -5,7 +5,7 @@ mod third_parties;
 use std::{collections::HashMap, path::Path};
 
 use cluster_core::{TopologyName, membership::PrunePolicy};
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use expect_test::{Expect, expect};
 use proptest::prelude::*;
 

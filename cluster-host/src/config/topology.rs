@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 
 use cluster_core::{Allow, TopologyName};
-use cluster_plugin::{IsolationConfig, PluginHandle, PluginRegistry, open_plugin};
+use cluster_loader::{IsolationConfig, PluginHandle, PluginRegistry, open_plugin};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
 use libcluster::{
     engine::{DesiredTopology, Identity},

@@ -1,7 +1,7 @@
 //! Has the plugins check their strategies' and connectors' options.
 
 use cluster_core::Reason;
-use cluster_plugin::{
+use cluster_loader::{
     CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, Source,
     connectors::{self, stdio},
     open_plugin,

@@ -10,7 +10,7 @@ use std::{
 use cluster_client::NodeUpdate;
 use cluster_core::{Epoch, Member, Reason, Snapshot};
 use cluster_detector::PORTS;
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use libcluster::engine::{EngineBuilder, Restored, RuntimeThread};
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, warn};

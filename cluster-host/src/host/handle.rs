@@ -10,7 +10,7 @@ use std::{
 
 use cluster_client::{Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{Event, NodeName, Snapshot, Start, Subscription, TopologyName};
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use libcluster::{UpdateError, engine::EngineHandle};
 use tokio::sync::{Mutex, watch};

@@ -12,7 +12,7 @@ pub(crate) mod systemd;
 
 use std::sync::Arc;
 
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use libcluster::engine::{Engine, Stop};
 use tokio::{sync::watch, task::JoinHandle};
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use cluster_client::SecretHolder;
 use cluster_core::Snapshot;
-use cluster_plugin::LookupErrorCause;
+use cluster_loader::LookupErrorCause;
 use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
 

@@ -8,7 +8,7 @@ use std::{
 
 use cluster_client::Preview;
 use cluster_core::{Completeness, EventLog, NodeName, Snapshot, TopologyName};
-use cluster_plugin::{Discovered, DryRun};
+use cluster_loader::{Discovered, DryRun};
 use cluster_sdk::LocalNode;
 use futures_util::future::join_all;
 use libcluster::engine::{ResolvedPlugin, SeedSource};

@@ -18,7 +18,7 @@ use std::{
 
 use cluster_client::Preview;
 use cluster_core::{NodeName, TopologyName};
-use cluster_plugin::{PluginFile, PluginRegistry, Source};
+use cluster_loader::{PluginFile, PluginRegistry, Source};
 use cluster_sdk::watch::FileWatcher;
 use libcluster::engine::EngineHandle;
 use tokio::{

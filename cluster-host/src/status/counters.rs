@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use libcluster::engine::{self, Tally};
 use parking_lot::Mutex;
 

@@ -2,7 +2,7 @@
 
 use cluster_client::{Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins};
 use cluster_core::TopologyName;
-use cluster_plugin::{PluginManifest, PluginRegistry, Source};
+use cluster_loader::{PluginManifest, PluginRegistry, Source};
 use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.

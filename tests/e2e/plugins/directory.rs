@@ -1,4 +1,4 @@
-//! Files in the plugin directory of a running daemon. `crates/cluster-plugin/src/inspect/tests.rs` tests each kind
+//! Files in the plugin directory of a running daemon. `crates/cluster-loader/src/inspect/tests.rs` tests each kind
 //! of bad file.
 
 use std::{

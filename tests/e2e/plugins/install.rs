@@ -11,7 +11,7 @@ use std::{
     process::Command,
 };
 
-use cluster_plugin::ContentHash;
+use cluster_loader::ContentHash;
 use cluster_sdk::abi::handshake::TARGET;
 use serde_json::Value;
 use tempfile::TempDir;

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use cluster_plugin::ContentHash;
+use cluster_loader::ContentHash;
 use tempfile::TempDir;
 
 use crate::harness::{

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_plugin::fuzz::elf, input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_loader::fuzz::elf, input));

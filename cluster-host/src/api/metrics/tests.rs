@@ -1,7 +1,7 @@
 use std::{collections::BTreeSet, fs, path::Path};
 
 use cluster_core::{MemberState, membership::Dials};
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use expect_test::expect_file;
 
 use super::*;

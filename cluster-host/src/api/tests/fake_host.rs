@@ -11,7 +11,7 @@ use cluster_core::{
     Explanation, Health, LogOptions, Member, MemberState, MemberTopology, MissingCause, MissingNode, Node,
     NodeName, NodeUpdate, ReportDetails, Snapshot, TopologyStatus, UpdatedNode,
 };
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::ExportKind;
 use libcluster::UpdateError;
 use tempfile::TempDir;

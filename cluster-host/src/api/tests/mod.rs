@@ -281,7 +281,7 @@ async fn plugins_have_the_topologies_that_use_them() {
     let body: serde_json::Value = body.json().unwrap();
     let builtin = &body["plugins"][0];
     assert_eq!((&body["directories"], &body["problem"]), (&serde_json::json!([]), &serde_json::Value::Null));
-    assert_eq!(builtin["plugin"], "cluster-plugin", "{body}");
+    assert_eq!(builtin["plugin"], "cluster-loader", "{body}");
     assert_eq!(builtin["used_by"], serde_json::json!(["gossip"]), "{body}");
     assert!(builtin["connectors"].as_array().unwrap().contains(&"tcp".into()), "{body}");
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use cluster_core::{Completeness, Reason};
-use cluster_plugin::{Discovered, DryRunResult};
+use cluster_loader::{Discovered, DryRunResult};
 use cluster_sdk::ConfigDuration;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, config::key_path};
 
 use super::report::{Phase, Report};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_core::{Completeness, NodeName, Reason};
-use cluster_plugin::{Discovered, DryRunResult};
+use cluster_loader::{Discovered, DryRunResult};
 use cluster_sdk::Check;
 
 use crate::{

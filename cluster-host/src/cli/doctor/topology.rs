@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_core::{Node, NodeName, Reason, TopologyName};
-use cluster_plugin::{DryRun, PluginHandle, PluginRegistry, open_plugin};
+use cluster_loader::{DryRun, PluginHandle, PluginRegistry, open_plugin};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
 use libcluster::engine::seed_addresses;

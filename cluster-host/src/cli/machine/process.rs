@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_client::{Address, Client};
-use cluster_plugin::check_protected;
+use cluster_loader::check_protected;
 use nix::unistd::Uid;
 use tokio::net::UnixStream;
 

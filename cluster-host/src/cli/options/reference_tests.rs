@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use anyhow::Result;
-use cluster_plugin::{PluginRegistry, connectors, open_plugin};
+use cluster_loader::{PluginRegistry, connectors, open_plugin};
 use cluster_sdk::{ExportKind, host::SchemaNode};
 use expect_test::expect_file;
 use serde_json::Value;
@@ -128,7 +128,7 @@ fn offers(registry: &PluginRegistry, kind: ExportKind, out: &mut dyn Write) -> R
     described.sort_by(|(_, one), (_, other)| one.name.cmp(&other.name));
     for (index, (source, offer)) in described.iter().enumerate() {
         let plugin = match source.manifest().name.as_str() {
-            "cluster-plugin" => "Built in.".to_owned(),
+            "cluster-loader" => "Built in.".to_owned(),
             name => format!("Plugin `{name}`."),
         };
         write!(out, "\n### `{}`\n\n{plugin}", offer.name)?;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
-use cluster_plugin::{DirectoryError, PluginRegistry, connectors};
+use cluster_loader::{DirectoryError, PluginRegistry, connectors};
 use cluster_sdk::{ExportKind, abi::PluginEntry};
 use nix::unistd::Group;
 

@@ -3,7 +3,7 @@
 use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_plugin::inspect_content;
+use cluster_loader::inspect_content;
 
 use super::{exports, pin_tables};
 use crate::cli::{Exit, output::plain, print_error};

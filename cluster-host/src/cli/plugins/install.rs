@@ -4,7 +4,7 @@ use std::{collections::HashSet, io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::builder::NonEmptyStringValueParser;
-use cluster_plugin::{ContentHash, PLUGIN_BYTES_MAX, ReleaseFile};
+use cluster_loader::{ContentHash, PLUGIN_BYTES_MAX, ReleaseFile};
 use cluster_sdk::Secret;
 use minisign_verify::{PublicKey, Signature};
 

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use cluster_client::Instance;
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use nix::unistd::Uid;
 
 use super::directory::{DirectoryArgs, entries, registry, require_plugins};

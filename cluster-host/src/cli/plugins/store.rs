@@ -16,7 +16,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use cluster_client::{Client, Topology};
 use cluster_core::Health;
-use cluster_plugin::{
+use cluster_loader::{
     ContentHash, InspectedPlugin, PluginManifest, PluginRegistry, inspect, inspect_content, is_plugin_file,
     read_manifest, version_hash,
 };

@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
-use cluster_plugin::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
+use cluster_loader::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
 use cluster_sdk::{Check, CheckResult};
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
-use cluster_plugin::{IsolationConfig, LookupErrorCause};
+use cluster_loader::{IsolationConfig, LookupErrorCause};
 use cluster_sdk::{ConfigError, config::key_path};
 
 use super::setup::Setup;

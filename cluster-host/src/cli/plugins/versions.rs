@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_plugin::{ContentHash, ReleaseFile, inspect_content, is_plugin_file, version_hash};
+use cluster_loader::{ContentHash, ReleaseFile, inspect_content, is_plugin_file, version_hash};
 use serde::Serialize;
 
 use super::directory::entries;

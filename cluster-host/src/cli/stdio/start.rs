@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use cluster_core::{ConnectionState, Health, Snapshot, TopologyStatus};
-use cluster_plugin::{PluginRegistry, connectors::stdio::send};
+use cluster_loader::{PluginRegistry, connectors::stdio::send};
 use cluster_sdk::config::key_path;
 use serde::Deserialize;
 use serde_json::{Value, json};

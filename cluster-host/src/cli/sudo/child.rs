@@ -53,7 +53,7 @@ pub(super) fn run(
 
     // The daemon may read its secrets through a supplementary group.
     let groups = platform::groups(&name, account.gid)?;
-    cluster_plugin::switch_user(&mut command, account.uid.as_raw(), account.gid.as_raw(), groups)?;
+    cluster_loader::switch_user(&mut command, account.uid.as_raw(), account.gid.as_raw(), groups)?;
 
     let input = serde_json::to_vec(handover)?;
     let code = clock::runtime()?.block_on(supervise(command, &input));

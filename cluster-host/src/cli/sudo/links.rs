@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_plugin::Writers;
+use cluster_loader::Writers;
 use rustix::{
     fs::{AtFlags, CWD, FileType, Mode, OFlags, fstat, openat, readlinkat, statat},
     io::Errno,

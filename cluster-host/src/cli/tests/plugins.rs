@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::Parser as _;
-use cluster_plugin::{ContentHash, PluginRegistry};
+use cluster_loader::{ContentHash, PluginRegistry};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -67,7 +67,7 @@ fn plugins_lists_each_file_without_loading_it() {
     let root = directory.path().to_str().unwrap();
     let list = plugins(&["--plugins", root]).replace(root, "DIR");
     let [builtin, bad, good, "", _, version] = *list.lines().collect::<Vec<_>>() else { panic!("{list}") };
-    assert_eq!(builtin, format!("(built in): cluster-plugin {VERSION}: connectors tcp, exec, stdio"));
+    assert_eq!(builtin, format!("(built in): cluster-loader {VERSION}: connectors tcp, exec, stdio"));
     assert_eq!(
         bad,
         "DIR/bad.so: rejected: not a shared library: it starts with \"text\"; remove it from the plugin directory"
@@ -90,12 +90,12 @@ fn strategies_lists_names_and_describes_options() {
     let directory = plugin_directory();
     let root = directory.path().to_str().unwrap();
     let list = strategies(&["--plugins", root]);
-    let tcp = ["connector", "tcp", "cluster-plugin", VERSION, "(built", "in)"];
+    let tcp = ["connector", "tcp", "cluster-loader", VERSION, "(built", "in)"];
     assert!(list.lines().any(|line| line.split_whitespace().eq(tcp)), "{list}");
     assert!(list.lines().any(|line| line.starts_with("strategy ") && line.ends_with("/good.so")), "{list}");
     let tcp = strategies(&["--plugins", root, "tcp"]);
     assert!(
-        tcp.starts_with(&format!("connector tcp, plugin cluster-plugin {VERSION} (built in)\n")),
+        tcp.starts_with(&format!("connector tcp, plugin cluster-loader {VERSION} (built in)\n")),
         "{tcp}"
     );
     for option in ["dead_after ", "port "] {

@@ -4,7 +4,7 @@
 
 use std::fs;
 
-use cluster_plugin::{PluginRegistry, connectors};
+use cluster_loader::{PluginRegistry, connectors};
 use cluster_sdk::{Check, ConfigError, Context, LocalNode, Result, Strategy, StrategyProperties};
 use strategy_gossip::{AuthenticatedGossip, Gossip};
 use strategy_k8s::Kubernetes;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_core::{MemberState, TopologyName, TopologyStatus};
-use cluster_plugin::PluginRegistry;
+use cluster_loader::PluginRegistry;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use libcluster::engine::{
     DesiredNode, DesiredState, EngineBuilder, EventWriter, Identity, RoleCheck, RoleResult,

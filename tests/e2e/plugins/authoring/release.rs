@@ -77,7 +77,7 @@ fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
 
     on_each(&release(&project, &server));
     assert_eq!(fs::read_dir(project.join("dist")).unwrap().count(), 3);
-    let installed = cluster_plugin::inspect(&machines[0].1.path().join("libstrategy_desks.so")).unwrap();
+    let installed = cluster_loader::inspect(&machines[0].1.path().join("libstrategy_desks.so")).unwrap();
     assert!(installed.glibc_needed.unwrap().to_string().as_str() <= "2.28");
     for ((host, _), other) in machines.iter().zip([2, 1]) {
         let topology = format!(

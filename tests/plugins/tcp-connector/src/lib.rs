@@ -1,7 +1,7 @@
 //! The built-in connector `tcp` in a plugin file. Its name is `tcp-from-file`, so that it does not replace
 //! `tcp`.
 
-use cluster_plugin::connectors::{Tcp, TcpConfig};
+use cluster_loader::connectors::{Tcp, TcpConfig};
 use cluster_sdk::{ConfigError, Connector, ConnectorContext, LocalNode, Node, NodeName, Outcome, Result};
 
 /// The connector `tcp` with another name. It prefers the address in the attribute `endpoint`.

@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_plugin::{PluginRegistry, connectors, load};
+use cluster_loader::{PluginRegistry, connectors, load};
 use cluster_sdk::{
     ExportKind, Node, Operation, Report, ReportError, StopReason,
     host::{

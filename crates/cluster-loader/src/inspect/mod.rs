@@ -94,7 +94,7 @@ pub struct FileId {
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{RejectReason, inspect};
+/// use cluster_loader::{RejectReason, inspect};
 ///
 /// let directory = tempfile::tempdir()?;
 /// let file = directory.path().join("libnotes.so");

@@ -16,7 +16,7 @@ pub type PluginsConfig = BTreeMap<String, PluginPin>;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::PluginPin;
+/// use cluster_loader::PluginPin;
 /// use serde_json::json;
 ///
 /// let sha256 = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";

@@ -15,11 +15,11 @@ use crate::{error::LoadError, inspect::inspect, loader::load, source::Source};
 /// # Examples
 ///
 /// ```no_run
-/// use cluster_plugin::{ExportKind, from_file};
+/// use cluster_loader::{ExportKind, from_file};
 ///
 /// let options = serde_json::json!({ "url": "redis://10.0.0.5" });
 /// let strategy = from_file("plugins/libstrategy_redis.so", ExportKind::Strategy, "redis", options)?;
-/// # Ok::<(), cluster_plugin::LoadError>(())
+/// # Ok::<(), cluster_loader::LoadError>(())
 /// ```
 ///
 /// # Errors

@@ -24,11 +24,11 @@ pub struct BuiltinPlugin {
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{PluginRegistry, connectors};
+/// use cluster_loader::{PluginRegistry, connectors};
 ///
 /// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?;
 /// let source = registry.sources().next().ok_or("no plugin")?;
-/// assert_eq!((source.manifest().name.as_str(), source.path()), ("cluster-plugin", None));
+/// assert_eq!((source.manifest().name.as_str(), source.path()), ("cluster-loader", None));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, Copy)]

@@ -28,7 +28,7 @@ fn providers(package_and_flags: &str) -> Vec<&'static str> {
 fn crates_that_need_no_tls_bring_none() {
     for package in [
         "cluster-client --no-default-features",
-        "cluster-plugin",
+        "cluster-loader",
         "cluster-sdk",
         "strategy-dns",
         "strategy-gossip",

@@ -17,7 +17,7 @@ use crate::platform::HAS_SANDBOX;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::IsolationConfig;
+/// use cluster_loader::IsolationConfig;
 /// use serde_json::json;
 ///
 /// let isolation: IsolationConfig = serde_json::from_value(json!({ "process": { "pass_env": ["AWS_*"] } }))?;
@@ -135,7 +135,7 @@ fn hang_after<'de, D: Deserializer<'de>>(deserializer: D) -> Result<ConfigDurati
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::Variables;
+/// use cluster_loader::Variables;
 ///
 /// let variables = Variables([("AWS_SECRET_ACCESS_KEY".to_owned(), "wake".to_owned())].into());
 /// assert_eq!(format!("{variables:?}"), r#"{"AWS_SECRET_ACCESS_KEY": "***"}"#);

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_plugin::{Configured, ExportKind, from_file};
+use cluster_loader::{Configured, ExportKind, from_file};
 use cluster_sdk::{
     Report, ReportError,
     host::{Exit, HostCallbacks, InstanceArgs, InstanceStatus, LogRecord},

@@ -47,7 +47,7 @@ pub struct ExecConfig {
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::connectors::Exec;
+/// use cluster_loader::connectors::Exec;
 /// use cluster_sdk::{host::OperationOutcome, testing::TestHost, Node, Operation};
 /// use serde_json::json;
 ///

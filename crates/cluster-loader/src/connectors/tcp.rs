@@ -74,7 +74,7 @@ pub struct TcpConfig {
 /// ```
 /// use std::net::TcpListener;
 ///
-/// use cluster_plugin::connectors::Tcp;
+/// use cluster_loader::connectors::Tcp;
 /// use cluster_sdk::{host::OperationOutcome, testing::TestHost, Node, Operation};
 /// use serde_json::json;
 ///

@@ -20,13 +20,13 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::ContentHash;
+/// use cluster_loader::ContentHash;
 ///
 /// let text = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 /// let hash: ContentHash = text.to_uppercase().parse()?;
 /// assert_eq!(hash.to_string(), text);
 /// assert!("ba7816bf".parse::<ContentHash>().is_err());
-/// # Ok::<(), cluster_plugin::NotAHash>(())
+/// # Ok::<(), cluster_loader::NotAHash>(())
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ContentHash([u8; 32]);

@@ -59,7 +59,7 @@ const ARGUMENT: &str = "__plugin-process";
 /// ```
 /// use std::process::ExitCode;
 ///
-/// use cluster_plugin::{connectors, run_plugin_process};
+/// use cluster_loader::{connectors, run_plugin_process};
 ///
 /// fn main() -> ExitCode {
 ///     if let Some(code) = run_plugin_process(&[connectors::plugin()]) {

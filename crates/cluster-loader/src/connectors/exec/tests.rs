@@ -74,7 +74,7 @@ fn commands_have_a_clean_environment() {
     let text = fs::read_to_string(&file).unwrap();
     let variables: Vec<_> = text.lines().filter_map(|line| line.split_once('=')).collect();
     assert!(variables.contains(&("REGION", "eu-1")), "{text}");
-    assert!(variables.contains(&("CARGO_PKG_NAME", "cluster-plugin")), "{text}");
+    assert!(variables.contains(&("CARGO_PKG_NAME", "cluster-loader")), "{text}");
     assert!(variables.iter().any(|(name, _)| *name == "PATH"), "{text}");
     assert!(std::env::var("CARGO_MANIFEST_DIR").is_ok());
     assert!(!variables.iter().any(|(name, _)| *name == "CARGO_MANIFEST_DIR"), "{text}");

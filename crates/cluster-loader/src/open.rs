@@ -138,7 +138,7 @@ mod tests {
         let process = IsolationConfig::Process(ProcessConfig::default());
         assert_eq!(
             open_tcp(&registry, &process).unwrap_err(),
-            "the built-in cluster-plugin: isolation = \"process\" is not available in this program, which does not call \
+            "the built-in cluster-loader: isolation = \"process\" is not available in this program, which does not call \
              PluginRegistry::with_plugin_process; set isolation = \"in-process\""
         );
     }

@@ -7,7 +7,7 @@ use std::fmt;
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::GlibcVersion;
+/// use cluster_loader::GlibcVersion;
 ///
 /// let old = GlibcVersion { major: 2, minor: 4 };
 /// let new = GlibcVersion { major: 2, minor: 34 };

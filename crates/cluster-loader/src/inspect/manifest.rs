@@ -15,7 +15,7 @@ use super::{ExportId, RejectReason, error::invalid_handshake};
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{PluginRegistry, connectors};
+/// use cluster_loader::{PluginRegistry, connectors};
 /// use cluster_sdk::ExportKind;
 ///
 /// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?;

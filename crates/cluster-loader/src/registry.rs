@@ -39,7 +39,7 @@ const EC2_RECIPE: &str =
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{PluginRegistry, connectors};
+/// use cluster_loader::{PluginRegistry, connectors};
 /// use cluster_sdk::ExportKind;
 ///
 /// // Built-in plugins work without a plugin directory.

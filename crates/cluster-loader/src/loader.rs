@@ -48,7 +48,7 @@ use crate::{
 /// # Examples
 ///
 /// ```
-/// use cluster_plugin::{PluginRegistry, connectors, load};
+/// use cluster_loader::{PluginRegistry, connectors, load};
 /// use cluster_sdk::ExportKind;
 ///
 /// let registry = PluginRegistry::new().with_builtin(connectors::plugin())?;
