@@ -84,11 +84,31 @@ pub(super) fn read_tokens(path: &Path) -> Result<Vec<String>, CredentialFileErro
         Err(wrong("contains no token; create one with: openssl rand -hex 32"))
     } else if tokens.len() > TOKENS_MAX {
         Err(wrong(&format!("contains {} tokens; the maximum is {TOKENS_MAX}", tokens.len())))
+    } else if tokens.iter().any(|token| token.starts_with("${") && token.ends_with('}')) {
+        Err(wrong("contains an unexpanded variable such as ${NAME}; put the token itself there"))
     } else if !tokens.iter().all(is_token) {
         Err(wrong(&format!(
             "contains an invalid token; use at least {TOKEN_BYTES_MIN} ASCII characters without spaces"
         )))
     } else {
         Ok(tokens.into_iter().map(str::to_owned).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write as _;
+
+    use super::*;
+
+    #[test]
+    fn an_unexpanded_variable_is_no_token() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        writeln!(file, "0123456789abcdef").unwrap();
+        read_tokens(file.path()).unwrap();
+
+        writeln!(file, "${{TOKEN_FROM_A_TEMPLATE}}").unwrap();
+        let error = read_tokens(file.path()).unwrap_err().to_string();
+        assert!(error.contains("unexpanded variable"), "{error}");
     }
 }

@@ -68,6 +68,9 @@ pub enum SecretError {
     /// The value is written as `${NAME}` or `${NAME:-default}`, which only a config file expands.
     #[error("secret is an unexpanded variable; use Secret::env(\"NAME\") instead of \"${{NAME}}\"")]
     Unexpanded,
+    /// A file or an environment variable holds `${NAME}`, as it does if a template was never rendered.
+    #[error("secret in {0} is an unexpanded variable such as ${{NAME}}; put the value itself there")]
+    UnexpandedIn(String),
 }
 
 impl Secret {
@@ -95,7 +98,7 @@ impl Secret {
     /// from a file.
     ///
     /// # Errors
-    /// Returns a [`SecretError`] if the source is missing, empty, too large or not UTF-8, or if an inline value has
+    /// Returns a [`SecretError`] if the source is missing, empty, too large or not UTF-8, or if the value has
     /// the form `${NAME}`.
     pub fn reveal(&self) -> Result<String, SecretError> {
         let value = match &self.0 {
@@ -110,6 +113,9 @@ impl Secret {
         };
         if value.is_empty() {
             return Err(SecretError::Empty(self.source()));
+        }
+        if is_variable(&value) {
+            return Err(SecretError::UnexpandedIn(self.source()));
         }
         if value.len() as u64 > SECRET_BYTES_MAX {
             return Err(SecretError::TooLarge(self.source()));
@@ -242,6 +248,7 @@ impl Source {
 
 /// Whether `text` has the form `${…}`. As a key, it would be easy to guess, and all nodes would happily agree on it.
 fn is_variable(text: &str) -> bool {
+    let text = text.trim();
     text.starts_with("${") && text.ends_with('}')
 }
 
@@ -266,6 +273,7 @@ mod tests {
             ("four\n\n", Ok("four\n")),
             ("five\r", Ok("five\r")),
             ("\n", Err("is empty")),
+            ("${KEY}\n", Err("is an unexpanded variable such as ${NAME}; put the value itself there")),
             (&format!("{largest}\n"), Ok(largest.as_str())),
             (&format!("{largest}y"), Err("has more than 65536 bytes")),
         ] {
@@ -297,7 +305,7 @@ mod tests {
 
     #[test]
     fn unexpanded_variables_are_refused() {
-        for text in ["${KEY}", "${KEY:-hunter2}", "${A}${B}"] {
+        for text in ["${KEY}", "${KEY:-hunter2}", "${A}${B}", " ${KEY} "] {
             assert!(matches!(Secret::inline(text).reveal(), Err(SecretError::Unexpanded)), "{text}");
             let error = parse(&format!("{text:?}")).unwrap_err();
             assert!(error.contains("unexpanded variable") && !error.contains("hunter2"), "{error}");
