@@ -107,8 +107,6 @@ show_members() {
 
 # This directory has only one plugin, because cluster-host checks every file of its plugin directory at the
 # start.
-# If your group is shared, it must not be able to change the plugins.
-umask 022
 mkdir "$dir/plugins"
 "$program" keygen "$dir/secret"
 cp "$plugins/libstrategy_gossip.$so" "$dir/plugins/"

@@ -9,7 +9,7 @@ export LD_LIBRARY_PATH=${LD_LIBRARY_PATH:+$LD_LIBRARY_PATH:}$tools/usr/$librarie
 # The needs of tests, each with its Debian packages.
 declare -A packages=(
     [curl]=curl [elixir]=elixir [erlang]='erlang-base erlang-crypto erlang-ssl' [ip]=iproute2 [jq]=jq [knotd]=knot
-    [make]=make [minisign]=minisign [nft]=nftables [openssl]=openssl [python3]=python3
+    [make]=make [nft]=nftables [openssl]=openssl [python3]=python3
     [c++]='' [faketime]='' [namespaces]='' [net_admin]='' [root]=''
 )
 

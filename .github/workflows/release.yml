@@ -45,7 +45,7 @@ jobs:
         with: { name: linux, path: dist/cluster-host*, if-no-files-found: error }
       - run: make dist-ec2
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
-        with: { name: ec2, path: plugins/strategy-ec2/dist/*, if-no-files-found: error }
+        with: { name: ec2, path: plugins/strategy-ec2/dist/*.so, if-no-files-found: error }
 
   # Docker has to accept the Dockerfile, in both of its modes, before anything is published.
   docker:
@@ -96,7 +96,7 @@ jobs:
     steps:
       - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with: { pattern: "{linux,macos,ec2}", merge-multiple: true }
-      - run: sha256sum cluster-host* strategy-ec2.toml > SHA256SUMS
+      - run: sha256sum cluster-host* libstrategy_ec2* > SHA256SUMS
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: checksums, path: SHA256SUMS, overwrite: true }
       - env:
@@ -104,7 +104,7 @@ jobs:
           GH_REPO: ${{ github.repository }}
         run: |
           changelog=$GITHUB_SERVER_URL/$GH_REPO/blob/$GITHUB_REF_NAME/CHANGELOG.md
-          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." cluster-host* strategy-ec2.toml libstrategy_ec2* SHA256SUMS
+          gh release create "$GITHUB_REF_NAME" --verify-tag --notes "See the [changelog]($changelog)." cluster-host* libstrategy_ec2* SHA256SUMS
 
   # The job `check` has compared GITHUB_REPOSITORY with `repository` in Cargo.toml.
   image:

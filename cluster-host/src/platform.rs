@@ -9,34 +9,15 @@ use std::{
     process::Command,
 };
 
-use nix::unistd::Gid;
-use rustix::{
-    fs::OFlags,
-    process::{Resource, Rlimit, getrlimit, setrlimit},
-};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 const IS_LINUX: bool = cfg!(target_os = "linux");
 /// `OPEN_MAX` on macOS. The hard limit there is unlimited, but the kernel can refuse a soft limit above this value.
 const MACOS_FILES_MAX: u64 = 10_240;
-/// Opens a directory in order to look up names in it. On Linux, that doesn't need permission to list it.
-#[cfg(target_os = "linux")]
-pub(crate) const SEARCH_DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::PATH);
-#[cfg(not(target_os = "linux"))]
-pub(crate) const SEARCH_DIRECTORY: OFlags = OFlags::DIRECTORY;
 
 /// Returns the path of the running program. On Linux, it stays valid if the file is replaced.
 pub(crate) fn this_program() -> io::Result<PathBuf> {
     if IS_LINUX { Ok("/proc/self/exe".into()) } else { env::current_exe()?.canonicalize() }
-}
-
-/// Returns the IDs of a user's groups, including the primary group `gid`. On macOS, that is the only one.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "needs Linux"))]
-pub(crate) fn groups(user: &str, gid: Gid) -> io::Result<Vec<u32>> {
-    #[cfg(target_os = "linux")]
-    let groups = nix::unistd::getgrouplist(&std::ffi::CString::new(user)?, gid)?;
-    #[cfg(not(target_os = "linux"))]
-    let groups = [gid];
-    Ok(groups.into_iter().map(Gid::as_raw).collect())
 }
 
 /// Reads a variable from the environment of this process. A value that isn't UTF-8 counts as unset.

@@ -4,11 +4,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
 use cluster_loader::{
-    CodeId, LoadError, LookupError, LookupErrorCause, MissingPlugin, PluginHandle, PluginRegistry, Source,
+    MissingPlugin, PluginHandle, PluginRegistry, Source,
     connectors::{self, stdio},
-    open_plugin,
 };
-use cluster_sdk::{ConfigError, LocalNode, host::PluginError};
+use cluster_sdk::LocalNode;
 use futures_util::future::BoxFuture;
 use libcluster::engine::{
     ConnectionLifetime, ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology,
@@ -19,38 +18,24 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     check::{ApplicationCheck, Role},
-    config::{Config, FailureDetectorConfig, NodeConfig, PluginRef, TopologyConfig},
+    config::{
+        Config, DiagnosticOrigin, FailureDetectorConfig, NodeConfig, PluginProblem, PluginRef, Severity,
+        TopologyConfig,
+    },
     state::StateError,
+    text::prefixed,
 };
 
 /// Why a host didn't start, or refused a new configuration. A running host keeps its current one.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StartError {
-    /// The configuration names a strategy or connector that no plugin provides.
-    #[error("topology {topology}: {error}")]
-    Lookup {
+    /// The configuration names a strategy or connector that doesn't exist, or gives one of ours wrong options.
+    #[error("topology {topology}: {}", with_help(reason))]
+    Plugin {
         /// Topology that uses the strategy or connector.
         topology: TopologyName,
-        /// What went wrong, along with the available names.
-        #[source]
-        error: LookupError,
-    },
-    /// A plugin could not be loaded.
-    #[error("topology {topology}: {error}")]
-    Load {
-        /// Topology that uses the plugin.
-        topology: TopologyName,
-        /// What went wrong.
-        #[source]
-        error: LoadError,
-    },
-    /// A built-in plugin rejected its options. Other plugins only reject theirs when they start.
-    #[error("topology {topology}: {}", errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
-    Options {
-        /// Topology with the wrong options.
-        topology: TopologyName,
-        /// One error for each wrong option.
-        errors: Vec<ConfigError>,
+        /// What went wrong, and the fix.
+        reason: Reason,
     },
     /// The failure detector cannot open its port.
     #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
@@ -80,12 +65,15 @@ pub(crate) struct ResolvedConfig {
     /// Includes what the strategies have said about themselves.
     pub(crate) config: Config,
     pub(crate) desired: DesiredState,
+    /// The topologies that a daemon would start without, each with the problem of its plugin.
+    pub(crate) unusable: Vec<(TopologyName, Reason)>,
 }
 
 /// Finds the plugins that a configuration needs.
 struct Resolver<'a> {
     registry: &'a PluginRegistry,
     local: LocalNode,
+    unusable: Vec<(TopologyName, Reason)>,
 }
 
 /// The Erlang node that has started the daemon with `run --stdio`.
@@ -95,15 +83,17 @@ struct ParentProcess;
 impl ResolvedConfig {
     /// Finds and checks a configuration's plugins.
     pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
-        config.apply_to(registry, None);
-        let resolver = Resolver { registry, local: config.local_node(0) };
+        registry.apply_config(&config.plugins);
+        let mut resolver = Resolver { registry, local: config.local_node(0), unusable: Vec::new() };
         let mut topologies = BTreeMap::new();
         let mut connectors = Vec::<DesiredConnector>::new();
 
         for (name, topology) in &mut config.topologies {
             let strategy =
                 topology.strategy_plugin().map(|wanted| resolver.resolve(name, &wanted)).transpose()?;
-            if let Some(strategy) = &strategy {
+            if let Some(strategy) = &strategy
+                && (strategy.is_usable || strategy.offer.is_some())
+            {
                 topology.properties =
                     strategy.handle.properties(&strategy.name, &strategy.config, &resolver.local);
             }
@@ -127,18 +117,18 @@ impl ResolvedConfig {
             topologies,
             connectors,
         };
-        Ok(Self { config, desired })
+        Ok(Self { config, desired, unusable: resolver.unusable })
     }
 
-    /// Keeps the running strategy, and its old options, wherever a pin has arrived before its plugin. Stopping it would
+    /// Keeps the running strategy, and its old options, wherever its new plugin is unusable. Stopping it would
     /// take this node out of its cluster.
     pub(crate) fn keep_strategies_of(&mut self, running: &Self) {
         for (name, topology) in &mut self.desired.topologies {
             if let Some(old) = running.desired.topologies.get(name)
                 && let Some(old_config) = running.config.topologies.get(name)
                 && let Some(config) = self.config.topologies.get_mut(name)
-                && is_missing(topology.strategy.as_ref())
-                && !is_missing(old.strategy.as_ref())
+                && is_unusable(topology.strategy.as_ref())
+                && !is_unusable(old.strategy.as_ref())
             {
                 topology.clone_from(old);
                 *config = TopologyConfig { connect: config.connect.clone(), ..old_config.clone() };
@@ -148,51 +138,55 @@ impl ResolvedConfig {
 }
 
 impl Resolver<'_> {
-    /// Finds and opens a plugin.
-    fn resolve(&self, topology: &TopologyName, wanted: &PluginRef<'_>) -> Result<ResolvedPlugin, StartError> {
-        let found = self.registry.find(wanted.kind, wanted.name);
-        let source = found.as_ref().ok().copied();
-        let handle: PluginHandle = match found {
-            Ok(source) => self.open(topology, wanted, source)?,
-            // A pinned version that isn't installed only degrades its topology. The daemon still starts.
-            Err(error) if error.cause == LookupErrorCause::NotInstalled => Arc::new(MissingPlugin(error)),
-            Err(error) => return Err(StartError::Lookup { topology: topology.clone(), error }),
+    /// Finds, opens and asks a plugin. One that is unusable only degrades its topology.
+    fn resolve(
+        &mut self,
+        topology: &TopologyName,
+        wanted: &PluginRef<'_>,
+    ) -> Result<ResolvedPlugin, StartError> {
+        let (source, handle, problem) = match wanted.open(self.registry) {
+            // Even a plugin with a problem gets to start, so that it recovers if the cause goes away by itself.
+            Ok(plugin) => {
+                let problem = wanted.validate(&plugin, &self.local).err();
+                (Some(plugin.source), plugin.handle, problem)
+            }
+            Err(problem) => {
+                let stand_in: PluginHandle = Arc::new(MissingPlugin(with_help(&problem.reason())));
+                (None, stand_in, Some(problem))
+            }
         };
+        if let Some(problem) = &problem {
+            self.tolerate(topology, problem)?;
+        }
 
-        let offers = handle.describe().unwrap_or_default();
+        // The problem is part of the identity, so that the topology's reason follows it.
+        let code_id = source.and_then(|source| source.code_id().ok());
+        let code =
+            Identity::new((code_id, wanted.isolation.clone(), problem.as_ref().map(PluginProblem::reason)));
+
+        // If the plugin has hung or crashed, each further question would only delay the other topologies.
+        let has_answered = problem.as_ref().is_none_or(|problem| problem.origin != DiagnosticOrigin::Plugin);
+        let offers = if has_answered { handle.describe().unwrap_or_default() } else { Vec::new() };
         Ok(ResolvedPlugin {
             kind: wanted.kind,
             name: wanted.name.to_owned(),
             config: wanted.config.to_value(),
             handle,
-            code: source.map(|it| Identity::new((it.code_id(), wanted.isolation.clone()))),
+            code,
+            is_usable: problem.is_none(),
             offer: offers.into_iter().find(|offer| offer.kind == wanted.kind && offer.name == wanted.name),
-            source: source.map(|it| it.to_string()),
+            source: source.as_ref().map(Source::to_string),
             version: source.map(|it| it.manifest().version.clone()),
         })
     }
 
-    /// Opens a plugin. A built-in plugin also validates its options here, since that costs nothing.
-    fn open(
-        &self,
-        topology: &TopologyName,
-        wanted: &PluginRef<'_>,
-        source: Source<'_>,
-    ) -> Result<PluginHandle, StartError> {
-        let config = wanted.config.to_value();
-        let plugin = open_plugin(self.registry, source, wanted.isolation, &config);
-        let plugin = plugin.map_err(|error| StartError::Load { topology: topology.clone(), error })?;
-
-        // Any other error resurfaces when the plugin starts.
-        if source.code_id() == CodeId::BuiltIn
-            && let Ok(errors) | Err(PluginError::Config(errors)) =
-                plugin.validate(wanted.kind, wanted.name, &config, &self.local)
-            && !errors.is_empty()
-        {
-            let errors = errors.into_iter().map(|error| error.within(&wanted.config_key)).collect();
-            return Err(StartError::Options { topology: topology.clone(), errors });
+    /// Records a problem, or fails if the daemon can't run with it.
+    fn tolerate(&mut self, topology: &TopologyName, problem: &PluginProblem) -> Result<(), StartError> {
+        if problem.severity == Severity::Error {
+            return Err(StartError::Plugin { topology: topology.clone(), reason: problem.reason() });
         }
-        Ok(plugin)
+        self.unusable.push((topology.clone(), problem.reason()));
+        Ok(())
     }
 }
 
@@ -241,7 +235,7 @@ fn desired_topology(
     };
     // Giving up would stop the topology, although it's only waiting for its plugin.
     let restart =
-        if is_missing(strategy.as_ref()) { RestartPolicy::ALWAYS } else { config.opts.restart_policy() };
+        if is_unusable(strategy.as_ref()) { RestartPolicy::ALWAYS } else { config.opts.restart_policy() };
 
     DesiredTopology {
         strategy,
@@ -288,9 +282,13 @@ fn fingerprint(topology: &TopologyConfig) -> String {
     digest.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Whether there is a strategy whose pinned version isn't installed.
-fn is_missing(strategy: Option<&ResolvedPlugin>) -> bool {
-    strategy.is_some_and(|strategy| strategy.code.is_none())
+/// Whether there is a strategy, but its plugin can't run it.
+fn is_unusable(strategy: Option<&ResolvedPlugin>) -> bool {
+    strategy.is_some_and(|strategy| !strategy.is_usable)
+}
+
+fn with_help(reason: &Reason) -> String {
+    format!("{reason}{}", prefixed("; ", reason.help()))
 }
 
 #[cfg(test)]

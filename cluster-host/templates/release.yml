@@ -1,4 +1,4 @@
-# Publishes the plugin for each tag such as v1.2.0. The notes of the release have the command that installs it.
+# Publishes the plugin for each tag such as v1.2.0.
 name: release
 
 on:
@@ -16,13 +16,11 @@ jobs:
         with: { persist-credentials: false }
       - run: rustup target add aarch64-unknown-linux-gnu
       - run: cargo test
-      - env:
-          RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
-        run: |
+      - run: |
           python3 -m venv "$RUNNER_TEMP/zig"
           export PATH="$RUNNER_TEMP/zig/bin:$PATH"
           pip install cargo-zigbuild==0.24.1 ziglang==0.15.2
-          sh release.sh > "$RUNNER_TEMP/notes"
+          sh release.sh
       - env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --verify-tag --notes-file "$RUNNER_TEMP/notes" dist/*
+        run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes dist/*

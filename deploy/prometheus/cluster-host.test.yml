@@ -101,7 +101,7 @@ tests:
         values: "0+1x30"
       - series: 'cluster_restarts_total{job="cluster-host",instance="a",kind="connector",name="tcp"}'
         values: "1x30"
-      - series: 'cluster_plugin_files_rejected{job="cluster-host",instance="a",reason="other_owner"}'
+      - series: 'cluster_plugin_files_rejected{job="cluster-host",instance="a",reason="damaged"}'
         values: "1x30"
       - series: 'cluster_restart_at_risk{job="cluster-host",instance="a"}'
         values: "0x10 1x20"

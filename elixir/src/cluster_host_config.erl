@@ -243,9 +243,8 @@ has_plugin_files(_) ->
     false.
 
 
-%% `cluster-host plugins install` appends the hash to the name of a pinned version.
 is_plugin_file(Name) ->
-    re:run(Name, "\\.(so|dylib)(\\.[0-9a-f]{64})?$", [unicode]) =/= nomatch.
+    lists:member(filename:extension(Name), [".so", ".dylib"]).
 
 
 %% Returns where `install.escript` puts the dynamically linked program for Linux.

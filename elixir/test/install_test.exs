@@ -108,9 +108,9 @@ defmodule InstallTest do
     assert output =~ ~s(:"db@127.0.0.9")
     assert File.read!("#{root}/started") == "#{@native}-dynamic\n"
 
-    # The guide's pin admits a file that is otherwise refused.
-    File.chmod!("#{root}/release/lib/shop-1.0.0/priv/plugins/libstrategy_c.so", 0o666)
-    assert {_, 1} = start_release(root, hall)
+    # The guide's pin chooses among several versions.
+    plugins = "#{root}/release/lib/shop-1.0.0/priv/plugins"
+    File.write!("#{plugins}/other.so", File.read!("#{plugins}/libstrategy_c.so") <> "another build")
 
     guide = File.read!(Path.join(System.fetch_env!("GUIDE_SOURCE"), "docs/guides/elixir.md"))
     assert [_, example] = Regex.run(~r/`(plugins: .*?)`/, guide)

@@ -5,7 +5,7 @@ dist: setup-dist ## Add the release packages of one platform to dist/. Options: 
 	scripts/release/dist.sh
 
 .PHONY: dist-ec2
-dist-ec2: ## Build strategy-ec2 like the plugin of a third party, for `plugins install`, in plugins/strategy-ec2/dist/
+dist-ec2: ## Build strategy-ec2 like a third party's plugin, into plugins/strategy-ec2/dist/
 	scripts/setup/cross.sh
 	build=$$(realpath "$(TARGET)"); cd plugins/strategy-ec2; \
 	PATH=$$build/cross/bin:$$PATH CARGO_TARGET_DIR=$$build/dist-ec2 sh ../../cluster-host/templates/release.sh

@@ -80,7 +80,7 @@ test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-ne
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
 test-marked: debug
-	$(WITH) namespaces c++ curl elixir erlang ip jq knotd make minisign nft openssl python3 -- \
+	$(WITH) namespaces c++ curl elixir erlang ip jq knotd make nft openssl python3 -- \
 	    $(RUST_TESTS) --ignored $(addprefix --skip ,$(NOT_LONG))
 
 .PHONY: test-as-root

@@ -48,9 +48,7 @@ StandardOutput=file:/opt/packaging/output
 StandardError=inherit
 EOF
 ended=0
-# systemd-nspawn forbids system calls that it does not know. An old version does not know those of Landlock.
-systemd-nspawn --quiet --directory="$root" --private-network --register=no --keep-unit --console=pipe --boot \
-    --system-call-filter="landlock_create_ruleset landlock_add_rule landlock_restrict_self" -- \
+systemd-nspawn --quiet --directory="$root" --private-network --register=no --keep-unit --console=pipe --boot -- \
     systemd.unit=packaging.service systemd.show_status=no systemd.log_level=err \
     </dev/null >"$scratch/console" 2>&1 || ended=$?
 cat "$root/opt/packaging/output" || cat "$scratch/console"

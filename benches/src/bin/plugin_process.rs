@@ -73,8 +73,7 @@ impl Setup {
         let registry = PluginRegistry::scan(&self.plugins).with_plugin_process(&self.program);
         let source = registry.find(ExportKind::Strategy, "fixed")?;
         let options = serde_json::json!({ "nodes": ["a@127.0.0.1"] });
-        let plugin =
-            open_plugin(&registry, source, &IsolationConfig::Process(ProcessConfig::default()), &options)?;
+        let plugin = open_plugin(&registry, source, &IsolationConfig::Process(ProcessConfig::default()))?;
         let strategy = Configured::loaded(plugin, ExportKind::Strategy, "fixed", options);
 
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -8,6 +8,7 @@ use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
     Health, Instances, Member, Obstacle, Reason, ReasonCode, Selected, Snapshot, TopologyName,
 };
+use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, CheckResult};
 use libcluster::engine::{NAME_CONFLICT_HELP, UNWATCHED_HELP};
 
@@ -15,7 +16,7 @@ use super::backend::Backend;
 use crate::{
     clock,
     net::{host_and_port, is_loopback_host, local_hosts},
-    status::{by_service, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
+    status::{PluginUse, by_service, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
     text::{count, few, prefixed},
 };
 
@@ -127,13 +128,24 @@ impl Checks {
 
     /// Checks the daemon's plugins, hooks, failure detector and DNS server.
     async fn add_daemon(&mut self, backend: &Arc<dyn Backend>) {
-        let (registry, _) = backend.plugins().await;
+        let (registry, uses) = backend.plugins().await;
         for plugin in plugin_list(&registry, None).plugins {
             if let Some(rejected) = plugin.rejected {
                 let details =
                     format!("{} was rejected: {}", plugin.file.unwrap_or_default(), rejected.reason);
                 self.add(Check::warn("plugin", details, rejected.help.unwrap_or_default()));
             }
+        }
+
+        for part in &uses {
+            if let Some(warning) = check_version(&registry, part) {
+                self.add_for(Some(&part.topology), warning);
+            }
+        }
+
+        let used = Vec::from_iter(uses.iter().map(|part| part.name.as_str()));
+        for (_, reason) in registry.stray_pins(&used) {
+            self.add(Check::warn("plugin", reason.message(), reason.help().unwrap_or_default()));
         }
 
         for hook in backend.hooks() {
@@ -241,6 +253,20 @@ impl Checks {
             ));
         }
     }
+}
+
+/// Warns if an upgrade has no effect, because an earlier plugin directory has another version.
+fn check_version(registry: &PluginRegistry, part: &PluginUse) -> Option<Check> {
+    let used = registry.find(part.kind, &part.name).ok()?;
+    let unused = registry.replaced(part.kind, &part.name)?;
+    let is_other_version = unused.path().is_some()
+        && unused.manifest().name == used.manifest().name
+        && unused.manifest().version != used.manifest().version;
+
+    is_other_version.then(|| {
+        let details = format!("{unused} isn't used, because {used} has another version and comes first");
+        Check::warn("plugin", details, "remove the version that you don't want")
+    })
 }
 
 fn check_local_node(node: &Member) -> Check {

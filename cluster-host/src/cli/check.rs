@@ -15,7 +15,7 @@ use cluster_core::TopologyName;
 use cluster_loader::PluginRegistry;
 use serde::Serialize;
 
-use super::{Exit, output, plugins::DaemonArgs, sudo::Inputs};
+use super::{Exit, output, plugins::DaemonArgs};
 use crate::{
     config::{self, Config, Diagnostic},
     text::{count, joined},
@@ -90,9 +90,8 @@ struct Summary<'a> {
 }
 
 pub(super) fn check(args: &CheckArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let setup = args.daemon.enter(Inputs { given: Some(&args.config), ..Inputs::default() })?;
     // A problem with the plugin directory is only reported if a topology needs a plugin.
-    let mut registry = args.daemon.scan(&setup)?;
+    let mut registry = args.daemon.scan(&args.daemon.machine()?, &args.config)?;
     let format = match (args.json, output::is_for_terminal()) {
         (true, _) => Format::Json,
         (false, true) => Format::Snippets,

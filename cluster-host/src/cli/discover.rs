@@ -14,7 +14,6 @@ use super::{
     output::Colour,
     plugins::DaemonArgs,
     print_error,
-    sudo::Inputs,
 };
 use crate::{
     clock,
@@ -62,11 +61,11 @@ pub(super) struct DiscoverArgs {
 /// # Errors
 /// Fails if the strategy can't be loaded, its options can't be read, or writing to `out` fails.
 pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let inputs = Inputs { strategy: Some(&args.name), options: Some(&args.config), ..Inputs::default() };
-    let setup = args.daemon.enter(inputs)?;
+    let machine = args.daemon.machine()?;
+    machine.refuse_root(None)?;
     logging::init(args.log_level.clone())?;
     let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;
-    let registry = args.daemon.registry(&setup, None)?;
+    let registry = args.daemon.registry(&machine, None)?;
     let source = match registry.find(ExportKind::Strategy, &args.name) {
         Ok(source) => source,
         Err(error) => {
@@ -74,7 +73,7 @@ pub(super) fn discover(args: &DiscoverArgs, out: &mut dyn Write) -> Result<ExitC
             return Ok(Exit::Negative.into());
         }
     };
-    let plugin = open_plugin(&registry, source, &IsolationConfig::ByPlugin, &config)?;
+    let plugin = open_plugin(&registry, source, &IsolationConfig::ByPlugin)?;
 
     // Starting a plugin process reports invalid options only as a single string, but `validate` returns every error.
     let local = LocalNode::default().with_cluster(args.cluster.clone());

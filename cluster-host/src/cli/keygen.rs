@@ -45,3 +45,20 @@ pub(super) fn keygen(args: &KeygenArgs, out: &mut dyn Write) -> Result<ExitCode>
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn never_replaces_a_secret() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("secret");
+        let args = KeygenArgs { file: Some(file.clone()) };
+        keygen(&args, &mut Vec::new()).unwrap();
+        let first = std::fs::read(&file).unwrap();
+
+        keygen(&args, &mut Vec::new()).unwrap_err();
+        assert_eq!(std::fs::read(&file).unwrap(), first);
+    }
+}

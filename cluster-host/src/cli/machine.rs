@@ -9,18 +9,22 @@ use std::{
     sync::Arc,
 };
 
+use anyhow::bail;
 use cluster_client::{Address, Client, Error as ClientError, ErrorKind, Instance};
 use cluster_core::{Member, SERVICE_ATTRIBUTE};
-use cluster_loader::check_protected;
 use futures_util::future::join_all;
 use nix::unistd::Uid;
 
-pub(super) use self::process::DaemonProcess;
-use super::{ApiArgs, CommandError, print_error};
+pub(super) use self::process::{DaemonProcess, is_same_file};
+use super::{
+    ApiArgs, CommandError,
+    daemon_user::DaemonUser,
+    permissions::{Exposure, check_owner, check_protected},
+    print_error,
+};
 use crate::{
     clock,
     config::{file_nodes, system_file},
-    io::handover::Handover,
     text::{joined, prefixed},
 };
 
@@ -33,7 +37,7 @@ pub(super) struct Machine {
     pub(super) instance: Option<Instance>,
     /// Where the selected daemon answers, if it's running.
     address: Address,
-    pub(super) running: Vec<DaemonProcess>,
+    running: Vec<DaemonProcess>,
 }
 
 /// A daemon that runs on this machine, or that should.
@@ -65,11 +69,39 @@ impl Machine {
 
     /// Returns the running daemon that a command is about: the one with the file `config`, or else the selected one.
     pub(super) fn selected(&self, config: Option<&Path>) -> Option<&DaemonProcess> {
-        let has_config = |daemon: &&DaemonProcess| {
-            daemon.config_file.as_ref().zip(config).is_some_and(|(own, file)| is_same_file(own, file))
-        };
-        let by_config = self.running.iter().find(has_config);
+        let by_config = self.running.iter().find(|daemon| config.is_some_and(|file| daemon.has_config(file)));
         by_config.or_else(|| self.running.iter().find(|daemon| daemon.address() == self.address))
+    }
+
+    /// Like [`Machine::selected`], but a daemon without a file belongs to an application, which has its own plugins.
+    pub(super) fn selected_with_file(&self, config: Option<&Path>) -> Option<&DaemonProcess> {
+        self.selected(config).filter(|daemon| daemon.config_file.is_some())
+    }
+
+    /// If this process is root, returns the user who should run the plugins instead: the selected daemon's, another
+    /// running daemon's, or the package's.
+    pub(super) fn user_instead_of_root(&self, config: Option<&Path>) -> Option<DaemonUser> {
+        if !Uid::effective().is_root() {
+            return None;
+        }
+        if let Some(DaemonProcess { user, .. }) = self.selected(config) {
+            return (!user.uid.is_root()).then_some(*user);
+        }
+
+        let running = self.running.iter().map(|daemon| daemon.user);
+        running.chain(DaemonUser::of_package()).find(|user| !user.uid.is_root())
+    }
+
+    /// Fails for root where the daemon has a user of its own. This is for commands that run strategies: as root, those
+    /// would run that user's commands, and hide that it can't read a secret.
+    pub(super) fn refuse_root(&self, config: Option<&Path>) -> anyhow::Result<()> {
+        if let Some(user) = self.user_instead_of_root(config) {
+            bail!(
+                "this command runs strategies, so it needs the daemon's user instead of root:\n{}",
+                user.current_command()
+            );
+        }
+        Ok(())
     }
 
     /// Whether the selected daemon is expected at its default socket.
@@ -250,19 +282,28 @@ pub(super) fn file_to_run(instance: Option<&Instance>) -> PathBuf {
     if instance.is_some() && (system.exists() || local_file().is_none()) { system } else { LOCAL_FILE.into() }
 }
 
-/// Returns `./cluster.toml` if it exists. Root doesn't see one that another user can change.
+/// Returns `./cluster.toml` if it exists, and belongs to this user or root.
 pub(super) fn local_file() -> Option<PathBuf> {
-    let file = Path::new(LOCAL_FILE);
-    let is_usable = match Handover::received() {
-        // Root has already decided.
-        Some(handover) => handover.file(file).is_some(),
-        None => file.exists() && (!Uid::effective().is_root() || check_protected(file).is_ok()),
-    };
-    is_usable.then(|| file.to_owned())
+    check_owner(LOCAL_FILE.as_ref()).is_ok().then(|| LOCAL_FILE.into())
 }
 
-/// Whether two paths refer to the same file, which doesn't have to exist yet.
-pub(super) fn is_same_file(one: &Path, other: &Path) -> bool {
-    let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
-    resolve(one) == resolve(other)
+/// Checks that a command other than `run` may use an existing config file that nobody has named.
+pub(super) fn check_found_file(file: &Path) -> Result<(), Exposure> {
+    if Uid::effective().is_root() {
+        return check_protected(file);
+    }
+    check_local_file(file)
+}
+
+/// If a file is `./cluster.toml`, checks that it isn't somebody else's. Anyone can leave one in a directory such as `/tmp`.
+pub(super) fn check_local_file(file: &Path) -> Result<(), Exposure> {
+    if file == LOCAL_FILE { check_owner(file) } else { Ok(()) }
+}
+
+/// Returns the error for a config file that has failed one of those checks.
+pub(super) fn unnamed_file_error(file: &Path, exposure: &Exposure) -> anyhow::Error {
+    let shown = file.display();
+    anyhow::anyhow!(
+        "{shown} isn't used unless you name it, because {exposure}; if you trust it, pass `--config {shown}`"
+    )
 }

@@ -3,9 +3,9 @@
 //! Commands print results to standard output and errors to standard error. The exit code tells what kind of error
 //! occurred: see `Exit`.
 
-mod account;
 mod check;
 mod completions;
+mod daemon_user;
 mod discover;
 mod doctor;
 mod events;
@@ -22,6 +22,7 @@ mod members;
 mod node;
 mod options;
 mod output;
+mod permissions;
 mod plugins;
 mod ready;
 mod reload;
@@ -31,7 +32,6 @@ mod services;
 mod status;
 mod stdio;
 mod strategies;
-mod sudo;
 mod topologies;
 mod wait;
 
@@ -116,7 +116,7 @@ enum CliCommand {
     #[command(after_help = "Examples:\n  cluster-host strategies\n  cluster-host strategies gossip")]
     Strategies(strategies::StrategiesArgs),
     Discover(discover::DiscoverArgs),
-    /// List, install, create and test plugins
+    /// List, inspect, create and test plugins
     #[command(after_help = PLUGINS_EXAMPLES)]
     Plugins(plugins::PluginsArgs),
     Completions(completions::CompletionsArgs),

@@ -15,7 +15,6 @@ use serde::Serialize;
 pub(super) use crate::text::{count, few};
 use crate::{
     config::Diagnostic,
-    io::handover::Handover,
     text::{joined, prefixed},
 };
 
@@ -67,9 +66,9 @@ pub(super) fn print_json(out: &mut dyn Write, value: &impl Serialize) -> anyhow:
     Ok(writeln!(out, "{}", serde_json::to_string_pretty(value)?)?)
 }
 
-/// Whether standard output ends up on a terminal. Under `sudo`, it gets there through root's process.
+/// Whether standard output is a terminal.
 pub(super) fn is_for_terminal() -> bool {
-    Handover::received().map_or_else(|| io::stdout().is_terminal(), |handover| handover.is_for_terminal)
+    io::stdout().is_terminal()
 }
 
 /// Returns the colour for a state, health, check result or event kind.

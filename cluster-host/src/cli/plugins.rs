@@ -1,28 +1,22 @@
-//! `cluster-host plugins`: lists, installs, inspects and tests plugin files, and creates new plugins.
+//! `cluster-host plugins`: lists, inspects and tests plugin files, and creates new plugins.
 
 mod directory;
-mod download;
 mod inspect;
-mod install;
 mod new;
 mod setup;
-mod store;
 mod test;
-mod trial;
-mod versions;
 
-use std::{collections::BTreeSet, io::Write, path::PathBuf, process::ExitCode};
+use std::{io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_loader::{ContentHash, PluginFile, PluginManifest, RejectedPlugin};
+use cluster_loader::{PluginFile, PluginManifest, RejectedPlugin};
 use cluster_sdk::ExportKind;
-use serde::Serialize;
 
 pub(super) use self::{
-    directory::{BUILTINS, DirectoryArgs, registry},
-    setup::DaemonArgs,
+    directory::{BUILTINS, DirectoryArgs},
+    setup::{DaemonArgs, scan},
 };
-use super::{output::print_json, sudo::Inputs};
+use super::output::print_json;
 use crate::{
     status::plugin_list,
     text::{joined, prefixed},
@@ -54,13 +48,6 @@ struct ListArgs {
 enum PluginsCommand {
     /// List the plugin files, as without a command
     List(ListArgs),
-    /// Install or upgrade a plugin, or install all plugins that the config file pins
-    #[command(after_help = install::EXAMPLES)]
-    Install(Box<install::InstallArgs>),
-    /// Return to the last version of a plugin that ran
-    Rollback(install::NameArgs),
-    /// Remove a plugin that no daemon uses, with all its versions
-    Remove(install::NameArgs),
     New(new::NewArgs),
     /// Run a plugin file, and check that it follows the rules of the plugin interface
     #[command(after_help = test::EXAMPLES)]
@@ -77,30 +64,16 @@ pub(crate) fn plugins(args: &PluginsArgs, out: &mut dyn Write) -> Result<ExitCod
     match &args.command {
         None => list(&args.list, out),
         Some(PluginsCommand::List(args)) => list(args, out),
-        Some(PluginsCommand::Install(args)) => install::install(args, out),
-        Some(PluginsCommand::Rollback(args)) => install::rollback(args, out),
-        Some(PluginsCommand::Remove(args)) => install::remove(args, out),
         Some(PluginsCommand::New(args)) => new::new(args, out),
         Some(PluginsCommand::Test(args)) => test::test(args, out),
         Some(PluginsCommand::Inspect(args)) => inspect::inspect(args, out),
     }
 }
 
-/// The output of `plugins list --json`.
-#[derive(Serialize)]
-struct Listing<P> {
-    #[serde(flatten)]
-    plugins: P,
-    versions: Vec<versions::Version>,
-}
-
 fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    // Whether a file is accepted depends on who loads it.
-    let setup = args.daemon.enter(Inputs { given: args.config.as_deref(), ..Inputs::default() })?;
-    let registry = args.daemon.registry(&setup, args.config.as_deref())?;
-    let versions = versions::installed(registry.directories());
+    let registry = args.daemon.registry(&args.daemon.machine()?, args.config.as_deref())?;
     if args.json {
-        print_json(out, &Listing { plugins: plugin_list(&registry, None), versions })?;
+        print_json(out, &plugin_list(&registry, None))?;
         return Ok(ExitCode::SUCCESS);
     }
     for builtin in registry.builtins() {
@@ -109,35 +82,19 @@ fn list(args: &ListArgs, out: &mut dyn Write) -> Result<ExitCode> {
     for PluginFile { path, result } in registry.files() {
         match result {
             Ok(plugin) => {
-                let pinned = if plugin.is_pinned() { "; pinned" } else { "" };
+                let pinned = if plugin.is_pinned { "; pinned" } else { "" };
                 writeln!(out, "{}: {}{pinned}", path.display(), summary(&plugin.manifest))?;
             }
             Err(rejected) => writeln!(out, "{}: rejected: {}", path.display(), without_path(rejected))?,
         }
     }
     for name in registry.missing_pins() {
-        writeln!(out, "[plugins.{name}]: not installed; run 'cluster-host plugins install'")?;
+        writeln!(out, "[plugins.{name}]: no file has the pinned hash")?;
     }
     if let Some(problem) = registry.directory_error() {
         writeln!(out, "{problem}")?;
     }
-
-    if !versions.is_empty() {
-        writeln!(out, "\ninstalled versions of third-party plugins, and the pins that select them:")?;
-    }
-    for versions::Version { plugin, version, sha256 } in &versions {
-        writeln!(out, "{plugin} {version}: sha256 = \"{sha256}\"")?;
-    }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Returns the TOML that pins a plugin in the config file.
-///
-/// Each of its names gets a table, because once the file is gone, the config file is the only record of them.
-fn pin_tables(manifest: &PluginManifest, url: Option<String>, sha256: ContentHash) -> String {
-    let names = BTreeSet::from_iter(manifest.exports.iter().map(|export| &export.name));
-    let source = url.map(|url| format!("source = {url:?}\n")).unwrap_or_default();
-    joined(names.iter().map(|name| format!("[plugins.{name}]\n{source}sha256 = \"{sha256}\"")), "\n\n")
 }
 
 /// Formats a plugin's name, version and exports: `strategy-ec2 1.0.0: strategy ec2`.

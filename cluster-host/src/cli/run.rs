@@ -22,11 +22,10 @@ use tracing::{Level, info, warn};
 use super::{
     Exit, RunArgs,
     logging::{self, LogFormat},
-    machine::file_to_run,
+    machine::{check_local_file, file_to_run, unnamed_file_error},
     output::config_error,
-    plugins, print_error,
+    print_error,
     stdio::{self, ParentExit, StartMessage},
-    sudo,
 };
 use crate::{
     clock,
@@ -40,6 +39,7 @@ use crate::{
     io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener},
     platform,
+    reload::Fingerprint,
     state::MachineHold,
 };
 
@@ -61,7 +61,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         print_error(&error);
         return Exit::Usage.into();
     }
-    // Plugin processes running as the same user must not be able to read the daemon's memory or environment.
+    // Hooks and checks get a filtered environment, so they mustn't be able to read the daemon's, or its memory.
     if let Err(error) = platform::protect_memory() {
         warn!(err = %error, "cannot protect the memory of cluster-host from other processes of this user");
     }
@@ -70,9 +70,10 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         warn!(err = %error, "cannot raise the limit of open files");
     }
     let ended = args.stdio.then(stdio::read_start).transpose().and_then(|start| {
-        let socket_group = args.socket_group.as_deref().map(group_id).transpose()?;
-        let mut registry = plugins::registry(&args.directory.plugins, socket_group)?;
-        let prepared = match start {
+        let directories = args.directory.for_config(args.config.as_deref());
+        let read = args.config.as_ref().map(|file| Fingerprint::new(file, &directories));
+        let mut registry = args.directory.scan(&directories)?;
+        let mut prepared = match start {
             Some(StartMessage { check: true, config, optional, .. }) => {
                 let errors = stdio::start::load(config, optional, &mut registry).err();
                 stdio::start::send_errors(&errors.unwrap_or_default())?;
@@ -80,6 +81,10 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
             }
             start => prepare(args, service?, start, registry)?,
         };
+        if let Some(read) = read {
+            prepared.builder = prepared.builder.files_read(read);
+        }
+
         let runtime = clock::runtime()?;
         runtime.block_on(serve(args, prepared))
     });
@@ -106,7 +111,6 @@ fn select_config(args: &mut RunArgs) -> anyhow::Result<Option<String>> {
 
     let instance = args.instance.as_ref();
     if let Some(file) = &args.config {
-        sudo::check_links(file)?;
         return Ok(config::service_of(instance, file));
     }
 
@@ -116,7 +120,7 @@ fn select_config(args: &mut RunArgs) -> anyhow::Result<Option<String>> {
         "{} doesn't exist; create it, or name another config file with --config",
         file.display()
     );
-    sudo::check_default_file(file)?;
+    check_local_file(file).map_err(|exposure| unnamed_file_error(file, &exposure))?;
 
     // The shared file's `[node]` belongs to the unnamed daemon, even if the last table is gone.
     if *file == config::system_file(None) {
@@ -155,6 +159,9 @@ fn prepare(
         (None, None) => anyhow::bail!("--config is required"),
     };
     let loaded = loaded.map_err(|errors| config_error(&errors))?;
+    for error in &loaded.plugin_errors {
+        warn!(details = %error, "configuration error");
+    }
     for warning in config::warnings(&loaded) {
         // Only a parent process can judge whether topologies are missing, because it may run some itself.
         if !args.stdio || warning.path != "topologies" {

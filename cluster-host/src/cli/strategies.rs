@@ -13,7 +13,6 @@ use super::{
     output::{Colour, Table, print_json},
     plugins::DaemonArgs,
     print_error,
-    sudo::Inputs,
 };
 use crate::config::IsolationConfig;
 
@@ -34,13 +33,13 @@ pub(crate) struct StrategiesArgs {
 /// # Errors
 /// Fails if the directory can't be read, the plugin can't be loaded, or writing to `out` fails.
 pub(crate) fn strategies(args: &StrategiesArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    // Only describing a strategy runs its plugin.
-    let setup =
-        if args.name.is_some() { args.daemon.enter(Inputs::default())? } else { args.daemon.find(None)?.0 };
-    let registry = args.daemon.registry(&setup, None)?;
+    let registry = args.daemon.registry(&args.daemon.machine()?, None)?;
     let Some(name) = &args.name else {
         list(&registry, args.json, out)?;
         warn_about_rejected_files(&registry);
+        if !registry.exports().iter().any(|(export, _)| export.kind == ExportKind::Strategy) {
+            print_error(&format_args!("warning: there is no strategy; {}", registry.missing_plugin_help()));
+        }
         return Ok(ExitCode::SUCCESS);
     };
 
@@ -94,7 +93,7 @@ fn describe(
 ) -> Result<()> {
     let mut described = Vec::new();
     for source in sources {
-        let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin, &serde_json::Value::Null)?;
+        let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin)?;
         let offers = plugin.describe().with_context(|| format!("describing {source}"))?;
         let offers = offers.into_iter().filter(|offer| offer.name == name);
         described.extend(offers.map(|offer| (source, offer)));

@@ -347,7 +347,7 @@ fn help_of_each_command_has_an_example() {
           forget       Remove a retired machine or node from the whole cluster
 
         Plugins and setup:
-          plugins      List, install, create and test plugins
+          plugins      List, inspect, create and test plugins
           strategies   List the strategies and connectors, or show one's options
           completions  Print a completion script for a shell
 

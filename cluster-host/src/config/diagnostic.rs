@@ -10,8 +10,7 @@ use std::{
 use cluster_core::Reason;
 use cluster_sdk::config::{ConfigError, key_path};
 
-use super::Config;
-use super::address::DerivedAddress;
+use super::{Config, DiagnosticOrigin, Severity, address::DerivedAddress};
 use crate::text::{joined, prefixed};
 
 /// An error or a warning about a configuration. It prints as `FILE:LINE: key: message; help`.
@@ -35,26 +34,6 @@ pub(crate) struct Diagnostic {
     pub(crate) offset: Option<usize>,
 }
 
-/// How serious a [`Diagnostic`] is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Severity {
-    /// The configuration is rejected.
-    Error,
-    /// The configuration is accepted, but probably doesn't do what was intended.
-    Warning,
-}
-
-/// Where the cause of a [`Diagnostic`] lies.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DiagnosticOrigin {
-    /// An option has an invalid value.
-    Config,
-    /// A plugin is missing or rejected.
-    Plugin,
-    /// The machine has no address yet. `cluster-host run` waits for one.
-    Network,
-}
-
 /// The errors in a configuration. It prints one per line, and dereferences to their [`Diagnostic`]s.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", joined(.0, "\n"))]
@@ -67,6 +46,8 @@ pub(crate) struct LoadedConfig {
     pub(crate) config: Config,
     /// The warnings that only come to light once the plugins are checked, such as a replaced plugin file.
     pub(crate) plugin_warnings: Vec<Diagnostic>,
+    /// The errors that don't keep the daemon from starting: see [`Severity::Degraded`].
+    pub(crate) plugin_errors: Vec<Diagnostic>,
     /// The node's address, if it was derived from a network interface.
     pub(crate) derived_address: Option<DerivedAddress>,
     file: PathBuf,
@@ -139,7 +120,14 @@ impl Deref for ConfigErrors {
 
 impl LoadedConfig {
     pub(super) fn new(config: Config, file: &Path, spans: SpanMap) -> Self {
-        Self { config, plugin_warnings: Vec::new(), derived_address: None, file: file.to_owned(), spans }
+        Self {
+            config,
+            plugin_warnings: Vec::new(),
+            plugin_errors: Vec::new(),
+            derived_address: None,
+            file: file.to_owned(),
+            spans,
+        }
     }
 
     /// Returns the file's path, as it was given.

@@ -17,7 +17,7 @@ pub(crate) fn inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result
 }
 
 /// Parses JSON or TOML, which may be a whole file or one inline table.
-pub(crate) fn parse_inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, String> {
+fn parse_inline(text: &str, env: &dyn Fn(&str) -> Option<String>) -> Result<Value, String> {
     let text = text.trim();
     let not_json = match serde_json::from_str::<Value>(text) {
         Ok(value @ Value::Object(_)) => return Ok(value),

@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     fs::File,
-    io::Read,
+    io::Read as _,
     mem,
     os::unix::fs::FileTypeExt as _,
     path::{Path, PathBuf},
@@ -20,7 +20,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::{
-    Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, TopologyConfig,
+    Config, ConfigErrors, Diagnostic, DiagnosticOrigin, HookConfig, LoadedConfig, PluginsConfig, Severity,
+    TopologyConfig,
     address::AddressHints,
     diagnostic::contains,
     document::Document,
@@ -29,7 +30,6 @@ use super::{
     short_form::{self, Expansion},
     topology, validate,
 };
-use crate::io::handover::Handover;
 
 /// The maximum size of a config file.
 pub(crate) const CONFIG_BYTES_MAX: u64 = 1024 * 1024;
@@ -83,42 +83,17 @@ pub(crate) fn load_service(
     load(path, read_document(path, service, env)?, env, registry)
 }
 
-/// Returns an error for each unset variable in a file. An unreadable file yields none.
-pub(crate) fn unset_variables(path: &Path, env: &dyn Fn(&str) -> Option<String>) -> Vec<ConfigError> {
-    read_document(path, None, env).map(|document| document.errors.0).unwrap_or_default()
-}
-
-/// Reads as much of a file as the plugins need: the pins, the secret and the topologies.
-///
-/// Other errors are ignored, because a command often lacks the daemon's environment. References to unset variables are
-/// left unexpanded.
-pub(crate) fn load_plugin_settings(
+/// Reads only a file's `[plugins]`. Errors elsewhere are ignored, because a command often lacks the daemon's environment.
+pub(crate) fn load_pins(
     path: &Path,
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<LoadedConfig, Vec<Diagnostic>> {
-    if let Ok(loaded) = Config::load(path, env) {
-        return Ok(loaded);
-    }
-
+) -> Result<PluginsConfig, Vec<Diagnostic>> {
     let mut document = read_document(path, None, env)?;
-    document.errors.0.clear();
-    short_form::expand_connect(&mut document.value);
-    let topologies = take_topologies(&mut document.value);
+    document.errors.0.retain(|error| contains("plugins", &error.path));
     if let Value::Object(tables) = &mut document.value {
-        tables.retain(|key, _| key == "plugins" || key == "secret");
+        tables.retain(|key, _| key == "plugins");
     }
-    let mut loaded = load(path, document, env, None)?;
-    if let Some(mut topologies) = topologies {
-        // A variable in any other option would make its whole topology invalid.
-        for topology in topologies.values_mut().filter_map(Value::as_object_mut) {
-            topology.retain(|key, _| matches!(key.as_str(), "strategy" | "config" | "connect" | "opts"));
-            if let Some(Value::Object(opts)) = topology.get_mut("opts") {
-                opts.retain(|key, _| key == "isolation");
-            }
-        }
-        loaded.config.topologies = ConfigParser::default().topologies(&topologies);
-    }
-    Ok(loaded)
+    Ok(load(path, document, env, None)?.config.plugins)
 }
 
 /// Checks a JSON configuration, as [`load_service`] does for a file. Variables aren't expanded.
@@ -135,10 +110,13 @@ pub(crate) fn pin_and_validate(loaded: &mut LoadedConfig, registry: &mut PluginR
     if let Some(reason) = registry.static_link_error(&loaded.config.plugins) {
         return vec![loaded.plugin_error("plugins", &reason)];
     }
-    loaded.config.apply_to(registry, Some(loaded.file()));
+    registry.apply_config(&loaded.config.plugins);
     loaded.config.ask_for_properties(registry);
-    loaded.plugin_warnings = validate::plugin_warnings(loaded, registry);
-    validate(loaded, registry)
+
+    let (warnings, errors): (Vec<_>, Vec<_>) =
+        validate(loaded, registry).into_iter().partition(|found| found.severity == Severity::Warning);
+    loaded.plugin_warnings = [warnings, validate::plugin_warnings(loaded, registry)].concat();
+    errors
 }
 
 fn read_document(
@@ -174,11 +152,6 @@ fn load(
     if let Some(secret) = value.get_mut("secret") {
         resolve_files(secret, directory);
     }
-    if let Some(Value::Object(pins)) = value.get_mut("plugins") {
-        for token in pins.values_mut().filter_map(|pin| pin.get_mut("token")) {
-            resolve_files(token, directory);
-        }
-    }
 
     let hints = AddressHints::new(&value, path, service.as_deref(), env);
     let mut parser = ConfigParser { errors, hints, ..ConfigParser::default() };
@@ -205,7 +178,11 @@ fn load(
     }
 
     errors.sort_by_key(|error| error.line);
-    if errors.is_empty() { Ok(loaded) } else { Err(errors) }
+    if errors.iter().any(|error| error.severity == Severity::Error) {
+        return Err(errors);
+    }
+    loaded.plugin_errors = errors;
+    Ok(loaded)
 }
 
 impl ConfigParser {
@@ -368,11 +345,6 @@ fn take_topologies(config: &mut Value) -> Option<Map<String, Value>> {
 
 /// Returns a file's text, or why it can't be used.
 pub(crate) fn read(path: &Path) -> Result<String, String> {
-    // Under `sudo`, this process's user may not be able to open the file that root was given.
-    if let Some(text) = Handover::received().and_then(|handover| handover.file(path)) {
-        return text.clone();
-    }
-
     // A pipe can only be read once, but a command reads its config file several times.
     if path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo()) {
         static PIPES: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
@@ -382,11 +354,7 @@ pub(crate) fn read(path: &Path) -> Result<String, String> {
 }
 
 fn read_file(path: &Path) -> Result<String, String> {
-    read_text(File::open(path).map_err(|error| format!("cannot open the file: {error}"))?)
-}
-
-/// Like [`read`], for a file that is already open.
-pub(crate) fn read_text(file: impl Read) -> Result<String, String> {
+    let file = File::open(path).map_err(|error| format!("cannot open the file: {error}"))?;
     let mut bytes = Vec::new();
     file.take(CONFIG_BYTES_MAX + 1)
         .read_to_end(&mut bytes)

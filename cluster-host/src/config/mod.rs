@@ -45,11 +45,13 @@ mod lints;
 mod load;
 mod node;
 mod options;
+mod plugin_ref;
 mod problems;
 mod ready;
 mod secrets;
 mod services;
 mod settings;
+mod severity;
 mod short_form;
 mod state;
 mod topology;
@@ -63,8 +65,8 @@ pub(crate) use libcluster::limits::{ROLE_HELP, role_like_tag};
 
 pub(crate) use self::{
     check::CheckConfig,
-    connect::{ConnectConfig, ConnectorConfig, PluginConfig},
-    diagnostic::{ConfigErrors, Diagnostic, DiagnosticOrigin, LoadedConfig, Severity},
+    connect::{ConnectConfig, PluginConfig},
+    diagnostic::{ConfigErrors, Diagnostic, LoadedConfig},
     dns::DnsConfig,
     failure_detector::FailureDetectorConfig,
     hooks::HookConfig,
@@ -72,20 +74,17 @@ pub(crate) use self::{
     node::NodeConfig,
     ready::ReadyConfig,
     settings::{ApiConfig, Config},
+    severity::{DiagnosticOrigin, Severity},
     state::StateConfig,
     topology::TopologyConfig,
     validate::validate,
 };
 pub(crate) use self::{
-    inline::{inline, parse_inline},
-    load::{
-        check_json, load_plugin_settings, load_service, pin_and_validate, read, read_text, unset_variables,
-    },
+    inline::inline,
+    load::{check_json, load_pins, load_service, pin_and_validate, read},
+    plugin_ref::{PluginProblem, PluginRef},
     services::{check_all, file_nodes, instance_of, service_of, system_file},
-    settings::SYSTEM_DIRECTORY,
     state::{machine_directory, state_home},
-    topology::PluginRef,
-    validate::load_reason,
 };
 
 /// The cluster name to use if the configuration doesn't set one.

@@ -3,7 +3,7 @@
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 use cluster_sdk::{
-    Secret,
+    Secret, SecretError,
     config::{key_path, one_or_many},
 };
 use libcluster::limits::SECRET_BYTES_MIN;
@@ -24,7 +24,15 @@ const OTHERS_READ: u32 = 0o004;
 pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
     let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
     for (path, secret) in of_cluster(loaded).into_iter().chain(credentials) {
-        let Ok(value) = secret.reveal() else { continue };
+        let value = match secret.reveal() {
+            Ok(value) => value,
+            Err(error @ SecretError::UnexpandedIn(_)) => {
+                errors.add(path, error.to_string());
+                continue;
+            }
+            // It may only be readable by the daemon, or appear later.
+            Err(_) => continue,
+        };
         let is_inline = secret == Secret::inline(&value);
 
         if value == PUBLISHED {

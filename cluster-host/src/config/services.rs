@@ -71,6 +71,7 @@ pub(crate) fn check_all(
         match load_service(path, service, &platform::variable, Some(registry)) {
             Ok(loaded) => {
                 errors.extend(conflict(&loaded, &configs));
+                errors.extend_from_slice(&loaded.plugin_errors);
                 all_warnings.extend(warnings(&loaded));
                 configs.push(loaded.config);
             }

@@ -143,13 +143,9 @@ impl Config {
         local
     }
 
-    /// Selects a registry's pinned plugins, and hides the secrets from them. `file` may contain the `secret` too.
-    pub(crate) fn apply_to(&self, registry: &mut PluginRegistry, file: Option<&Path>) {
-        registry.apply_config(&self.plugins);
-        // This directory also holds the next secret, and those of the machine's other daemons.
-        registry.hide(vec![SYSTEM_DIRECTORY.into()]);
-        let secrets = self.secret.iter().filter_map(|it| it.path().or(file));
-        registry.hide(secrets.map(Path::to_owned).collect());
+    /// Returns the names of the strategies and connectors that the topologies use.
+    pub(crate) fn plugin_names(&self) -> Vec<&str> {
+        self.topologies.values().flat_map(TopologyConfig::plugins).map(|plugin| plugin.name).collect()
     }
 
     /// Asks each topology's strategy how its source behaves.

@@ -56,7 +56,7 @@ fn reads_all_options_and_their_defaults() {
         strategy = "gossip"
         config = { port = 45892, secret = "${SECRET}", at = 2026-01-01T00:00:00Z }
         connect = { tcp = { port = 9000, isolation = "process" } }
-        opts = { restart = "transient", max_restarts = 5, max_seconds = 10, isolation = { process = { env = { A = "b" }, pass_env = ["AWS_*"], user = "nobody" } }, deadline = "2s" }
+        opts = { restart = "transient", max_restarts = 5, max_seconds = 10, isolation = { process = { env = { A = "b" }, user = "nobody" } }, deadline = "2s" }
         prune = { after = "30s" }
         members_max = 1_000
         [topologies."a.b"]
@@ -82,7 +82,7 @@ fn reads_all_options_and_their_defaults() {
         Some(NodeConfig { service: None, port: None, interface: None, name: app@10.0.0.7, attributes: {"app.kubernetes.io/name": "api", "zone": "eu-1"}, addresses: ["10.0.0.7:9000"], check: None, roles: {} })
         a.b: TopologyConfig { strategy: Some("dns"), config: {}, connect: None, failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 100ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: true, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
         c: TopologyConfig { strategy: Some("epmd"), config: {}, connect: Connector(ConnectorConfig { name: "erlang", config: {}, isolation: ByPlugin }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Permanent, max_restarts: 3, max_seconds: 5, restart_delay: 2s, isolation: ByPlugin, retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 5s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 10s, hold: 300s }, is_leaving: None }, members_max: 100000, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
-        full: TopologyConfig { strategy: Some("gossip"), config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, pass_env: [], read: [], write: [], user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, pass_env: ["AWS_*"], read: [], write: [], user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
+        full: TopologyConfig { strategy: Some("gossip"), config: {"at": "***", "port": "***", "secret": "***"}, connect: Connector(ConnectorConfig { name: "tcp", config: {"port": "***"}, isolation: Process(ProcessConfig { env: {}, user: None, memory_mib_max: 512, hang_after: 10s, core_dumps: false }) }), failure_detector: true, seeds: FromStrategy(false), allow: None, opts: Options { restart: Transient, max_restarts: 5, max_seconds: 10, restart_delay: 2s, isolation: Process(ProcessConfig { env: {"A": "***"}, user: Some("nobody"), memory_mib_max: 512, hang_after: 10s, core_dumps: false }), retry: ConnectRetry { first: 500ms, cap: 2s }, dials_max: 16, deadline: 2s, list_interval: 30s }, prune: Prune { policy: PrunePolicy { never: false, after: 30s, hold: 300s }, is_leaving: None }, members_max: 1000, properties: StrategyProperties { missing_is_leaving: false, lists_only_ready: None, is_peer_to_peer: false, is_loopback_only: false, is_unauthenticated: false, cookie_file: None, cookie_env: None, warnings: [] } }
     "#]].assert_eq(&topologies.fold(shown, |shown, topology| shown + &topology));
     let prune = |name: &str| config.topologies[&name.parse::<TopologyName>().unwrap()].prune.policy();
     assert_eq!(prune("a.b"), PrunePolicy { never: true, ..PrunePolicy::default() });
@@ -177,7 +177,7 @@ fn explains_each_invalid_option() {
         host.toml:1: topologies.a.config: expected a table, found a list
         host.toml:1: topologies.a.connect: a topology has one connector, not `exec` and `tcp`
         host.toml:1: topologies.a.connect.tcp.isolation.process.hang_after: must be at least 100ms
-        host.toml:1: topologies.a.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `pass_env`, `read`, `write`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
+        host.toml:1: topologies.a.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
         host.toml:1: on_event[0].name: missing: this key is required (unique name, under which the hook's position is saved)
         host.toml:1: on_event[0].post: "pager.example" is not a valid URL: it must begin with http:// or https://
         host.toml:1: on_event[0].name: "../up" is not a valid name; use 1 to 64 letters, digits, '-' or '_'
@@ -193,7 +193,7 @@ fn a_node_connects_with_erlang_by_default() {
     let registry = PluginRegistry::new().with_builtin(crate::connectors::plugin()).unwrap();
     let errors = lines(&validate(&loaded, &registry));
     expect![[r#"
-        host.toml:2: topologies.a.strategy: no plugin has the strategy "gossip"; add its plugin to the registry
+        host.toml:2: topologies.a.strategy: no plugin has the strategy "gossip"; name the plugin's directory with --plugins
         host.toml:1: topologies.a.connect: no plugin has the connector "erlang"; add libstrategy_epmd.so to the plugin directory, or set connect = "none"
     "#]].assert_eq(&errors);
 }
@@ -364,10 +364,8 @@ fn reports_why_a_file_cannot_be_read() {
 
 #[test]
 fn a_relative_path_starts_at_the_directory_of_the_file() {
-    let text = format!("[plugins.desks]\nsha256 = '{}'\ntoken = {{ file = 'token' }}\n", "0".repeat(64));
-    let loaded = Config::parse(Path::new("/etc/host.toml"), &text, &|_| None).unwrap();
-    let token = loaded.config.plugins["desks"].token.as_ref().unwrap();
-    assert_eq!(token.path(), Some(Path::new("/etc/token")));
+    let loaded = Config::parse(Path::new("/etc/host.toml"), "secret = { file = 'key' }", &|_| None).unwrap();
+    assert_eq!(loaded.config.secret[0].path(), Some(Path::new("/etc/key")));
 }
 
 #[test]
@@ -379,9 +377,9 @@ fn reports_errors_in_the_plugins_section() {
         "#]],
     );
     check(
-        "[plugins.chairs]\nsource = 'chairs.toml'\n",
+        "[plugins.chairs]\nsha256 = []\n",
         &expect![[r#"
-            host.toml:1: plugins.chairs.sha256: missing: this key is required (SHA-256 of the release manifest, which covers every platform, or of the plugin file.)
+            host.toml:2: plugins.chairs.sha256: the list is empty, so no file would be loaded; add the file's hash
         "#]],
     );
 }

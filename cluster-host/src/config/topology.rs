@@ -3,7 +3,7 @@
 use std::num::NonZeroUsize;
 
 use cluster_core::{Allow, TopologyName};
-use cluster_loader::{IsolationConfig, PluginHandle, PluginRegistry, open_plugin};
+use cluster_loader::{PluginHandle, PluginRegistry};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
 use libcluster::{
     engine::{DesiredTopology, Identity},
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{
+    PluginRef,
     connect::{ConnectConfig, ConnectorConfig, PluginConfig},
     options::{Options, Prune},
     problems::Problems,
@@ -74,17 +75,6 @@ pub(crate) enum SeedsConfig {
     FromStrategy(bool),
     /// IP addresses or DNS names, each with an optional port.
     List(Vec<String>),
-}
-
-/// A strategy or connector that a topology names.
-#[derive(Debug)]
-pub(crate) struct PluginRef<'a> {
-    pub(crate) kind: ExportKind,
-    pub(crate) name: &'a str,
-    pub(crate) config: &'a PluginConfig,
-    pub(crate) isolation: &'a IsolationConfig,
-    /// Where `config` is within the topology's table, for error messages.
-    pub(crate) config_key: String,
 }
 
 impl Default for SeedsConfig {
@@ -223,15 +213,13 @@ impl TopologyConfig {
     }
 
     /// Returns the strategy and the connector, as far as the topology has them.
-    pub(crate) fn components(&self) -> impl Iterator<Item = (ExportKind, &str)> {
-        self.strategy_plugin().into_iter().chain(self.connector_plugin()).map(|it| (it.kind, it.name))
+    pub(crate) fn plugins(&self) -> impl Iterator<Item = PluginRef<'_>> {
+        self.strategy_plugin().into_iter().chain(self.connector_plugin())
     }
 
     /// Opens the strategy's plugin. If that fails, [`validate`](super::validate) says why.
     pub(super) fn open_strategy(&self, registry: &PluginRegistry) -> Option<PluginHandle> {
-        let strategy = self.strategy_plugin()?;
-        let source = registry.find(strategy.kind, strategy.name).ok()?;
-        open_plugin(registry, source, strategy.isolation, &self.config.to_value()).ok()
+        Some(self.strategy_plugin()?.open(registry).ok()?.handle)
     }
 
     /// Returns what two topologies must have in common to share a connector: `connect` and the connection options.

@@ -2,18 +2,17 @@
 
 use cluster_core::Reason;
 use cluster_loader::{
-    CONNECTOR_DEFAULT, LoadError, LookupErrorCause, PluginRegistry, RejectedPlugin, Source,
+    CONNECTOR_DEFAULT, PluginRegistry, Source,
     connectors::{self, stdio},
-    open_plugin,
 };
-use cluster_sdk::{ConfigError, ExportKind, Secret, host::PluginError};
+use cluster_sdk::{ConfigError, ExportKind, Secret, config::key_path};
 
 use super::{
-    Config, Diagnostic, LoadedConfig, PluginRef, TopologyConfig, failure_detector::default_cookie,
-    problems::Problems, secrets, topology,
+    Config, Diagnostic, LoadedConfig, PluginProblem, PluginRef, Severity, TopologyConfig,
+    failure_detector::default_cookie, plugin_ref::rejection_reason, problems::Problems, secrets, topology,
 };
 
-/// Loads the plugins that a configuration needs, and returns the errors they find in their options.
+/// Loads the plugins that a configuration needs, and returns the problems with them and their options.
 ///
 /// No strategy or connector is started. The configuration's `[plugins]` must already have been applied with
 /// [`PluginRegistry::apply_config`].
@@ -25,18 +24,20 @@ pub(crate) fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<
         ];
     }
 
+    let local = loaded.config.local_node(0);
     let mut errors = Vec::new();
     for (name, topology) in &loaded.config.topologies {
         let path = topology::path(name);
         let mut problems = Problems::default();
 
-        for (key, wanted) in
-            [("strategy", topology.strategy_plugin()), ("connect", topology.connector_plugin())]
-        {
-            if let Some(wanted) = wanted
-                && let Err(reason) = check_plugin(&wanted, &loaded.config, registry, &mut problems)
-            {
-                errors.push(loaded.plugin_error(&format!("{path}.{key}"), &reason));
+        for wanted in topology.plugins() {
+            check_environment(&wanted, &mut problems);
+
+            let checked = wanted.open(registry).and_then(|plugin| wanted.validate(&plugin, &local));
+            if let Err(PluginProblem { severity, origin, errors: found }) = checked {
+                for error in found {
+                    errors.push(Diagnostic { severity, origin, ..loaded.locate(error.within(&path)) });
+                }
             }
         }
         if let Some(error) = topology.seed_list_error()
@@ -55,6 +56,11 @@ pub(crate) fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<
         errors.extend(problems.0.into_iter().map(|problem| loaded.locate(problem.within(&path))));
     }
 
+    for (name, reason) in registry.stray_pins(&loaded.config.plugin_names()) {
+        let error = loaded.plugin_error(&key_path("plugins", name), &reason);
+        errors.push(Diagnostic { severity: Severity::Degraded, ..error });
+    }
+
     let mut problems = Problems::default();
     secrets::validate(loaded, &mut problems);
     check_detector(&loaded.config, &mut problems);
@@ -62,34 +68,11 @@ pub(crate) fn validate(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<
     errors
 }
 
-/// Adds the errors that a plugin finds in its options, with keys relative to the topology.
-///
-/// # Errors
-/// Returns why the plugin can't be used at all.
-fn check_plugin(
-    wanted: &PluginRef<'_>,
-    config: &Config,
-    registry: &PluginRegistry,
-    errors: &mut Problems,
-) -> Result<(), Reason> {
-    let source = match registry.find(wanted.kind, wanted.name) {
-        Ok(source) => source,
-        // This is only a warning, so that a pin may arrive before its plugin.
-        Err(error) if error.cause == LookupErrorCause::NotInstalled => return Ok(()),
-        Err(error) => return Err(Reason::new(error.message).with_help(error.help)),
-    };
-
+/// Adds the errors in a plugin process's `env`, with keys relative to the topology.
+fn check_environment(wanted: &PluginRef<'_>, errors: &mut Problems) {
     let table = if wanted.kind == ExportKind::Strategy { "opts" } else { wanted.config_key.as_str() };
-    errors
-        .add_all(&format!("{table}.isolation.process"), wanted.isolation.process().environment().validate());
-
-    let options = wanted.config.to_value();
-    let plugin = open_plugin(registry, source, wanted.isolation, &options).map_err(load_reason)?;
-    match plugin.validate(wanted.kind, wanted.name, &options, &config.local_node(0)) {
-        Ok(found) | Err(PluginError::Config(found)) => errors.add_all(&wanted.config_key, found),
-        Err(error) => return Err(error.to_string().into()),
-    }
-    Ok(())
+    let found = wanted.isolation.process().environment().validate();
+    errors.add_all(&format!("{table}.isolation.process"), found);
 }
 
 /// Checks that the failure detector can read its secrets, and that `disconnect_after` can work.
@@ -98,7 +81,9 @@ fn check_detector(config: &Config, errors: &mut Problems) {
     if let Err(reason) = detector.secrets() {
         let is_common = !detector.secret.is_empty() && detector.secret == config.secret;
         let path = if is_common { "secret" } else { "failure_detector.secret" };
-        errors.add_with_help(path, reason.message(), reason.help().unwrap_or_default());
+        if errors.0.iter().all(|known| known.path != path) {
+            errors.add_with_help(path, reason.message(), reason.help().unwrap_or_default());
+        }
     }
 
     // Applications often have no topology in their tests, but other nodes can still connect to them.
@@ -145,13 +130,12 @@ fn only_lists(topology: &TopologyConfig, registry: &PluginRegistry) -> bool {
 /// result of `[node.check]`. [`warnings`](super::warnings) sets the severity.
 pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
-    let mut may_stand_in = false;
     for (topology_name, topology) in &loaded.config.topologies {
         let path = topology::path(topology_name);
-        for (kind, name) in topology.components() {
+        for PluginRef { kind, name, .. } in topology.plugins() {
             match (registry.find(kind, name), registry.replaced(kind, name)) {
                 (Ok(Source::File(plugin)), _)
-                    if plugin.is_pinned() && !loaded.config.plugins.contains_key(name) =>
+                    if plugin.is_pinned && !loaded.config.plugins.contains_key(name) =>
                 {
                     let message = format!(
                         "the {kind} {name} is pinned under another name, so an unpinned plugin could supply it if {} \
@@ -166,23 +150,17 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
                     let help = "if you meant the latter, remove the former, along with any pin for it";
                     warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
                 }
-                (Ok(source), None) => {
-                    may_stand_in |= kind == ExportKind::Strategy && source.path().is_none();
-                }
-                (Err(error), _) if error.cause == LookupErrorCause::NotInstalled => {
-                    warnings
-                        .push(loaded.plugin_error(&path, &Reason::new(error.message).with_help(error.help)));
-                }
-                (Err(_), _) => {}
+                _ => {}
             }
         }
     }
 
-    // One of our strategies may be standing in for a rejected file. Otherwise, needing such a file is an error.
-    if may_stand_in {
+    // We can't see what a rejected file offers, so another plugin or version may be standing in for it.
+    let mut wanted = loaded.config.topologies.values().flat_map(TopologyConfig::plugins);
+    if wanted.any(|plugin| registry.find(plugin.kind, plugin.name).is_ok()) {
         for rejected in registry.files().iter().filter_map(|file| file.result.as_ref().err()) {
-            let reason = rejection_reason(rejected)
-                .map_message(|message| format!("{message}, so it replaces no built-in strategy"));
+            let reason =
+                rejection_reason(rejected).map_message(|message| format!("{message}, so it isn't used"));
             warnings.push(loaded.plugin_error("plugins", &reason));
         }
     }
@@ -217,18 +195,4 @@ fn different_cookie(topology: &TopologyConfig) -> Option<&'static str> {
     } else {
         "config.cookie_env"
     })
-}
-
-/// Returns why a plugin cannot be loaded, and how to fix it.
-pub(crate) fn load_reason(error: LoadError) -> Reason {
-    let LoadError::Rejected(rejected) = error else { return error.to_string().into() };
-    rejection_reason(&rejected)
-}
-
-fn rejection_reason(rejected: &RejectedPlugin) -> Reason {
-    let reason = Reason::new(format!("{}: {}", rejected.path.display(), rejected.reason));
-    match rejected.help() {
-        Some(help) => reason.with_help(help),
-        None => reason,
-    }
 }

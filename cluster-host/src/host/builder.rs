@@ -20,9 +20,9 @@ use crate::{
     api::{self, Limits},
     config::Config,
     hooks::{HookRunner, Hooks},
-    net::{ListenAddress, Listener},
+    net::Listener,
     platform,
-    reload::{ConfigReloader, ReloadTargets},
+    reload::{ConfigReloader, Fingerprint, ReloadTargets},
     resolved::{ResolvedConfig, StartError},
     state::{History, MachineHold, PeersFile, RestoredState, StateError, StoreKey},
 };
@@ -38,6 +38,7 @@ pub(crate) struct HostBuilder {
     api: Vec<Listener>,
     probes: Option<Listener>,
     file: Option<PathBuf>,
+    read: Option<Fingerprint>,
     incarnation: Option<u64>,
     members: Vec<Member>,
     update: NodeUpdate,
@@ -69,6 +70,14 @@ impl HostBuilder {
     #[must_use]
     pub(crate) fn reload_from(mut self, file: &Path) -> Self {
         self.file = Some(file.to_owned());
+        self
+    }
+
+    /// Records what the files looked like before they were read, so that a copy that was still in progress causes a
+    /// reload. By default, they count as unchanged.
+    #[must_use]
+    pub(crate) fn files_read(mut self, read: Fingerprint) -> Self {
+        self.read = Some(read);
         self
     }
 
@@ -109,15 +118,10 @@ impl HostBuilder {
     /// Starts the host.
     ///
     /// # Errors
-    /// [`StartError`] if a plugin is missing or must not be loaded, if a linked-in plugin refuses its options, or if
+    /// [`StartError`] if a strategy or connector is unknown, if one of our plugins refuses its options, or if
     /// the configured state directory is unusable. If a strategy fails later, that shows up as its topology's `reason`.
     pub(crate) fn start(self) -> Result<Host, StartError> {
         let Self { config, mut registry, api, probes, file, members, .. } = self;
-        for listener in &api {
-            if let ListenAddress::Unix(path) = listener.address() {
-                registry.protect_socket(path);
-            }
-        }
         let servers = Servers::bind(&config, api, probes)?;
         let resolved = ResolvedConfig::new(config, &mut registry)?;
         let state = open_state(&resolved.config, self.default_state_directory.as_deref())?;
@@ -158,8 +162,10 @@ impl HostBuilder {
                 hooks: Arc::clone(&hooks),
                 readiness: Arc::clone(&handle.readiness),
             };
+            let read = self.read.unwrap_or_else(|| Fingerprint::new(&file, handle.registry.directories()));
             let reloader = ConfigReloader::new(
                 &file,
+                read,
                 resolved,
                 targets,
                 Arc::clone(&handle.registry),

@@ -6,12 +6,11 @@ use std::path::Path;
 
 use cluster_client::SecretHolder;
 use cluster_core::Snapshot;
-use cluster_loader::LookupErrorCause;
 use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
 
 use crate::{
-    config::{self, Config, ConfigErrors, TopologyConfig, address::DerivedAddress},
+    config::{self, Config, ConfigErrors, address::DerivedAddress},
     platform,
     reload::ConfigReloader,
     state::{MachineHold, StateHealth},
@@ -91,18 +90,10 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
     let (config, mut findings) = read.map_err(|error| risk(error.to_string(), CHECK_HELP))??;
 
     // An earlier version of such a plugin may still be running, which hides the problem.
-    let registry = reloader.registry().await;
-    let mut errors = config
-        .topologies
-        .values()
-        .flat_map(TopologyConfig::components)
-        .filter_map(|(kind, name)| registry.find(kind, name).err());
-    if let Some(error) = errors.find(|error| error.cause == LookupErrorCause::NotInstalled) {
-        findings
-            .risks
-            .push(risk(format!("{}, so the daemon would start without it", error.message), &error.help));
+    for (topology, reason) in reloader.unusable_plugins().await {
+        let message = format!("topology {topology} would start without its plugin: {reason}");
+        findings.risks.push(risk(message, reason.help().unwrap_or(WARNING_HELP)));
     }
-    drop(errors);
 
     if let Some(keys) = reloader.restart_keys().await {
         let unit = reloader.unit();

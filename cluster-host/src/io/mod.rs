@@ -1,6 +1,5 @@
 //! File operations that survive daemon crashes and restarts, and a log that never blocks.
 
 pub(crate) mod atomic_file;
-pub(crate) mod handover;
 pub(crate) mod log_queue;
 pub(crate) mod retry;

@@ -17,9 +17,9 @@ use std::{
 };
 
 use cluster_client::Preview;
-use cluster_core::{NodeName, TopologyName};
-use cluster_loader::{PluginFile, PluginRegistry, Source};
-use cluster_sdk::watch::FileWatcher;
+use cluster_core::{NodeName, Reason, TopologyName};
+use cluster_loader::{PluginFile, PluginRegistry};
+use cluster_sdk::{config::key_path, watch::FileWatcher};
 use libcluster::engine::EngineHandle;
 use tokio::{
     sync::{Mutex, Semaphore, watch},
@@ -95,7 +95,11 @@ struct LastSeen {
 
 /// The metadata of every file that a reload reads. It changes with a file's content or permissions.
 #[derive(Debug, PartialEq, Eq)]
-struct Fingerprint(BTreeMap<PathBuf, FileId>);
+pub(crate) struct Fingerprint {
+    files: BTreeMap<PathBuf, FileId>,
+    /// The plugin directories that exist. A new one needs a new watcher, even while it's empty.
+    directories: Vec<PathBuf>,
+}
 
 /// The result of a reload or a dry run.
 #[derive(Debug, Clone, Default)]
@@ -147,12 +151,12 @@ struct ValidatedConfig {
 impl ConfigReloader {
     pub(crate) fn new(
         config: &Path,
+        read: Fingerprint,
         active: ResolvedConfig,
         targets: ReloadTargets,
         registry: Arc<PluginRegistry>,
         meters: Arc<Counters>,
     ) -> Self {
-        let read = Fingerprint::new(config, &registry);
         let node = active.config.node.as_ref().map(|node| node.name.clone());
         let service = active.config.service.clone();
         Self {
@@ -175,6 +179,11 @@ impl ConfigReloader {
     /// Returns the active configuration.
     pub(crate) async fn active(&self) -> Config {
         self.seen.lock().await.active.config.clone()
+    }
+
+    /// Returns the topologies whose plugins were unusable at the last reload, or else at the start.
+    pub(crate) async fn unusable_plugins(&self) -> Vec<(TopologyName, Reason)> {
+        self.seen.lock().await.active.unusable.clone()
     }
 
     /// Returns the daemon's `--instance`, if its table or its file reveals that.
@@ -200,19 +209,21 @@ impl ConfigReloader {
     /// Reloads whenever the config file or a plugin changes. Only returns if watching fails.
     pub(crate) async fn reload_on_changes(&self) -> io::Result<()> {
         loop {
-            let registry = self.registry().await;
-            let paths = [std::slice::from_ref(&self.config), registry.directories()].concat();
-            drop(registry);
+            let config = self.config.clone();
+            let directories = self.registry().await.directories().to_vec();
+            let mut watcher =
+                spawn_blocking(move || FileWatcher::new(watched_paths(config, &directories))).await??;
 
             // Compare only once the watcher exists, so that no change can slip in between.
-            let mut watcher = spawn_blocking(move || FileWatcher::new(paths)).await??;
+            if !self.is_outdated().await {
+                watcher.changed().await?;
+            }
+            let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
+            let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
+
             if self.is_outdated().await {
                 let _logged = self.reload().await;
             }
-
-            watcher.changed().await?;
-            let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
-            let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
         }
     }
 
@@ -229,10 +240,10 @@ impl ConfigReloader {
     /// Reads the configuration and the plugins again, and applies them.
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
         let mut seen = self.seen.lock().await;
-        seen.read = Fingerprint::new(&self.config, &seen.registry);
+        seen.read = Fingerprint::new(&self.config, seen.registry.directories());
 
         let applied = async {
-            let (registry, checked) = self.check(&seen.registry).await?;
+            let (registry, checked) = self.check(&seen.registry, &seen.active.config).await?;
             self.meters.plugins(&registry);
             let ValidatedConfig { mut resolved, warnings } = checked?;
             resolved.keep_strategies_of(&seen.active);
@@ -259,7 +270,7 @@ impl ConfigReloader {
     /// Whether the files have changed since they were last read.
     pub(crate) async fn is_outdated(&self) -> bool {
         let seen = self.seen.lock().await;
-        seen.read != Fingerprint::new(&self.config, &seen.registry)
+        seen.read != Fingerprint::new(&self.config, seen.registry.directories())
     }
 
     /// Returns a channel that tells whether the last reload was refused.
@@ -271,10 +282,10 @@ impl ConfigReloader {
     /// would join or leave.
     pub(crate) async fn dry_run(&self) -> Result<Reloaded, ReloadError> {
         let registry = self.registry().await;
-        let (scanned, checked) = self.check(&registry).await?;
+        let active = self.seen.lock().await.active.clone();
+        let (scanned, checked) = self.check(&registry, &active.config).await?;
         let ValidatedConfig { mut resolved, warnings } = checked?;
 
-        let active = self.seen.lock().await.active.clone();
         resolved.keep_strategies_of(&active);
         let changes = self.compare(&active, &resolved)?;
 
@@ -288,14 +299,16 @@ impl ConfigReloader {
     async fn check(
         &self,
         registry: &Arc<PluginRegistry>,
+        active: &Config,
     ) -> Result<(PluginRegistry, Result<ValidatedConfig, ReloadError>), ReloadError> {
-        let (path, service) = (self.config.clone(), self.service.clone());
+        let path = self.config.clone();
+        let active = active.clone();
         let registry = Arc::clone(registry);
 
         // Reading files and loading plugins both block.
         let task = spawn_blocking(move || {
             let mut registry = registry.rescan();
-            let checked = check(&path, service.as_deref(), &mut registry);
+            let checked = check(&path, &active, &mut registry);
             (registry, checked)
         });
         task.await.map_err(|error| ReloadError::Check(error.to_string()))
@@ -303,7 +316,10 @@ impl ConfigReloader {
 }
 
 impl ReloadTargets {
-    async fn apply(&self, ResolvedConfig { config, desired }: &ResolvedConfig) -> Result<(), ReloadError> {
+    async fn apply(
+        &self,
+        ResolvedConfig { config, desired, .. }: &ResolvedConfig,
+    ) -> Result<(), ReloadError> {
         // The hooks go first, so that a new one sees the events that this reload causes.
         self.hooks.apply(config, self.engine.log());
         match self.engine.apply(desired.clone()).await {
@@ -317,42 +333,85 @@ impl ReloadTargets {
 
 fn check(
     path: &Path,
-    service: Option<&str>,
+    active: &Config,
     registry: &mut PluginRegistry,
 ) -> Result<ValidatedConfig, ReloadError> {
-    let loaded = config::load_service(path, service, &platform::variable, Some(registry))
+    let loaded = config::load_service(path, active.service.as_deref(), &platform::variable, Some(registry))
         .map_err(ReloadError::Problems)?;
-    let warnings = config::warnings(&loaded).iter().map(ToString::to_string).collect();
+
+    // An edit that can't work is refused, like any other mistake. In a topology that is unchanged, a plugin file must be
+    // to blame, and that mustn't hold up the changes to other topologies.
+    let edited = edited_topologies(active, &loaded.config);
+    if loaded.plugin_errors.iter().any(|error| edited.iter().any(|table| error.is_within(table))) {
+        return Err(ReloadError::Problems(loaded.plugin_errors));
+    }
+
+    let warnings = loaded.plugin_errors.iter().cloned().chain(config::warnings(&loaded));
+    let warnings = warnings.map(|warning| warning.to_string()).collect();
     let resolved = ResolvedConfig::new(loaded.config, registry)?;
     Ok(ValidatedConfig { resolved, warnings })
 }
 
+/// Returns the keys of the topologies that are new, or that name other plugins or options than before.
+fn edited_topologies(old: &Config, new: &Config) -> Vec<String> {
+    let mut edited = Vec::new();
+    for (name, topology) in &new.topologies {
+        if old.topologies.get(name).is_none_or(|before| before.plugins().ne(topology.plugins())) {
+            edited.push(key_path("topologies", name.as_str()));
+        }
+    }
+    edited
+}
+
+/// Returns the config file, the plugin directories, and the links in them, whose targets can change on their own.
+fn watched_paths(config: PathBuf, directories: &[PathBuf]) -> Vec<PathBuf> {
+    // One directory that we may not read would keep us from watching any.
+    let is_readable = |directory: &Path| {
+        !fs::read_dir(directory).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+    };
+    let has_readable_target = |link: &PathBuf| {
+        link.read_link().is_ok_and(|target| link.with_file_name(target).parent().is_some_and(is_readable))
+    };
+
+    let mut paths = vec![config];
+    paths.extend(directories.iter().filter(|directory| is_readable(directory)).cloned());
+    paths.extend(entries(directories).filter(|entry| !entry.is_dir()).filter(has_readable_target));
+    paths
+}
+
+/// Returns the paths in the plugin directories.
+fn entries(directories: &[PathBuf]) -> impl Iterator<Item = PathBuf> {
+    let listings = directories.iter().filter_map(|directory| fs::read_dir(directory).ok());
+    listings.flatten().filter_map(|entry| Some(entry.ok()?.path())).take(FILES_MAX)
+}
+
 /// Describes how the plugin files differ between two scans.
 fn file_changes(old: &PluginRegistry, new: &PluginRegistry) -> Vec<String> {
-    let identity = |file: &PluginFile| match &file.result {
-        Ok(plugin) => Ok(Source::File(plugin).code_id()),
-        Err(rejected) => Err(rejected.reason.to_string()),
-    };
-    let mut known: BTreeMap<_, _> = old.files().iter().map(|file| (&file.path, identity(file))).collect();
+    let mut known: BTreeMap<_, _> = old.files().iter().map(|file| (&file.path, &file.result)).collect();
     let mut changes = Vec::new();
 
-    for file in new.files() {
-        let path = file.path.display();
-        changes.push(match (known.remove(&file.path), &file.result) {
-            (Some(before), _) if before == identity(file) => continue,
+    for PluginFile { path, result } in new.files() {
+        let shown = path.display();
+        changes.push(match (known.remove(path), result) {
+            (Some(Ok(before)), Ok(plugin)) if !plugin.differs_from(before) => continue,
+            (Some(Err(before)), Err(rejected)) if before.to_string() == rejected.to_string() => continue,
             (_, Err(rejected)) => {
                 let help = prefixed("; ", rejected.help());
-                format!("plugin file {path} rejected ({}{help})", rejected.reason)
+                format!("plugin file {shown} rejected ({}{help})", rejected.reason)
             }
             (before, Ok(plugin)) => {
                 let names = joined(plugin.manifest.exports.iter().map(|export| &export.name), ", ");
                 let change = if matches!(before, Some(Ok(_))) { "replaced" } else { "added" };
-                format!("plugin file {path} {change} ({names}), version {}", plugin.manifest.version)
+                format!("plugin file {shown} {change} ({names}), version {}", plugin.manifest.version)
             }
         });
     }
 
-    changes.extend(known.keys().map(|path| format!("plugin file {} removed", path.display())));
+    for path in known.keys() {
+        // A pin can choose another version.
+        let change = if path.exists() { "set aside" } else { "removed" };
+        changes.push(format!("plugin file {} {change}", path.display()));
+    }
     changes
 }
 
@@ -380,11 +439,12 @@ fn log_outcome(outcome: &Result<Reloaded, ReloadError>) {
 
 impl Fingerprint {
     /// Reads the metadata of the config file and of everything in the plugin directories.
-    fn new(config: &Path, registry: &PluginRegistry) -> Self {
-        let directories = registry.directories().iter().filter_map(|directory| fs::read_dir(directory).ok());
-        let entries = directories.flatten().filter_map(|entry| Some(entry.ok()?.path()));
-        let paths = entries.take(FILES_MAX).chain([config.to_owned()]);
-        Self(paths.filter_map(|path| FileId::of(&path).map(|id| (path, id))).collect())
+    pub(crate) fn new(config: &Path, directories: &[PathBuf]) -> Self {
+        let paths = entries(directories).chain([config.to_owned()]);
+        Self {
+            files: paths.filter_map(|path| FileId::of(&path).map(|id| (path, id))).collect(),
+            directories: directories.iter().filter(|directory| directory.is_dir()).cloned().collect(),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use cluster_client::{Plugin, PluginIdentity, PluginRejection, PluginTrust, Plugins};
 use cluster_core::TopologyName;
-use cluster_loader::{PluginManifest, PluginRegistry, Source};
+use cluster_loader::{InspectedPlugin, PluginManifest, PluginRegistry, Source};
 use cluster_sdk::ExportKind;
 
 /// A strategy or a connector that a topology uses.
@@ -40,12 +40,7 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
                 .file(path)
                 .identity(Some(identity(&inspected.manifest)))
                 .rejected(None)
-                .trust(Some(
-                    PluginTrust::builder()
-                        .trust(if inspected.is_pinned() { "pinned" } else { "unpinned" }.to_owned())
-                        .sha256(inspected.content.map(|content| content.to_string()))
-                        .build(),
-                ))
+                .trust(Some(trust(inspected)))
                 .used_by(used_by(Source::File(inspected)))
                 .build(),
             Err(rejected) => Plugin::builder()
@@ -67,6 +62,14 @@ pub(crate) fn plugin_list(registry: &PluginRegistry, uses: Option<&[PluginUse]>)
         .problem(registry.directory_error().map(ToString::to_string))
         .plugins(builtins.chain(files).collect())
         .build()
+}
+
+fn trust(plugin: &InspectedPlugin) -> PluginTrust {
+    if !plugin.is_pinned {
+        return PluginTrust::builder().trust("unpinned".to_owned()).sha256(None).build();
+    }
+    let sha256 = plugin.content_hash().ok().map(|hash| hash.to_string());
+    PluginTrust::builder().trust("pinned".to_owned()).sha256(sha256).build()
 }
 
 fn identity(manifest: &PluginManifest) -> PluginIdentity {

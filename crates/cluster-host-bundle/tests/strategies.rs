@@ -35,7 +35,7 @@ fn has_the_strategies_of_all_plugins_without_a_plugin_directory() {
 
 #[test]
 fn a_file_replaces_a_builtin_strategy_while_it_exists() {
-    let directory = directory_with_plugin(0o644);
+    let directory = directory_with_plugin();
     let root = directory.path();
     let daemon = Process::start(&mut command(root, "run --config cluster.toml --listen unix:api"));
     assert!(daemon.wait_line(REPLACES).contains("of the built-in strategy-basic"));
@@ -59,23 +59,23 @@ fn a_file_replaces_a_builtin_strategy_while_it_exists() {
 
 #[test]
 fn a_rejected_file_is_a_warning_of_check() {
-    let directory = directory_with_plugin(0o666);
+    let directory = directory_with_plugin();
+    fs::write(directory.path().join("plugins/basic.so"), "").unwrap();
     let output = command(directory.path(), "check --config cluster.toml").output().unwrap();
     let text = String::from_utf8(output.stderr).unwrap();
-    let warning =
-        "plugins/basic.so is world-writable (mode 0666), so it replaces no built-in strategy; run chmod";
+    let warning = "plugins/basic.so: empty, so it isn't used; copy or build it again";
     assert!(output.status.success() && text.contains(warning), "{text}");
 }
 
 /// Returns a directory with a configuration, and with the file of a plugin that is also built in.
-fn directory_with_plugin(mode: u32) -> TempDir {
+fn directory_with_plugin() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     let (plugins, file) = (directory.path().join("plugins"), directory.path().join("plugins/basic.so"));
     fs::write(directory.path().join("cluster.toml"), CONFIG).unwrap();
     fs::create_dir(&plugins).unwrap();
     let built = env::current_exe().unwrap().with_file_name(format!("libstrategy_basic{DLL_SUFFIX}"));
     fs::copy(built, &file).unwrap();
-    for (path, mode) in [(directory.path(), 0o755), (&plugins, 0o755), (&file, mode)] {
+    for (path, mode) in [(directory.path(), 0o755), (&plugins, 0o755), (&file, 0o644)] {
         fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
     }
     directory

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use cluster_sdk::Secret;
+use cluster_sdk::config::{OneOrMany, one_or_many};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 
 use crate::inspect::ContentHash;
 
@@ -21,21 +21,23 @@ pub type PluginsConfig = BTreeMap<String, PluginPin>;
 ///
 /// let sha256 = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
 /// let pin: PluginPin = serde_json::from_value(json!({ "sha256": sha256 }))?;
-/// assert_eq!(pin.source, None);
-/// # Ok::<(), serde_json::Error>(())
+/// assert_eq!(pin.sha256, [sha256.parse()?]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct PluginPin {
-    /// SHA-256 of the release manifest, which covers every platform, or of the plugin file.
-    #[schemars(with = "String")]
-    pub sha256: ContentHash,
-    /// URL or path that `cluster-host plugins install` fetches; the daemon never does. Omit it if you deploy
-    /// the file yourself.
-    #[serde(default)]
-    pub source: Option<String>,
-    /// Bearer token for a private `source`. Only `cluster-host plugins install` reads it.
-    #[serde(default)]
-    pub token: Option<Secret>,
+    /// SHA-256 of the plugin file, or a list with one hash for each platform. The first that matches a file is used.
+    #[serde(deserialize_with = "hashes")]
+    #[schemars(with = "OneOrMany<String>")]
+    pub sha256: Vec<ContentHash>,
+}
+
+fn hashes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<ContentHash>, D::Error> {
+    let hashes = one_or_many(deserializer)?;
+    if hashes.is_empty() {
+        return Err(D::Error::custom("the list is empty, so no file would be loaded; add the file's hash"));
+    }
+    Ok(hashes)
 }

@@ -1,7 +1,8 @@
 //! The conformance test, which checks a plugin file against the rules in `docs/internals/abi.md`.
 //!
 //! The plugin runs in this process, so that a second start runs into whatever the first one left behind. A
-//! faulty plugin can crash or hang the process, so give the test a process of its own.
+//! faulty plugin can crash or hang the process, and the test lowers its resource limits, so give the
+//! test a process of its own.
 
 mod trial;
 
@@ -20,7 +21,7 @@ use crate::{
     isolation::ProcessConfig,
     loader,
     source::Source,
-    subprocess::Launcher,
+    subprocess::{Launcher, Limits},
 };
 
 /// The longest gap between two [`Progress`] items, unless the plugin blocks in a call.
@@ -49,7 +50,7 @@ pub fn test_conformance(
     progress: &mut dyn FnMut(Progress),
 ) {
     let mut runner = Runner(progress);
-    let Some((plugin, inspected)) = runner.check("file", || load(program, path, config)) else { return };
+    let Some((plugin, inspected)) = runner.check("file", || load(program, path)) else { return };
     let Some(exports) = runner.check("description", || describe(plugin, &inspected, name)) else { return };
 
     for export in exports {
@@ -96,32 +97,24 @@ impl Runner<'_> {
     }
 }
 
-/// Loads a copy of the file, trying it in a plugin process first, as the daemon would. The user named this
-/// file explicitly, so its permissions don't matter.
-fn load(
-    program: &Path,
-    path: &Path,
-    config: &Value,
-) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
+/// Loads a copy of the file, trying it in a plugin process first, as the daemon would.
+fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin), String), Failure> {
     let failure = |error: &dyn std::fmt::Display| (error.to_string(), "the daemon would reject this file");
     if loader::is_static_program() {
         return Err(failure(&RejectReason::StaticProgram.at(path)));
     }
 
     let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|reason| failure(&reason.at(path)))?;
-    let launcher = Launcher::new(
-        program,
-        Source::File(&inspected),
-        ProcessConfig::default(),
-        config,
-        Vec::new(),
-        Vec::new(),
-    );
+    let process = ProcessConfig::default();
+    let limits = Limits::of(&process);
+    let launcher = Launcher::new(program, Source::File(&inspected), process);
     // Any other problem with the description is left for the next check to explain.
     if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
         return Err(failure(&error));
     }
 
+    // What passes here has to work in a plugin process too.
+    limits.apply().map_err(|error| failure(&error))?;
     let plugin = loader::load_open_file(copy.into(), &inspected).map_err(|error| failure(&error))?;
     let manifest = &inspected.manifest;
     let text = format!("{} {}, with ABI {}", manifest.name, manifest.version, manifest.abi());

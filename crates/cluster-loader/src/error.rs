@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use cluster_sdk::Reason;
+
 use crate::inspect::RejectedPlugin;
 
 /// Why a plugin was not loaded.
@@ -17,4 +19,10 @@ pub enum LoadError {
     /// This program or its dynamic loader cannot run the plugin. The message names the plugin and the fix.
     #[error("{0}")]
     Unusable(String),
+    /// The `isolation` option asks for something that this process can't do. The message names the fix.
+    #[error("{0}")]
+    Isolation(String),
+    /// The registry's [guard](crate::PluginRegistry::with_guard) has refused the file.
+    #[error("{0}; {help}", help = .0.help().unwrap_or_default())]
+    Forbidden(Reason),
 }

@@ -9,8 +9,8 @@ use crate::{error::LoadError, inspect::inspect, loader::load, source::Source};
 
 /// Loads a strategy or connector from a plugin file, ready to be passed to `libcluster`'s builder.
 ///
-/// The file goes through the same checks as in the daemon, so other users must not be able to write to it. Its code
-/// then runs in this process, and is never unloaded. The options are validated when the cluster starts.
+/// The file goes through the same checks as in the daemon. Its code then runs in this process, and is never
+/// unloaded. The options are validated when the cluster starts.
 ///
 /// # Examples
 ///
@@ -43,31 +43,17 @@ pub fn from_file(
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, os::unix::fs::PermissionsExt as _};
-
     use super::*;
-    use crate::test_plugin::{plugin, protected_directory, with_exports, write};
+    use crate::test_plugin::{plugin, scratch_directory, with_exports, write};
 
     #[test]
     fn an_unknown_name_lists_what_the_file_has() {
-        let directory = protected_directory();
+        let directory = scratch_directory();
         let path = directory.path().join("a.so");
         write(&path, &with_exports(&plugin(), "s:one c:two"));
 
         let error = from_file(&path, ExportKind::Strategy, "two", Value::Null).unwrap_err().to_string();
         let expected = r#"a.so: has no strategy "two"; use one of: strategy one, connector two"#;
         assert!(error.ends_with(expected), "{error}");
-    }
-
-    #[test]
-    fn a_file_that_anyone_can_write_to_is_refused() {
-        let directory = protected_directory();
-        let path = directory.path().join("a.so");
-        write(&path, &plugin());
-        let open = || from_file(&path, ExportKind::Strategy, "fixed", Value::Null);
-        open().unwrap();
-
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o666)).unwrap();
-        assert!(matches!(open(), Err(LoadError::Rejected(_))));
     }
 }

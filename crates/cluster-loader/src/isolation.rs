@@ -1,6 +1,6 @@
 //! The `isolation` option: which process a plugin's code runs in, and that process's limits.
 
-use std::{borrow::Cow, collections::BTreeMap, fmt, num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{borrow::Cow, collections::BTreeMap, fmt, num::NonZeroU32, time::Duration};
 
 use cluster_sdk::{ConfigDuration, Environment};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
@@ -9,10 +9,10 @@ use serde::{
     de::{self, Error},
 };
 
-use crate::platform::HAS_SANDBOX;
+use crate::platform::CAN_LIMIT_MEMORY;
 
 /// Where a strategy or connector runs: `"in-process"`, `"process"`, or a table such as
-/// `{ process = { pass_env = ["AWS_*"] } }`.
+/// `{ process = { memory_mib_max = 256 } }`.
 ///
 /// # Examples
 ///
@@ -20,8 +20,8 @@ use crate::platform::HAS_SANDBOX;
 /// use cluster_loader::IsolationConfig;
 /// use serde_json::json;
 ///
-/// let isolation: IsolationConfig = serde_json::from_value(json!({ "process": { "pass_env": ["AWS_*"] } }))?;
-/// assert_eq!(isolation.process().pass_env, ["AWS_*"]);
+/// let isolation: IsolationConfig = serde_json::from_value(json!({ "process": { "memory_mib_max": 256 } }))?;
+/// assert_eq!(isolation.process().memory_mib_max.get(), 256);
 /// let isolation: IsolationConfig = serde_json::from_value(json!("in-process"))?;
 /// assert_eq!(isolation, IsolationConfig::InProcess);
 /// assert_eq!(IsolationConfig::default(), IsolationConfig::ByPlugin);
@@ -38,26 +38,18 @@ pub enum IsolationConfig {
     Process(ProcessConfig),
 }
 
-/// A plugin process's environment, permissions and limits.
+/// A plugin process's environment, user and limits.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 #[non_exhaustive]
 pub struct ProcessConfig {
     /// Extra environment variables.
     pub env: Variables,
-    /// Variables to inherit from the daemon: names, or prefixes such as `AWS_*`.
-    pub pass_env: Vec<String>,
-    /// Paths the plugin may read, besides system files and those its config names. Needs Linux; enforced only
-    /// with Landlock.
-    #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
-    pub read: Vec<PathBuf>,
-    /// Paths the plugin may read and write. Needs Linux.
-    #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
-    pub write: Vec<PathBuf>,
-    /// User to run as: a name, `UID` or `UID:GID`. The daemon must be root.
+    /// User to run as: a name, `UID` or `UID:GID`. The daemon must be root. The process then inherits only the
+    /// standard variables that a hook gets.
     pub user: Option<String>,
     /// Memory limit in MiB. Needs Linux.
-    #[serde(deserialize_with = "sandbox_option::<HAS_SANDBOX, _, _>")]
+    #[serde(deserialize_with = "memory_limit::<CAN_LIMIT_MEMORY, _>")]
     pub memory_mib_max: NonZeroU32,
     /// How long the plugin's thread may block before the process is killed. At least 100 ms.
     #[serde(deserialize_with = "hang_after")]
@@ -89,10 +81,10 @@ impl IsolationConfig {
 }
 
 impl ProcessConfig {
-    /// Returns the environment of the process.
+    /// Returns the environment of a process that doesn't inherit the daemon's.
     #[must_use]
     pub fn environment(&self) -> Environment<'_> {
-        Environment { env: &self.env.0, pass_env: &self.pass_env }
+        Environment { env: &self.env.0, pass_env: &[] }
     }
 }
 
@@ -100,9 +92,6 @@ impl Default for ProcessConfig {
     fn default() -> Self {
         Self {
             env: Variables::default(),
-            pass_env: Vec::new(),
-            read: Vec::new(),
-            write: Vec::new(),
             user: None,
             memory_mib_max: NonZeroU32::MIN.saturating_add(511),
             hang_after: ConfigDuration::from_secs(10),
@@ -111,15 +100,15 @@ impl Default for ProcessConfig {
     }
 }
 
-/// Parses an option that needs a sandbox, and rejects it on systems that have none.
-fn sandbox_option<'de, const IS_AVAILABLE: bool, D: Deserializer<'de>, T: Deserialize<'de>>(
+/// Parses the memory limit, and rejects it on systems that can't enforce one.
+fn memory_limit<'de, const IS_AVAILABLE: bool, D: Deserializer<'de>>(
     deserializer: D,
-) -> Result<T, D::Error> {
-    let value = T::deserialize(deserializer)?;
+) -> Result<NonZeroU32, D::Error> {
+    let value = NonZeroU32::deserialize(deserializer)?;
     if IS_AVAILABLE {
         Ok(value)
     } else {
-        Err(D::Error::custom("needs Linux: this system cannot limit a plugin process; remove the option"))
+        Err(D::Error::custom("needs Linux: this system cannot limit a process's memory; remove the option"))
     }
 }
 
@@ -204,12 +193,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_are_errors_on_a_system_without_a_sandbox() {
-        let error = sandbox_option::<false, _, u32>(json!(64)).unwrap_err();
+    fn a_memory_limit_is_an_error_on_a_system_that_cannot_enforce_it() {
+        let error = memory_limit::<false, _>(json!(64)).unwrap_err();
         assert!(error.to_string().starts_with("needs Linux: "), "{error}");
-        for option in [json!({ "read": [] }), json!({ "write": ["/tmp"] }), json!({ "memory_mib_max": 512 })]
-        {
-            assert_eq!(ProcessConfig::deserialize(&option).is_ok(), cfg!(target_os = "linux"), "{option}");
-        }
+
+        let option = json!({ "memory_mib_max": 512 });
+        assert_eq!(ProcessConfig::deserialize(&option).is_ok(), cfg!(target_os = "linux"));
     }
 }

@@ -15,8 +15,8 @@
 //! - [`DryRun`] runs one strategy or connector alone.
 //! - `test_conformance` checks a plugin file against the rules of the ABI.
 //!
-//! The checks catch damaged and unsuitable files. They don't make a plugin harmless: it runs with all of its
-//! user's permissions.
+//! The checks catch damaged and unsuitable files. They don't make a plugin harmless: it's trusted code, which
+//! runs with the daemon's rights.
 //!
 //! The default feature `loader` adds plugin files and plugin processes. Without it, only linked-in plugins work.
 //!
@@ -54,7 +54,6 @@ mod pins;
 mod platform;
 mod private_copy;
 mod registry;
-mod release;
 mod scan;
 mod source;
 #[cfg(feature = "loader")]
@@ -70,22 +69,20 @@ pub use config::{PluginPin, PluginsConfig};
 pub use dry_run::{Discovered, DryRun, DryRunResult};
 pub use error::LoadError;
 pub use inspect::{
-    CodeId, ContentHash, ExportId, FileId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX,
-    PluginManifest, RejectReason, RejectedPlugin, Writers, check_protected, inspect, inspect_content,
-    read_manifest,
+    CodeId, ContentHash, ExportId, GlibcVersion, InspectedPlugin, NotAHash, PLUGIN_BYTES_MAX, PluginManifest,
+    RejectReason, RejectedPlugin, inspect,
 };
 pub use isolation::{IsolationConfig, ProcessConfig, Variables};
 pub use open::{MissingPlugin, open_plugin};
 pub use registry::{CONNECTOR_DEFAULT, LookupError, LookupErrorCause, PluginRegistry};
-pub use release::{ReleaseError, ReleaseFile};
-pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile, is_plugin_file, version_hash};
+pub use scan::{DirectoryError, PLUGIN_FILES_MAX, PluginFile};
 pub use source::{BuiltinPlugin, Source};
 #[cfg(feature = "loader")]
 pub use {
     conformance::{CONFORMANCE_STEP_MAX, Progress, test_conformance},
     from_file::from_file,
     loader::load,
-    subprocess::{run_plugin_process, switch_user},
+    subprocess::run_plugin_process,
 };
 
 /// Entry points of `make fuzz`.

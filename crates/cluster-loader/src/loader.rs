@@ -6,7 +6,7 @@
 //! the old library if the number were reused.
 //!
 //! The macOS dynamic loader needs a real path, so there the open file is copied to a private directory,
-//! checked again, loaded and removed.
+//! loaded and removed.
 //!
 //! Libraries are never unloaded, because a plugin's threads and thread-local destructors can outlive its
 //! instances.
@@ -16,7 +16,7 @@
 mod shared_copy;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, hash_map::Entry},
     error::Error as _,
     fs::File,
     os::fd::AsRawFd as _,
@@ -37,7 +37,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     error::LoadError,
-    inspect::{self, CodeId, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason, Writers},
+    inspect::{self, ContentHash, InspectedPlugin, PLUGIN_BYTES_MAX, RejectReason},
     platform::{DESCRIPTORS, LOADS_DESCRIPTORS, RTLD_NODELETE},
     private_copy::PrivateCopy,
     source::Source,
@@ -72,11 +72,18 @@ pub fn load(source: Source<'_>) -> Result<LoadedPlugin, LoadError> {
     }
 
     // A loaded copy stays valid, even if its file has changed since.
-    let loaded = loaded_plugins().get(&plugin.code_id()).copied();
+    let hash = plugin.content_hash()?;
+    let loaded = loaded_plugins().get(&hash).copied();
     if let Some(loaded) = loaded {
         return Ok(loaded);
     }
-    load_open_file(open_shared(plugin)?, plugin)
+    let file = open_shared(plugin)?;
+
+    // Hold the lock while loading, so that two threads can't load the same code twice.
+    match loaded_plugins().entry(hash) {
+        Entry::Occupied(loaded) => Ok(*loaded.get()),
+        Entry::Vacant(entry) => Ok(*entry.insert(load_open_file(file, plugin)?)),
+    }
 }
 
 /// Whether this program is statically linked, in which case the dynamic loader can't find any C library
@@ -92,23 +99,17 @@ pub(crate) fn is_static_program() -> bool {
 
 /// Returns a sealed copy of a plugin that was checked earlier. The file is only read if no copy is open yet.
 pub(crate) fn open_shared(checked: &InspectedPlugin) -> Result<Arc<File>, LoadError> {
-    shared_copy::shared_copy(checked.code_id(), || open(checked))
+    shared_copy::shared_copy(checked.content_hash()?, || open(checked))
 }
 
 /// Makes a new sealed copy of a plugin, and verifies that it's the plugin that was checked.
 pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
     let path = &checked.path;
-
-    // A hash vouches for the content by itself. Without one, the permissions have to.
-    let copied = match checked.content {
-        Some(_) => inspect::open_sealed_copy(path),
-        None => inspect::open_protected(path, &Writers::default())
-            .and_then(|file| inspect::inspect_copy(&file, path)),
-    };
-    let (copy, plugin) = copied.map_err(|reason| reason.at(path))?;
+    let hash = checked.content_hash()?;
+    let (copy, plugin) = inspect::open_sealed_copy(path).map_err(|reason| reason.at(path))?;
 
     // This also catches a file that was written to while it was being copied.
-    if plugin.handshake != checked.handshake || plugin.code_id() != checked.code_id() {
+    if plugin.handshake != checked.handshake || plugin.content_hash()? != hash {
         return Err(LoadError::Changed(path.clone()));
     }
     Ok(copy)
@@ -116,23 +117,16 @@ pub(crate) fn open(checked: &InspectedPlugin) -> Result<File, LoadError> {
 
 /// Loads an open file that has passed the checks.
 pub(crate) fn load_open_file(file: Arc<File>, plugin: &InspectedPlugin) -> Result<LoadedPlugin, LoadError> {
-    // Hold the lock while loading, so that two threads can't load the same code twice.
-    let mut loaded = loaded_plugins();
-    if let Some(plugin) = loaded.get(&plugin.code_id()) {
-        return Ok(*plugin);
-    }
-
     let library = if LOADS_DESCRIPTORS { open_descriptor(file, plugin) } else { open_copy(&file, plugin) };
     let entry = find_entry(library?, plugin)?;
     let tables = Source::File(plugin).check_tables(entry)?;
-    loaded.insert(plugin.code_id(), tables);
     tracing::debug!(path = %plugin.path.display(), version = plugin.manifest.version, "plugin loaded");
     Ok(tables)
 }
 
 /// Returns the plugins that this process has loaded from files.
-fn loaded_plugins() -> MutexGuard<'static, HashMap<CodeId, LoadedPlugin>> {
-    static LOADED: LazyLock<Mutex<HashMap<CodeId, LoadedPlugin>>> = LazyLock::new(Mutex::default);
+fn loaded_plugins() -> MutexGuard<'static, HashMap<ContentHash, LoadedPlugin>> {
+    static LOADED: LazyLock<Mutex<HashMap<ContentHash, LoadedPlugin>>> = LazyLock::new(Mutex::default);
     LOADED.lock()
 }
 
@@ -149,17 +143,12 @@ fn open_descriptor(file: Arc<File>, plugin: &InspectedPlugin) -> Result<Library,
 fn open_copy(file: &File, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
     let copy = PrivateCopy::new(file, PLUGIN_BYTES_MAX)
         .map_err(|error| RejectReason::NoSealedCopy(error).at(&plugin.path))?;
-    let path =
-        copy.path().canonicalize().map_err(|error| RejectReason::Unreadable(error).at(&plugin.path))?;
-
-    // This also checks the directories above the copy, so that no other user can swap it.
-    inspect::inspect(&path).map_err(|error| error.reason.at(&plugin.path))?;
-    open_library(&path, plugin)
+    open_library(&copy.path(), plugin)
 }
 
 fn open_library(path: &Path, plugin: &InspectedPlugin) -> Result<Library, LoadError> {
-    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, its pin
-    // or its permissions vouch for it, and the configuration names it. Its code is trusted from here on.
+    // SAFETY: this runs the initialisers of the library. The file has the handshake of a plugin, and the
+    // configuration names it. Its code is trusted from here on.
     let library = unsafe { Library::open(Some(path), RTLD_NOW | RTLD_LOCAL | RTLD_NODELETE) };
 
     // The user has never heard of the copy, so name the original file instead.
@@ -205,7 +194,8 @@ fn loader_error(plugin: &InspectedPlugin, message: &str) -> LoadError {
         "its thread-local storage is too large for a plugin, which usually comes from jemalloc or another allocator; \
          build it with the system allocator, or with the feature `disable_initial_exec_tls` of tikv-jemallocator"
     } else {
-        "install the libraries that 'cluster-host plugins inspect' lists in a system directory"
+        "install the libraries that 'cluster-host plugins inspect' lists in a system directory, or set LD_LIBRARY_PATH \
+         for the daemon; $ORIGIN doesn't work, because a copy of the file is loaded"
     };
     LoadError::Unusable(format!("{}: cannot be loaded: {message}; {help}", plugin.path.display()))
 }

@@ -9,17 +9,14 @@ use cluster_sdk::{
 use serde_json::Value;
 
 use crate::{
-    InstanceHandle, Plugin, PluginHandle,
-    error::LoadError,
-    isolation::IsolationConfig,
-    registry::{LookupError, PluginRegistry},
-    source::Source,
+    InstanceHandle, Plugin, PluginHandle, error::LoadError, isolation::IsolationConfig,
+    registry::PluginRegistry, source::Source,
 };
 
-/// Stands in for a pinned plugin that is not installed. Each start fails with the reason, so only the topologies that
-/// use it are degraded, and they keep their members.
+/// Stands in for a plugin that can't be loaded. Each start fails with the reason, so only the topologies that use
+/// it are degraded, and they keep their members.
 #[derive(Debug)]
-pub struct MissingPlugin(pub LookupError);
+pub struct MissingPlugin(pub String);
 
 impl Plugin for MissingPlugin {
     fn describe(&self) -> Result<Vec<Export>, PluginError> {
@@ -37,13 +34,11 @@ impl Plugin for MissingPlugin {
     }
 
     fn start(&self, _: &InstanceArgs, _: Arc<dyn HostCallbacks>) -> Result<InstanceHandle, PluginError> {
-        Err(PluginError::Unknown(self.0.to_string()))
+        Err(PluginError::Unknown(self.0.clone()))
     }
 }
 
 /// Loads a plugin into this process, or prepares to run it in separate ones.
-///
-/// `config` is the strategy's or connector's config. A plugin process may read the files that it names.
 ///
 /// # Errors
 /// [`LoadError`] if the plugin cannot be loaded, or if there is no program for plugin processes.
@@ -51,24 +46,24 @@ pub fn open_plugin(
     registry: &PluginRegistry,
     source: Source<'_>,
     isolation: &IsolationConfig,
-    config: &Value,
 ) -> Result<PluginHandle, LoadError> {
+    if let Some(path) = source.path() {
+        registry.check_guard(path).map_err(LoadError::Forbidden)?;
+    }
+
     let is_isolated = match isolation {
-        // A plugin that aborts on panic keeps its configured isolation, so that the loader can refuse it if
-        // that is in-process.
-        _ if registry.is_trial && source.path().is_some() && source.manifest().unwinds => true,
         IsolationConfig::InProcess => false,
         IsolationConfig::Process(_) => true,
         IsolationConfig::ByPlugin => {
             // An embedding program may have no way to start plugin processes. Everything then runs
             // in-process.
-            registry.program.is_some() && !runs_in_process_by_default(source)
+            registry.program.is_some() && !source.is_shipped()
         }
     };
 
     let program = if is_isolated { registry.program.as_deref() } else { None };
     if is_isolated && program.is_none() {
-        return Err(LoadError::Unusable(format!(
+        return Err(LoadError::Isolation(format!(
             "{source}: isolation = \"process\" is not available in this program, which does not call \
              PluginRegistry::with_plugin_process; set isolation = \"in-process\""
         )));
@@ -77,17 +72,7 @@ pub fn open_plugin(
     #[cfg(feature = "loader")]
     match program {
         Some(program) => {
-            let hidden = registry.hidden.clone();
-            let sockets = registry.own_sockets.clone();
-            let launcher = crate::subprocess::Launcher::new(
-                program,
-                source,
-                isolation.process(),
-                config,
-                hidden,
-                sockets,
-            )?;
-            Ok(Arc::new(launcher))
+            Ok(Arc::new(crate::subprocess::Launcher::new(program, source, isolation.process())?))
         }
         None => Ok(Arc::new(crate::loader::load(source)?)),
     }
@@ -101,13 +86,6 @@ pub fn open_plugin(
     }
 }
 
-/// Whether a plugin says that it shipped with this program, in which case it runs in-process to save memory.
-/// This prevents accidents, but is no defense against a plugin that lies.
-fn runs_in_process_by_default(source: Source<'_>) -> bool {
-    let manifest = source.manifest();
-    source.path().is_none() || (manifest.is_shipped && manifest.version == env!("CARGO_PKG_VERSION"))
-}
-
 #[cfg(test)]
 mod tests {
     use cluster_sdk::ExportKind;
@@ -117,7 +95,7 @@ mod tests {
 
     fn open_tcp(registry: &PluginRegistry, isolation: &IsolationConfig) -> Result<String, String> {
         let source = registry.find(ExportKind::Connector, "tcp").unwrap();
-        let plugin = open_plugin(registry, source, isolation, &Value::Null);
+        let plugin = open_plugin(registry, source, isolation);
         plugin.map(|plugin| format!("{plugin:?}")).map_err(|error| error.to_string())
     }
 

@@ -1,79 +1,66 @@
 //! Finds the version of a plugin that a [pin](crate#terms) asks for, and sets its other versions aside.
 //!
-//! A hash makes the owner and the mode of a file irrelevant, because the bytes that were hashed are the bytes that are
-//! loaded. Plugins that no pin names are left alone.
+//! Plugins that no pin names are left alone.
 
-use std::{
-    collections::BTreeSet,
-    fs::File,
-    io::Read as _,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::PathBuf};
 
 use cluster_sdk::ExportKind;
-use rustix::fs::{Mode, open};
 
 use crate::{
-    config::PluginsConfig,
-    inspect::{
-        ContentHash, ExportId, InspectedPlugin, PluginManifest, READ_FLAGS, inspect_content, read_manifest,
-    },
-    release::{MANIFEST_BYTES_MAX, ReleaseFile},
-    scan::version_hash,
+    config::{PluginPin, PluginsConfig},
+    inspect::{ExportId, InspectedPlugin, RejectReason, hash_file},
+    scan::PluginFile,
 };
 
 /// What the pins make of the files in the plugin directories.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
-    /// The pinned versions that are installed.
-    pub(crate) pinned: Vec<InspectedPlugin>,
-    /// The files with any version of a pinned plugin. Having several is normal during an upgrade, so the unused ones
-    /// don't count as rejected.
-    pub(crate) versions: BTreeSet<PathBuf>,
     /// The pins whose version isn't installed.
     pub(crate) missing: Vec<String>,
-    /// The strategies and connectors of those plugins, as far as their other versions tell us.
+    /// The pins whose name no file provides, in any version.
+    pub(crate) unmatched: Vec<String>,
+    /// The strategies and connectors of the missing plugins, as far as their other versions tell us.
     awaited: BTreeSet<ExportId>,
 }
 
-/// A file, and the plugin that it claims to be.
-struct Candidate<'a> {
-    path: &'a Path,
-    manifest: PluginManifest,
-}
-
 impl Selection {
-    /// Applies the pins to the files at `paths`.
-    pub(crate) fn new(pins: &PluginsConfig, paths: &[PathBuf]) -> Self {
+    /// Marks the pinned files, and removes the other versions of their plugins from `files`. Having several is normal
+    /// during an upgrade, so those don't count as rejected.
+    pub(crate) fn apply(pins: &PluginsConfig, files: &mut Vec<PluginFile>) -> Self {
+        let plugins: Vec<_> = files.iter().filter_map(|file| file.result.as_ref().ok()).collect();
         let mut selection = Self::default();
-        if pins.is_empty() {
-            return selection;
-        }
-
-        let candidates: Vec<_> = paths
-            .iter()
-            .filter_map(|path| Some(Candidate { path, manifest: read_manifest(path)? }))
-            .collect();
+        let mut pinned_paths = BTreeSet::<PathBuf>::new();
+        let mut version_paths = BTreeSet::<PathBuf>::new();
 
         for (name, pin) in pins {
-            let pinned = find(name, file_hash(pin.sha256, paths), &candidates);
+            let pinned = find(name, pin, &plugins);
+            match pinned {
+                Some(plugin) => drop(pinned_paths.insert(plugin.path.clone())),
+                None => selection.missing.push(name.clone()),
+            }
+            if !plugins.iter().any(|plugin| plugin.manifest.has_name(name)) {
+                selection.unmatched.push(name.clone());
+            }
 
             // A pin with some other plugin's hash mustn't leave the one that it names unpinned.
-            let is_satisfied = pinned.as_ref().is_some_and(|plugin| plugin.manifest.has_name(name));
-            for Candidate { path, manifest } in &candidates {
-                if pinned.as_ref().is_some_and(|plugin| plugin.manifest.name == manifest.name) {
-                    selection.versions.insert(path.to_path_buf());
+            let is_satisfied = pinned.is_some_and(|plugin| plugin.manifest.has_name(name));
+            for InspectedPlugin { path, manifest, .. } in &plugins {
+                if pinned.is_some_and(|plugin| plugin.manifest.name == manifest.name) {
+                    version_paths.insert(path.clone());
                 } else if !is_satisfied && manifest.has_name(name) {
-                    selection.versions.insert(path.to_path_buf());
+                    version_paths.insert(path.clone());
                     selection.awaited.extend(manifest.exports.iter().cloned());
                 }
             }
-
-            match pinned {
-                Some(plugin) => selection.pinned.push(plugin),
-                None => selection.missing.push(name.clone()),
-            }
         }
+
+        files.retain_mut(|file| match &mut file.result {
+            Ok(plugin) => {
+                plugin.is_pinned = pinned_paths.contains(&plugin.path);
+                plugin.is_pinned || !version_paths.contains(&plugin.path)
+            }
+            Err(_) => !is_pinned_for_other_machines(file, pins),
+        });
         selection
     }
 
@@ -85,37 +72,28 @@ impl Selection {
 }
 
 /// Returns the file with the content that the pin `name` asks for.
-fn find(name: &str, hash: ContentHash, candidates: &[Candidate<'_>]) -> Option<InspectedPlugin> {
-    let mut possible = Vec::from_iter(candidates);
-    possible.retain(|candidate| version_hash(candidate.path).is_none_or(|version| version == hash));
+fn find<'a>(name: &str, pin: &PluginPin, plugins: &[&'a InspectedPlugin]) -> Option<&'a InspectedPlugin> {
+    let (named, others): (Vec<_>, Vec<_>) = plugins.iter().partition(|plugin| plugin.manifest.has_name(name));
 
-    // An installed version comes first, because the next upgrade won't replace it. Files that lack the name come last,
-    // so that they rarely have to be hashed.
-    possible.sort_by_key(|candidate| {
-        (version_hash(candidate.path).is_none(), !candidate.manifest.has_name(name))
-    });
-
-    let mut hashed = possible.iter().filter_map(|candidate| inspect_content(candidate.path).ok());
-    hashed.find(|plugin| plugin.content == Some(hash))
-}
-
-/// Returns the hash of the plugin file that a pin stands for. That's the pin itself, unless it names an
-/// installed manifest.
-fn file_hash(pin: ContentHash, paths: &[PathBuf]) -> ContentHash {
-    let mut named = paths.iter().filter(|path| version_hash(path) == Some(pin));
-    named.find_map(|path| read_release(path, pin)).map_or(pin, |entry| entry.sha256)
-}
-
-fn read_release(path: &Path, hash: ContentHash) -> Option<ReleaseFile> {
-    let mut bytes = Vec::new();
-    let file = File::from(open(path, READ_FLAGS, Mode::empty()).ok()?);
-    file.take(MANIFEST_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-
-    // The hash in the file's name proves nothing.
-    if ContentHash::of_bytes(&bytes) != hash {
-        return None;
+    // Files that lack the name come last, so that they rarely have to be hashed.
+    for candidates in [named, others] {
+        for hash in &pin.sha256 {
+            let has_hash = |plugin: &&InspectedPlugin| plugin.content_hash().ok() == Some(*hash);
+            if let Some(plugin) = candidates.iter().copied().find(has_hash) {
+                return Some(plugin);
+            }
+        }
     }
-    ReleaseFile::from_manifest(&bytes).ok()
+    None
+}
+
+/// Whether a file is a pinned plugin's build for another platform. One directory can hold a whole release.
+fn is_pinned_for_other_machines(file: &PluginFile, pins: &PluginsConfig) -> bool {
+    let is_foreign =
+        file.result.as_ref().is_err_and(|rejected| matches!(rejected.reason, RejectReason::OtherTarget(_)));
+    let mut lists = pins.values().filter(|pin| pin.sha256.len() > 1);
+
+    is_foreign && lists.any(|pin| hash_file(&file.path).is_ok_and(|hash| pin.sha256.contains(&hash)))
 }
 
 #[cfg(test)]

@@ -1,22 +1,25 @@
 //! Lists the available plugins, and finds strategies and connectors by name.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeSet,
     env::consts::DLL_SUFFIX,
+    fmt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
 
 use crate::{
-    config::PluginsConfig,
+    config::{PluginPin, PluginsConfig},
     inspect::{
-        ExportId, InspectedPlugin, PluginManifest, RejectReason, RejectedPlugin, Writers,
+        ExportId, PluginManifest, RejectReason, RejectedPlugin,
         error::{STATIC_PROGRAM, STATIC_PROGRAM_HELP},
-        inspect_protected, read_manifest,
+        inspect,
     },
     pins::Selection,
-    scan::{self, DirectoryError, PluginFile, is_plugin_file},
+    scan::{self, DirectoryError, PluginFile},
     source::{BuiltinPlugin, Source},
 };
 
@@ -35,6 +38,7 @@ const EC2_RECIPE: &str =
 ///
 /// If several plugins have a strategy or connector of the same name, a pinned file comes first, then a third party's,
 /// then one of ours, and last a built-in plugin. A release that ships a new name therefore breaks no installed plugin.
+/// Among equals, the earlier directory wins.
 ///
 /// # Examples
 ///
@@ -53,28 +57,38 @@ const EC2_RECIPE: &str =
 #[derive(Debug, Default)]
 pub struct PluginRegistry {
     directories: Vec<PathBuf>,
-    /// Files that are treated as if they didn't exist.
-    ignored: Vec<PathBuf>,
+    /// Whether it's fine for a directory not to exist.
+    are_optional: bool,
     files: Vec<PluginFile>,
     directory_error: Option<DirectoryError>,
     builtins: Vec<BuiltinPlugin>,
     pins: PluginsConfig,
     selection: Selection,
-    /// Who may be able to change a file that isn't pinned.
-    writers: Writers,
+    /// What the files supplied at earlier scans, for those that are rejected now.
+    lost: Vec<LostExport>,
+    guard: Option<Guard>,
     /// A directory that isn't searched, but in which users tend to put plugins.
     likely_directory: Option<PathBuf>,
-    /// Paths that plugin processes can't read.
-    pub(crate) hidden: Vec<PathBuf>,
-    /// The sockets of the daemon's API.
-    pub(crate) own_sockets: Vec<PathBuf>,
     /// The program that plugin processes execute.
     pub(crate) program: Option<PathBuf>,
-    /// Whether this registry tries out a change: see [`PluginRegistry::for_trial`].
-    pub(crate) is_trial: bool,
     /// Whether this program is statically linked, and so has no dynamic loader.
     is_static: bool,
 }
+
+/// A strategy or connector whose file has been rejected since it was in use.
+#[derive(Debug, Clone)]
+struct LostExport {
+    export: ExportId,
+    path: PathBuf,
+    /// The name's pin at the time. With another one, the user has asked for another file.
+    pin: Option<PluginPin>,
+}
+
+/// Decides whether the plugin file at a path may be loaded.
+#[derive(Clone)]
+struct Guard(Arc<GuardFn>);
+
+type GuardFn = dyn Fn(&Path) -> Result<(), Reason> + Send + Sync;
 
 /// Why no plugin was found for a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -98,6 +112,8 @@ pub enum LookupErrorCause {
         /// Whether there is a similar name.
         has_similar: bool,
     },
+    /// No usable plugin has the name, but a rejected file or an unreadable directory may.
+    Rejected,
     /// Several plugins have the name.
     Ambiguous,
     /// The name belongs to a pinned plugin whose version is not installed. The daemon runs without it.
@@ -118,20 +134,31 @@ impl PluginRegistry {
         Self::scan_all(&[directory.to_owned()])
     }
 
-    /// Checks the files of several directories, as if they were in one.
+    /// Checks the files of several directories.
     #[must_use]
     pub fn scan_all(directories: &[PathBuf]) -> Self {
+        Self::default().with_directories(directories)
+    }
+
+    /// Like [`PluginRegistry::scan_all`], for default directories, which don't have to exist.
+    #[must_use]
+    pub fn scan_existing(directories: &[PathBuf]) -> Self {
+        Self { are_optional: true, ..Self::default() }.with_directories(directories)
+    }
+
+    fn with_directories(self, directories: &[PathBuf]) -> Self {
         #[cfg(feature = "loader")]
         let is_static = crate::loader::is_static_program();
         #[cfg(not(feature = "loader"))]
         let is_static = cfg!(target_feature = "crt-static");
 
-        let mut registry = Self { is_static, ..Self::default() };
+        let mut registry = Self { is_static, ..self };
 
-        // Scanning a directory twice would make each of its plugins ambiguous.
+        // A daemon's own directory can also be the one beside its config file.
         let mut seen = BTreeSet::new();
         for directory in directories {
-            if seen.insert(directory.canonicalize().unwrap_or_else(|_| directory.clone())) {
+            let resolved = directory.canonicalize().or_else(|_| std::path::absolute(directory));
+            if seen.insert(resolved.unwrap_or_else(|_| directory.clone())) {
                 registry.directories.push(directory.clone());
             }
         }
@@ -140,30 +167,34 @@ impl PluginRegistry {
     }
 
     /// Checks the same directory again. The new registry has the same built-in plugins, and no pins.
+    ///
+    /// If a file has been damaged since, no plugin of a lower rank takes over its names. A copy that is still in progress
+    /// would otherwise switch a running strategy to another version.
     #[must_use]
     pub fn rescan(&self) -> Self {
         let mut registry = Self {
             directories: self.directories.clone(),
             builtins: self.builtins.clone(),
-            writers: self.writers.clone(),
+            are_optional: self.are_optional,
+            guard: self.guard.clone(),
             likely_directory: self.likely_directory.clone(),
             program: self.program.clone(),
-            own_sockets: self.own_sockets.clone(),
             is_static: self.is_static,
             ..Self::default()
         };
         registry.check_files();
-        registry
-    }
 
-    /// Prepares the registry for trying out a change before it is made. The `ignored` files count as removed, and every
-    /// plugin file runs in a process of its own, because it hasn't proved itself yet.
-    #[must_use]
-    pub fn for_trial(mut self, ignored: &[PathBuf]) -> Self {
-        self.ignored = ignored.to_vec();
-        self.is_trial = true;
-        self.check_files();
-        self
+        let supplied = self.exports().into_iter().filter_map(|(export, source)| {
+            Some(LostExport {
+                export: export.clone(),
+                path: source.path()?.to_owned(),
+                pin: self.pins.get(&export.name).cloned(),
+            })
+        });
+        let mut lost = Vec::from_iter(self.lost.iter().cloned().chain(supplied));
+        lost.retain(|lost| registry.rejected().any(|rejected| rejected.path == lost.path));
+        registry.lost = lost;
+        registry
     }
 
     /// Adds a plugin that is linked into this program.
@@ -185,12 +216,11 @@ impl PluginRegistry {
         self
     }
 
-    /// Names the group that may use the daemon's socket. It never counts as a user's private group, so files that it can
-    /// write to are rejected.
+    /// Has [`open_plugin`](crate::open_plugin) ask `guard` before it loads a file. This is for commands that have more
+    /// rights than the daemon whose plugins they run.
     #[must_use]
-    pub fn with_socket_group(mut self, gid: u32) -> Self {
-        self.writers.socket_group = Some(gid);
-        self.check_files();
+    pub fn with_guard(mut self, guard: impl Fn(&Path) -> Result<(), Reason> + Send + Sync + 'static) -> Self {
+        self.guard = Some(Guard(Arc::new(guard)));
         self
     }
 
@@ -200,17 +230,6 @@ impl PluginRegistry {
     pub fn with_likely_directory(mut self, directory: &Path) -> Self {
         self.likely_directory = Some(directory.to_owned());
         self
-    }
-
-    /// Keeps plugin processes from reading these paths, unless their own configuration names them.
-    pub fn hide(&mut self, paths: Vec<PathBuf>) {
-        self.hidden.retain(|path| !paths.contains(path));
-        self.hidden.extend(paths);
-    }
-
-    /// Keeps plugin processes from connecting to a socket of the daemon, even if their configuration names it.
-    pub fn protect_socket(&mut self, path: &Path) {
-        self.own_sockets.push(path.to_owned());
     }
 
     /// Applies `[plugins]`: selects the pinned versions.
@@ -246,21 +265,35 @@ impl PluginRegistry {
         &self.selection.missing
     }
 
+    /// Returns the pins that have no effect, because no file provides their name and it isn't among the `used` ones.
+    /// Such a name is probably misspelled, which leaves the intended plugin unpinned.
+    #[must_use]
+    pub fn stray_pins(&self, used: &[&str]) -> Vec<(&str, Reason)> {
+        let mut known: BTreeSet<_> = used.iter().copied().collect();
+        known.extend(self.exports().into_iter().map(|(export, _)| export.name.as_str()));
+
+        // A plugin has a table for each of its names. Until its file arrives, only their hashes connect them.
+        let needed: Vec<_> = used.iter().filter_map(|name| self.pins.get(*name)).collect();
+        let is_needed = |name: &str| self.pins.get(name).is_some_and(|pin| needed.contains(&pin));
+
+        let mut stray = Vec::new();
+        for name in self.selection.unmatched.iter().filter(|name| !is_needed(name)) {
+            let message = format!(
+                "the pin {name:?} matches nothing: no topology uses that name, and no plugin file has it"
+            );
+            let help = match cluster_sdk::config::nearest(name, known.iter().copied()) {
+                Some(similar) if similar != name => format!("did you mean [plugins.{similar}]?"),
+                _ => "name the table after the plugin's strategy or connector, or remove it".to_owned(),
+            };
+            stray.push((name.as_str(), Reason::new(message).with_help(help)));
+        }
+        stray
+    }
+
     /// Returns the plugin directories.
     #[must_use]
     pub fn directories(&self) -> &[PathBuf] {
         &self.directories
-    }
-
-    /// Checks a file as if it were in a plugin directory, and weren't pinned.
-    ///
-    /// # Errors
-    /// [`RejectedPlugin`] if it would not be loaded.
-    pub fn verify(&self, path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-        if self.is_static {
-            return Err(RejectReason::StaticProgram.at(path));
-        }
-        inspect_protected(path, &self.writers)
     }
 
     /// Returns why some or all files in a plugin directory weren't checked.
@@ -304,7 +337,7 @@ impl PluginRegistry {
     #[must_use]
     pub fn provides(&self, source: Source<'_>, kind: ExportKind, name: &str) -> bool {
         source.manifest().exports(kind, name)
-            && self.exporters(kind, name).all(|other| precedence(other) <= precedence(source))
+            && self.exporters(kind, name).all(|other| self.precedence(other) <= self.precedence(source))
     }
 
     /// Returns the plugin whose strategy or connector of this name is overridden by another.
@@ -325,7 +358,7 @@ impl PluginRegistry {
                  contains the standard strategies",
                 directory.display()
             ),
-            None => "add its plugin to the registry".to_owned(),
+            None => "name the plugin's directory with --plugins".to_owned(),
         }
     }
 
@@ -335,10 +368,14 @@ impl PluginRegistry {
     /// [`LookupError`] if no plugin has it, or several have it.
     pub fn find(&self, kind: ExportKind, name: &str) -> Result<Source<'_>, LookupError> {
         if self.selection.awaits(kind, name) {
+            return Err(self.not_installed(kind, name));
+        }
+
+        if let Some(rejected) = self.lost_file(kind, name) {
             return Err(LookupError {
-                message: format!("the pinned plugin with the {kind} {name:?} is not installed"),
-                help: "copy its file into the plugin directory, run 'cluster-host plugins install', or restore the previous pin".to_owned(),
-                cause: LookupErrorCause::NotInstalled,
+                message: format!("{} is no longer loaded: {}", rejected.path.display(), rejected.reason),
+                help: rejected.help().unwrap_or_else(|| "restore the file, or remove it".to_owned()),
+                cause: LookupErrorCause::Rejected,
             });
         }
 
@@ -350,12 +387,43 @@ impl PluginRegistry {
                 let sources: Vec<_> = several.iter().map(ToString::to_string).collect();
                 let message = format!("several plugins have the {kind} {name:?}: {}", sources.join(" and "));
                 let help = match several.first() {
-                    Some(Source::File(plugin)) if plugin.is_pinned() => "pin only one of them in [plugins]",
-                    _ => "remove all but one of them",
+                    Some(Source::File(plugin)) if plugin.is_pinned => "pin only one of them in [plugins]",
+                    _ => "remove all but one of them, or choose one with a pin",
                 };
                 Err(LookupError { message, help: help.to_owned(), cause: LookupErrorCause::Ambiguous })
             }
         }
+    }
+
+    /// Asks the guard, if there is one.
+    pub(crate) fn check_guard(&self, file: &Path) -> Result<(), Reason> {
+        self.guard.as_ref().map_or(Ok(()), |Guard(guard)| guard(file))
+    }
+
+    /// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that
+    /// claim only lowers its rank.
+    fn precedence(&self, source: Source<'_>) -> impl Ord + use<> {
+        let class = match source {
+            Source::Builtin(_) => 0,
+            Source::File(plugin) if plugin.is_pinned => 3,
+            Source::File(plugin) if plugin.manifest.is_shipped => 1,
+            Source::File(_) => 2,
+        };
+        let directory = source.path().and_then(Path::parent);
+        (class, Reverse(self.directories.iter().position(|it| Some(it.as_path()) == directory)))
+    }
+
+    /// Returns the rejected file that used to supply a strategy or connector.
+    fn lost_file(&self, kind: ExportKind, name: &str) -> Option<&RejectedPlugin> {
+        let is_wanted = |lost: &&LostExport| lost.export.kind == kind && lost.export.name == name;
+        let lost =
+            self.lost.iter().filter(is_wanted).find(|lost| lost.pin.as_ref() == self.pins.get(name))?;
+        self.rejected().find(|rejected| rejected.path == lost.path)
+    }
+
+    /// Whether we know what every file in the directories offers.
+    fn is_healthy(&self) -> bool {
+        self.rejected().next().is_none() && self.directory_error().is_none_or(DirectoryError::is_absent)
     }
 
     fn rejected(&self) -> impl Iterator<Item = &RejectedPlugin> {
@@ -372,33 +440,22 @@ impl PluginRegistry {
 
         let mut paths = Vec::new();
         for directory in &self.directories {
-            if let Err(error) = scan::list(directory, &mut paths) {
+            if let Err(error) = scan::list(directory, &mut paths)
+                && !(self.are_optional && error.is_absent())
+            {
                 self.directory_error.get_or_insert(error);
             }
-        }
-        paths.retain(|path| !self.is_ignored(path));
-
-        // A static program rejects every file, so its pins have nothing to select.
-        if !self.is_static {
-            self.selection = Selection::new(&self.pins, &paths);
         }
 
         self.files.clear();
         for path in paths {
-            if let Some(pinned) = self.selection.pinned.iter().find(|plugin| plugin.path == path) {
-                self.files.push(PluginFile { result: Ok(pinned.clone()), path });
-            } else if is_plugin_file(&path) && !self.selection.versions.contains(&path) {
-                self.files.push(PluginFile { result: self.verify(&path), path });
-            }
+            let result =
+                if self.is_static { Err(RejectReason::StaticProgram.at(&path)) } else { inspect(&path) };
+            self.files.push(PluginFile { path, result });
         }
-        scan::remove_duplicates(&mut self.files);
-    }
 
-    /// Whether a file counts as removed, or is a link to one that does.
-    fn is_ignored(&self, path: &Path) -> bool {
-        self.ignored
-            .iter()
-            .any(|ignored| ignored == path || path.canonicalize().is_ok_and(|real| real == *ignored))
+        scan::remove_duplicates(&mut self.files);
+        self.selection = Selection::apply(&self.pins, &mut self.files);
     }
 
     /// Returns a file with this strategy or connector that is in the likely directory instead of a plugin directory.
@@ -412,16 +469,12 @@ impl PluginRegistry {
 
         let mut paths = Vec::new();
         scan::list(&likely, &mut paths).ok()?;
-        paths.retain(|path| is_plugin_file(path));
-        paths
-            .into_iter()
-            .find(|path| read_manifest(path).is_some_and(|manifest| manifest.exports(kind, name)))
+        paths.into_iter().find(|path| inspect(path).is_ok_and(|plugin| plugin.manifest.exports(kind, name)))
     }
 
     /// Returns the plugin directories for a message, such as ` (searched /usr/lib/cluster-host/plugins)`.
     fn searched(&self) -> String {
-        // A trial compares its errors with those before the change, so they mustn't name its temporary directory.
-        if self.directories.is_empty() || self.is_static || self.is_trial {
+        if self.directories.is_empty() || self.is_static {
             return String::new();
         }
 
@@ -432,19 +485,48 @@ impl PluginRegistry {
         format!(" (searched {})", shown.join(" and "))
     }
 
+    /// Builds the error for a name whose pinned version is missing. A rejected file may be that version.
+    fn not_installed(&self, kind: ExportKind, name: &str) -> LookupError {
+        let message = format!("the pinned plugin with the {kind} {name:?} is not installed");
+        let help = "copy its file into the plugin directory, or restore the previous pin".to_owned();
+
+        let rejections = self.rejections();
+        if rejections.is_empty() {
+            return LookupError { message, help, cause: LookupErrorCause::NotInstalled };
+        }
+        LookupError {
+            message: format!("{message}: {}", rejections.join(", ")),
+            help: self.rejected().find_map(RejectedPlugin::help).unwrap_or(help),
+            cause: LookupErrorCause::Rejected,
+        }
+    }
+
+    /// Describes the first few rejected files.
+    fn rejections(&self) -> Vec<String> {
+        let mut rejections = Vec::new();
+        for RejectedPlugin { path, reason } in self.rejected().take(REJECTED_SHOWN_MAX) {
+            rejections.push(format!("{} is not loaded: {reason}", path.display()));
+        }
+
+        let count = self.rejected().count();
+        if count > REJECTED_SHOWN_MAX {
+            rejections.push(format!("{count} plugin files are not loaded in total"));
+        }
+        rejections
+    }
+
     /// Builds the error for a name that no plugin has, with the likely causes and the most useful fix.
     fn unknown(&self, kind: ExportKind, name: &str) -> LookupError {
         let mut message = format!("no plugin has the {kind} {name:?}{}", self.searched());
 
-        if let Some(file) = self.misplaced(kind, name)
-            && let Some(directory) = self.directories.last()
+        if self.is_healthy()
+            && let Some(file) = self.misplaced(kind, name)
         {
+            let copy =
+                self.directories.last().map(|directory| format!("copy it to {}, or ", directory.display()));
             return LookupError {
-                message: format!("{message}: {} has it, but isn't in a plugin directory", file.display()),
-                help: format!(
-                    "copy it to {}, or name each directory to search with --plugins",
-                    directory.display()
-                ),
+                message: format!("{message}: {} has it, but that directory isn't searched", file.display()),
+                help: format!("{}name each directory to search with --plugins", copy.unwrap_or_default()),
                 cause: LookupErrorCause::Unknown { has_similar: false },
             };
         }
@@ -477,12 +559,7 @@ impl PluginRegistry {
 
         // One of the rejected files may be the plugin that the user is after.
         let rejected: Vec<_> = self.rejected().collect();
-        for RejectedPlugin { path, reason } in rejected.iter().take(REJECTED_SHOWN_MAX) {
-            reasons.push(format!("{} is not loaded: {reason}", path.display()));
-        }
-        if rejected.len() > REJECTED_SHOWN_MAX {
-            reasons.push(format!("{} plugin files are not loaded in total", rejected.len()));
-        }
+        reasons.extend(self.rejections());
 
         // We can't see what a plugin offers until some version of it is installed.
         for pin in self.missing_pins() {
@@ -503,7 +580,7 @@ impl PluginRegistry {
                 )
             }
             _ if similar.is_none() && !self.missing_pins().is_empty() => {
-                "if the name is right, run 'cluster-host plugins install'".to_owned()
+                "if the name is right, copy the pinned file into the plugin directory".to_owned()
             }
             _ if names.is_empty() => self.missing_plugin_help(),
             _ => suggestion(name, &names.into_iter().collect::<Vec<_>>()),
@@ -513,19 +590,18 @@ impl PluginRegistry {
             _ => help,
         };
 
-        let cause = LookupErrorCause::Unknown { has_similar: similar.is_some() };
+        let cause = if self.is_healthy() {
+            LookupErrorCause::Unknown { has_similar: similar.is_some() }
+        } else {
+            LookupErrorCause::Rejected
+        };
         LookupError { message, help, cause }
     }
 }
 
-/// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that claim
-/// only lowers its rank.
-fn precedence(source: Source<'_>) -> u8 {
-    match source {
-        Source::Builtin(_) => 0,
-        Source::File(plugin) if plugin.is_pinned() => 3,
-        Source::File(plugin) if plugin.manifest.is_shipped => 1,
-        Source::File(_) => 2,
+impl fmt::Debug for Guard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Guard")
     }
 }
 

@@ -1,22 +1,16 @@
 //! Lists the files in a plugin directory.
-//!
-//! | name | content |
-//! |---|---|
-//! | `libdesks.so` | a plugin file, which is what gets loaded unless the plugin is pinned |
-//! | `libdesks.so.HASH` | a version of that plugin, or the manifest of a release, which a pin can select |
-//! | `libdesks.so.previous` | the file to which `cluster-host plugins rollback` returns |
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
 };
 
-use crate::inspect::{ContentHash, InspectedPlugin, RejectedPlugin, inspect_content};
+use crate::inspect::{InspectedPlugin, RejectedPlugin};
 
 /// How many plugin files a directory may have. Any beyond that are ignored.
 pub const PLUGIN_FILES_MAX: usize = 256;
 
-/// A `*.so` or `*.dylib` file in the plugin directory, or a pinned version of one.
+/// A `*.so` or `*.dylib` file in the plugin directory.
 #[derive(Debug)]
 pub struct PluginFile {
     /// Path of the file.
@@ -51,36 +45,25 @@ pub enum DirectoryError {
     },
 }
 
-/// Whether a path has a plugin file's extension. Another system's extension counts too, so that the user gets
-/// an error for that file.
-#[must_use]
-pub fn is_plugin_file(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "so" || extension == "dylib")
+impl DirectoryError {
+    /// Whether there is no such directory, as opposed to one whose files we can't all see.
+    #[must_use]
+    pub fn is_absent(&self) -> bool {
+        let Self::Unreadable { error, .. } = self else { return false };
+        matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+    }
 }
 
-/// Returns the hash in the name of an installed version or manifest. The name proves nothing about the content.
-#[must_use]
-pub fn version_hash(path: &Path) -> Option<ContentHash> {
-    path.extension()?.to_str()?.parse().ok()
-}
-
-/// Adds a directory's plugin files and installed versions to `paths`, sorted by name.
+/// Adds a directory's plugin files to `paths`, sorted by name.
 pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), DirectoryError> {
     let entries = fs::read_dir(directory).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
     let mut entries: Vec<PathBuf> =
         entries.map_err(|error| DirectoryError::Unreadable { directory: directory.to_owned(), error })?;
+    entries.retain(|path| is_plugin_file(path));
     entries.sort();
 
-    let mut files = 0;
-    for path in entries {
-        let is_plugin = is_plugin_file(&path);
-        files += usize::from(is_plugin);
-
-        // Versions don't count toward the limit, because they're only opened if a pin selects them.
-        if (is_plugin && files <= PLUGIN_FILES_MAX) || version_hash(&path).is_some() {
-            paths.push(path);
-        }
-    }
+    let files = entries.len();
+    paths.extend(entries.into_iter().take(PLUGIN_FILES_MAX));
 
     if files > PLUGIN_FILES_MAX {
         return Err(DirectoryError::TooMany { directory: directory.to_owned(), files });
@@ -90,12 +73,15 @@ pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), Dir
 
 /// Keeps only one of several files that are the same plugin, because they are links or identical copies.
 pub(crate) fn remove_duplicates(files: &mut Vec<PluginFile>) {
-    // Prefer the oldest real file, so that a new link or copy doesn't restart a running strategy.
     let mut plugins: Vec<_> = files.iter().filter_map(|file| file.result.as_ref().ok()).collect();
-    plugins.sort_by_cached_key(|plugin| {
-        let modified = plugin.path.metadata().and_then(|metadata| metadata.modified());
-        (plugin.path.is_symlink(), modified.ok())
-    });
+
+    // Within a directory, prefer the oldest real file, so that a new link or copy changes nothing.
+    for directory in plugins.chunk_by_mut(|one, other| one.path.parent() == other.path.parent()) {
+        directory.sort_by_cached_key(|plugin| {
+            let modified = plugin.path.metadata().and_then(|metadata| metadata.modified());
+            (plugin.path.is_symlink(), modified.ok())
+        });
+    }
 
     let mut originals = Vec::<&InspectedPlugin>::new();
     let mut duplicates = Vec::new();
@@ -109,17 +95,16 @@ pub(crate) fn remove_duplicates(files: &mut Vec<PluginFile>) {
     files.retain(|file| !duplicates.contains(&file.path));
 }
 
+/// Whether a path has a plugin file's extension. Another system's extension counts too, so that the user gets
+/// an error for that file.
+fn is_plugin_file(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "so" || extension == "dylib")
+}
+
 fn has_same_content(one: &InspectedPlugin, other: &InspectedPlugin) -> bool {
-    // Hashing takes a while, so settle the easy cases first.
+    // Hashing takes a while, so settle the easy case first.
     if one.handshake != other.handshake {
         return false;
     }
-    if one.file_id == other.file_id {
-        return true;
-    }
-
-    match (inspect_content(&one.path), inspect_content(&other.path)) {
-        (Ok(one), Ok(other)) => one.content == other.content,
-        _ => false,
-    }
+    matches!((one.content_hash(), other.content_hash()), (Ok(one), Ok(other)) if one == other)
 }

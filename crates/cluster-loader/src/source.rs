@@ -6,7 +6,7 @@ use cluster_sdk::{abi::PluginEntry, host::LoadedPlugin};
 
 use crate::{
     error::LoadError,
-    inspect::{CodeId, InspectedPlugin, PluginManifest},
+    inspect::{CodeId, InspectedPlugin, PluginManifest, RejectedPlugin},
 };
 
 /// A plugin that is linked into this program.
@@ -49,12 +49,26 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Returns the identity of the code.
+    /// Whether the plugin is part of this program, or says that it shipped with this very version. That prevents
+    /// accidents, but is no defense against a plugin that lies.
     #[must_use]
-    pub fn code_id(&self) -> CodeId {
+    pub fn is_shipped(&self) -> bool {
         match self {
-            Self::File(plugin) => plugin.code_id(),
-            Self::Builtin(_) => CodeId::BuiltIn,
+            Self::File(plugin) => {
+                plugin.manifest.is_shipped && plugin.manifest.version == env!("CARGO_PKG_VERSION")
+            }
+            Self::Builtin(_) => true,
+        }
+    }
+
+    /// Returns the identity of the code.
+    ///
+    /// # Errors
+    /// [`RejectedPlugin`] if the file can no longer be read.
+    pub fn code_id(&self) -> Result<CodeId, RejectedPlugin> {
+        match self {
+            Self::File(plugin) => plugin.content_hash().map(CodeId::Content),
+            Self::Builtin(_) => Ok(CodeId::BuiltIn),
         }
     }
 

@@ -3,8 +3,8 @@
 
 use std::{
     env::consts::DLL_SUFFIX,
-    fs::{self, File, Permissions},
-    os::unix::fs::{FileExt as _, PermissionsExt as _},
+    fs::{self, File},
+    os::unix::fs::FileExt as _,
     path::Path,
     sync::OnceLock,
 };
@@ -41,17 +41,12 @@ pub(crate) fn plugin() -> Vec<u8> {
     fs::read(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// Returns a directory that only its owner can write to.
-pub(crate) fn protected_directory() -> TempDir {
-    let directory = tempfile::tempdir().unwrap();
-    fs::set_permissions(directory.path(), Permissions::from_mode(0o755)).unwrap();
-    directory
+pub(crate) fn scratch_directory() -> TempDir {
+    tempfile::tempdir().unwrap()
 }
 
-/// Writes a file that only its owner can write to.
 pub(crate) fn write(path: &Path, bytes: &[u8]) {
     fs::write(path, bytes).unwrap();
-    fs::set_permissions(path, Permissions::from_mode(0o644)).unwrap();
 }
 
 /// Returns all of an open file, whatever its position is.

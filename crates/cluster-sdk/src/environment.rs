@@ -1,5 +1,5 @@
-//! Environment variables for commands and plugin processes. Only an allowlist of the daemon's variables is passed on,
-//! since the others may hold secrets.
+//! Environment variables for commands, and for plugins that run as another user. Only an allowlist of the daemon's
+//! variables is passed on, since the others may hold secrets.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ const NEVER: &str = "LD_";
 /// The shortest value that gets redacted.
 const HIDDEN_BYTES_MIN: usize = 4;
 
-/// The environment for a command or plugin process, built from the `env` and `pass_env` options.
+/// The environment for a command, built from the `env` and `pass_env` options.
 ///
 /// # Examples
 ///

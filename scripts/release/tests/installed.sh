@@ -81,12 +81,10 @@ wait_until "the second service drains" has_service 'api  *down'
 if application cat /etc/cluster-host/secret &>/dev/null; then fail "an application can read the secret"; fi
 cp /tmp/empty.toml "$config"
 
-step "with a pin, shipped plugins run in the daemon and in their own processes"
+step "shipped plugins run in the daemon and in their own processes"
 cat >>"$config" <<'EOF'
 [node]
 name = "a@127.0.0.1"
-[plugins.desks]
-sha256 = "0000000000000000000000000000000000000000000000000000000000000000"
 [topologies.inside]
 strategy = "gossip"
 config = { multicast_if = "127.0.0.1", port = 45901 }
@@ -106,39 +104,6 @@ equal "user of the plugin process" "$(ps -o user= -p "$apart")" cluster-host
 equal "seccomp of the plugin process" "$(fact "$apart" Seccomp)" 2
 is_status() { [[ $(property StatusText) == "$1" ]]; }
 wait_until "the status has the members" is_status "1 of 1 members up"
-
-step "a plugin in its own process can read only the configured files"
-writes /var/lib/cluster-host/test-file || fail "cannot create the test file"
-with() { sed "s|^opts = .*exec$|opts = { isolation = $1 } # exec|" -i "$config"; }
-cat >>"$config" <<'EOF'
-[topologies.command]
-strategy = "exec"
-config = { command = ["sh", "-c", "if cat /var/lib/cluster-host/test-file; then echo open@h; else echo closed@h; fi"], interval = "200ms" }
-connect = "none"
-opts = { isolation = "process" } # exec
-EOF
-systemctl reload cluster-host
-has_member() { cluster-host members | grep --quiet --word-regexp "$1"; }
-wait_until "the plugin cannot read the file" has_member closed@h
-with '{ process = { read = ["/var/lib/cluster-host"] } }'
-systemctl reload cluster-host
-wait_until "the plugin can read the file with the option read" has_member open@h
-is_warned() { journalctl --unit cluster-host --no-pager | grep --quiet 'Landlock is not available'; }
-if is_warned; then fail "the log has a warning about Landlock, although it works"; fi
-forbidden=/etc/systemd/system/cluster-host.service.d/forbidden.conf
-mkdir -p "${forbidden%/*}"
-printf '[Service]\nSystemCallFilter=~landlock_create_ruleset\n' >"$forbidden"
-systemctl daemon-reload
-with '"process"'
-systemctl restart cluster-host
-wait_until "the plugin can read the file without Landlock" has_member open@h
-wait_until "the log has a warning about Landlock" is_warned
-rm "$forbidden" /var/lib/cluster-host/test-file
-systemctl daemon-reload
-sed -i '/^\[topologies.command\]/,$d' "$config"
-systemctl restart cluster-host
-wait_until "both topologies run" running
-pid=$(property MainPID)
 
 step "reload"
 sed -i 's/topologies.inside/topologies.within/' "$config"

@@ -244,7 +244,7 @@ fn broken_sources<'a>(site: &mut Site<'a>) -> Fault<'a> {
 fn crashing_plugin<'a>(site: &mut Site<'a>) -> Fault<'a> {
     let options = r#"
         connect = "none"
-        opts = { isolation.process.read = ["/run"], restart_delay = "50ms", max_restarts = 100 }"#;
+        opts = { isolation = "process", restart_delay = "50ms", max_restarts = 100 }"#;
     let daemon = site.start("crashing", &file_topology("crashing", &json!([]), options));
 
     Fault::new(&[("ClusterRestarts", "crashing")], move || {

@@ -322,7 +322,7 @@ fn reloads_when_a_directory_above_the_config_file_is_replaced() {
     }
 }
 
-/// When a plugin file is replaced, its strategies restart and no node is lost. An invalid file is refused.
+/// When a plugin file is replaced, its strategies restart and no node is lost. An invalid file stops nothing.
 #[test]
 fn a_replaced_plugin_file_restarts_its_strategies() {
     let plugins = Plugins::with(&[FAULTY, GOSSIP]);
@@ -337,18 +337,17 @@ fn a_replaced_plugin_file_restarts_its_strategies() {
     for (file, topology) in [(FAULTY, "one"), (GOSSIP, "lan")] {
         let path = plugins.path().join(file);
         let reloads = || host.log().matches(&format!("; restarted {topology}; 1 as before")).count();
-        crate::harness::host::copy(&built(file), &path.with_extension("new"));
+        let rebuilt = [fs::read(built(file)).unwrap(), b"another build".to_vec()].concat();
+        fs::write(path.with_extension("new"), rebuilt).unwrap();
         fs::rename(path.with_extension("new"), &path).unwrap();
         host.wait_for("the reload with the new file", || (reloads() == 1).then_some(()));
         host.wait_for("the topology to run", || {
             (host.topology(topology)["health"] == "running").then_some(())
         });
         fs::write(path.with_extension("new"), "not a library").unwrap();
-        let refusals = host.log().matches("the current configuration stays in use").count();
         fs::rename(path.with_extension("new"), &path).unwrap();
-        host.wait_for("the log line about the error", || {
-            (host.log().matches("the current configuration stays in use").count() > refusals).then_some(())
-        });
+        host.wait_line(&format!("plugin file {} rejected", path.display()));
+        assert_eq!(host.topology(topology)["health"], "running");
         crate::harness::host::copy(&built(file), &path.with_extension("new"));
         fs::rename(path.with_extension("new"), &path).unwrap();
         host.wait_for("the reload with a valid file", || (reloads() == 2).then_some(()));

@@ -10,7 +10,7 @@ use std::{
 use test_support::server::{Reply, Server};
 
 use crate::harness::{
-    host::{BASIC, EPMD, GOSSIP, Host, Launch, Plugins, cluster_host, outcome, private_directory},
+    host::{EPMD, GOSSIP, Host, Launch, Plugins, outcome, private_directory},
     lab,
     recipe::{self, SECRET},
     tools::make,
@@ -145,41 +145,6 @@ fn the_log_names_a_loopback_address_with_any_strategy() {
         Host::start(Launch { config: config.into(), plugins: plugins.path().into(), ..Launch::default() });
     host.wait_for("the warning", || {
         host.log().contains("other machines cannot reach the address").then_some(())
-    });
-}
-
-#[test]
-#[ignore = "needs namespaces, ip, nft"]
-fn a_plugin_process_cannot_read_the_file_of_the_secret() {
-    lab::run(0, |_| {
-        let plugins = Plugins::with(&[BASIC]);
-        lab::tool("mount", &["-t", "tmpfs", "tmpfs", "/etc"], "");
-        fs::create_dir("/etc/cluster-host").unwrap();
-        for file in ["/etc/key", "/etc/other", "/etc/cluster-host/next"] {
-            assert!(cluster_host(&["keygen", file]).status.success());
-            assert!(!cluster_host(&["keygen", file]).status.success(), "a secret is never replaced");
-        }
-        std::os::unix::fs::symlink("/etc/key", "/etc/link").unwrap();
-        let config = r#"
-            secret = { file = "/etc/key" }
-            [topologies.files]
-            strategy = "exec"
-            opts.isolation = "process"
-            config.command = ["sh", "-c", "cd /etc; for f in key link cluster-host/next other; do read x < $f && echo $${f#*/}@h; done"]
-            connect = "none"
-            failure_detector = false"#;
-        let host = Host::start(Launch {
-            config: config.into(),
-            plugins: plugins.path().into(),
-            ..Launch::default()
-        });
-        host.wait("the readable files", |view| view.members.contains_key("other@h"));
-        assert_eq!(host.topology("files")["isolation"], "process");
-        let members = host.topology("files")["members"].take();
-        if members != 1 {
-            assert_eq!(members, 4);
-            host.wait_line("Landlock is not available");
-        }
     });
 }
 

@@ -54,7 +54,7 @@ for machine in 1 2 3; do
     done
 done
 await 'api@10.0.0.3 +up .* 10.0.0.3:8081 +\d+\.\d+\.\d+' on 1 $application cluster-host members
-await '(?s)/etc/cluster-host/api.toml.*10.0.0.1:8081 accepts.*no check failed' on 1 cluster-host doctor --instance api
+await '(?s)/etc/cluster-host/api.toml.*10.0.0.1:8081 accepts.*no check failed' on 1 $daemon cluster-host doctor --instance api
 prints 'permission denied' on 1 setpriv --reuid=12347 --regid=12347 --clear-groups cluster-host members
 prints 'Permission denied' on 1 $application cat /etc/cluster-host/secret
 

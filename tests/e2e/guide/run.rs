@@ -29,7 +29,7 @@ cluster-host check --config checked.toml";
 /// Start of each script. An empty /run hides the files of the machine, such as the default socket of the
 /// daemon.
 const PRELUDE: &str = "set -euo pipefail
-umask 002
+umask 022
 exec 2>&1
 cp --archive --link \"$GUIDE_PREFIX\" ~/.local
 PATH=~/.local/bin:$PATH:/usr/sbin:/sbin

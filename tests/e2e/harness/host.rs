@@ -96,7 +96,7 @@ pub(crate) fn with_version(file: &str, version: &str) -> Vec<u8> {
     bytes
 }
 
-/// Copies a plugin file, with a mode that `cluster-host` accepts: only the owner can write to it.
+/// Copies a plugin file, so that only its owner can write to it whatever the umask, and `doctor` has no warning.
 pub(crate) fn copy(from: &Path, to: &Path) {
     fs::copy(from, to).unwrap();
     fs::set_permissions(to, Permissions::from_mode(0o644)).unwrap();

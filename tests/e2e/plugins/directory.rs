@@ -1,13 +1,10 @@
 //! Files in the plugin directory of a running daemon. `crates/cluster-loader/src/inspect/tests.rs` tests each kind
 //! of bad file.
 
-use std::{
-    fs::{self, Permissions},
-    os::unix::fs::PermissionsExt as _,
-};
+use std::{fs, os::unix::fs::symlink};
 
 use crate::harness::{
-    host::{DNS, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome},
+    host::{DNS, FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome, with_version},
     lan::Lan,
 };
 
@@ -27,31 +24,6 @@ fn a_bad_file_does_not_keep_good_plugins_from_working() {
     assert!(matches!(lines.as_slice(), [line] if line.contains("not a shared library")), "{text}");
 }
 
-/// If the configuration needs a plugin that is refused, `check` and `run` fail and name the file and the
-/// reason.
-#[test]
-fn refuses_to_start_without_a_needed_plugin() {
-    let lan = Lan::with(Plugins::with(&[]));
-    let file = lan.plugins.path().join(GOSSIP);
-    fs::write(&file, &fs::read(built(GOSSIP)).unwrap()[..10_000]).unwrap();
-    fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
-    let (config, plugins) = (lan.config(ALICE, ""), lan.plugins.path().to_owned());
-    let host = Host::start(Launch { config, plugins, ..Launch::default() });
-    assert_eq!(host.wait_end().code(), Some(2), "{}", host.log());
-    let checked = cluster_host(&[
-        "check",
-        "--config",
-        host.config_file().to_str().unwrap(),
-        "--plugins",
-        lan.plugins.path().to_str().unwrap(),
-    ]);
-    let (code, out, errors) = outcome(&checked);
-    assert_eq!(code, Some(1), "{out}{errors}");
-    for text in [host.log(), out + &errors] {
-        assert!(text.contains(GOSSIP) && text.contains("cut off"), "{text}");
-    }
-}
-
 #[test]
 fn the_log_reports_each_change_of_a_plugin_file() {
     let lan = Lan::new();
@@ -62,17 +34,54 @@ fn the_log_reports_each_change_of_a_plugin_file() {
         let line = format!("reloaded: plugin file {} {change}", file.display());
         alice.wait_for(&line, || alice.log().contains(&line).then_some(()));
     };
-    let drop_in = |mode| {
-        fs::copy(built(DNS), &new).unwrap();
-        fs::set_permissions(&new, Permissions::from_mode(mode)).unwrap();
+    let drop_in = |content: &[u8]| {
+        fs::write(&new, content).unwrap();
         fs::rename(&new, &file).unwrap();
     };
-    drop_in(0o666);
+    drop_in(b"just text");
     logs("rejected");
-    fs::set_permissions(&file, Permissions::from_mode(0o644)).unwrap();
+    drop_in(&fs::read(built(DNS)).unwrap());
     logs("added (dns, ");
-    drop_in(0o644);
+    drop_in(&with_version(DNS, "9.9.9"));
     logs("replaced");
     fs::remove_file(&file).unwrap();
     logs("removed");
+}
+
+fn start_fixed(plugins: &Plugins) -> Host {
+    let config = "[topologies.t]\nstrategy = 'fixed'\nconfig.nodes = ['a@h']".to_owned();
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_up(&["a@h"]);
+    host
+}
+
+/// Configuration management tools copy their files on every run.
+#[test]
+fn a_copy_with_the_same_contents_restarts_nothing() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let host = start_fixed(&plugins);
+
+    let new = plugins.path().join("new");
+    fs::copy(built(FAULTY), &new).unwrap();
+    fs::rename(&new, plugins.path().join(FAULTY)).unwrap();
+
+    // The daemon may have noticed the file before it's asked to, so look at all of its reloads.
+    assert!(host.cli("reload").status.success());
+    host.terminate();
+    let log = host.log();
+    let reloads: Vec<_> = log.lines().filter(|line| line.contains("reloaded: ")).collect();
+    assert!(!reloads.is_empty() && reloads.iter().all(|line| line.contains("no changes")), "{log}");
+}
+
+#[test]
+fn a_file_that_is_replaced_behind_a_link_is_loaded() {
+    let plugins = Plugins::with(&[]);
+    let store = Plugins::with(&[FAULTY]);
+    symlink(store.path().join(FAULTY), plugins.path().join(FAULTY)).unwrap();
+    let host = start_fixed(&plugins);
+
+    for version in ["8.8.8", "9.9.9"] {
+        fs::write(store.path().join(FAULTY), with_version(FAULTY, version)).unwrap();
+        host.wait_topology("t", version, |topology| topology["plugin_version"] == version);
+    }
 }

@@ -10,14 +10,8 @@ use crate::harness::{
     recipe,
 };
 
-/// Sets the umask as a distribution does: 002 if the user has a private group. With a shared group, that umask would
-/// let other users replace the plugins.
-const LOGIN: &str = r#"
-    umask 022
-    if [ "$(getent group "$(id -g)")" = "$(id -un):x:$(id -g):" ] &&
-        [ "$(cut -d : -f 4 /etc/passwd | grep -cx "$(id -g)")" = 1 ]; then
-        umask 002
-    fi"#;
+/// Several distributions give their users this umask, which makes every copy group-writable.
+const LOGIN: &str = "umask 002";
 
 /// A user's working directory, with the program and some plugins in `target/`.
 struct Checkout(TempDir);
@@ -33,6 +27,14 @@ impl Checkout {
             checkout.run(&format!("cp '{}' target/; chmod +rwx target/{plugin}", built(plugin).display()));
         }
         checkout
+    }
+
+    /// Replaces the program with an installed one, which has this plugin in its own directory.
+    fn install(&self, plugin: &str) {
+        // The program finds its directory through its real path, so a symbolic link wouldn't do.
+        self.run("mkdir -p prefix/bin prefix/lib/cluster-host/plugins; cp target/cluster-host prefix/bin/");
+        self.run("ln -sf ../prefix/bin/cluster-host target/");
+        self.run(&format!("cp '{}' prefix/lib/cluster-host/plugins/", built(plugin).display()));
     }
 
     fn shell(&self, script: &str) -> Command {
@@ -110,6 +112,59 @@ fn cp_installs_and_upgrades_our_plugin_and_that_of_a_third_party() {
     let _three = checkout.start("three");
     checkout.run("cluster-host wait --members 4 --timeout 2m");
     assert!(!checkout.run("cluster-host events --since 0").contains("node_left"));
+}
+
+#[test]
+fn an_installed_program_also_searches_beside_the_config_file() {
+    let checkout = Checkout::with(&[GOSSIP, FAULTY]);
+    checkout.install(GOSSIP);
+
+    // As in the README, the reader copies a build of a plugin that the installation has too.
+    let mut other_build = fs::read(built(GOSSIP)).unwrap();
+    other_build.extend(b"another build");
+    fs::write(checkout.0.path().join("plugins").join(GOSSIP), other_build).unwrap();
+
+    checkout.run(&format!("cp target/{FAULTY} plugins/; cluster-host keygen secret"));
+    checkout.configure(&format!(
+        "{}[topologies.theirs]\nstrategy = 'fixed'\nconfig.nodes = ['listed@127.0.0.1']\nfailure_detector = false",
+        readme_config()
+    ));
+    let one = checkout.start("one");
+    checkout.run("cluster-host wait --members 2 --timeout 2m");
+    assert!(checkout.run("cluster-host topologies --json").contains("prefix/lib/cluster-host/plugins"));
+
+    // An upgrade that is passed over must not go unnoticed.
+    checkout.rebuild(GOSSIP, "9.9.9");
+    checkout.run(&format!("cp target/{GOSSIP} plugins/"));
+    one.wait_for("the warning", || {
+        checkout.run("cluster-host status || true").contains("comes first").then_some(())
+    });
+}
+
+#[test]
+fn a_plugin_directory_can_be_created_while_the_daemon_runs() {
+    let checkout = Checkout::with(&[FAULTY]);
+    checkout.run("rmdir plugins");
+    checkout.configure("");
+    let daemon = checkout.start("one");
+
+    checkout.run(&format!("mkdir plugins; cp target/{FAULTY} plugins/"));
+    daemon.wait_line(&format!("plugins/{FAULTY} added"));
+}
+
+#[test]
+fn nothing_is_searched_beside_a_pipe_or_in_a_sticky_directory() {
+    let checkout = Checkout::with(&[FAULTY]);
+    checkout.run(&format!("cp target/{FAULTY} plugins/"));
+    checkout.configure("[topologies.t]\nstrategy = 'fixed'\nconfig.nodes = []");
+
+    for script in [
+        "mkfifo pipe; cat cluster.toml > pipe & exec cluster-host run --config pipe",
+        "chmod +t .; exec cluster-host run",
+    ] {
+        let daemon = Process::start(&mut checkout.shell(&format!("{script} --listen unix:one.sock")));
+        daemon.wait_line("no plugin has the strategy");
+    }
 }
 
 #[test]

@@ -1,13 +1,14 @@
-//! The plugin system: loading, verification, isolation, and tools for authors.
+//! The plugin system: loading, pins, isolation, and tools for authors.
 
 mod authoring;
+mod bad_files;
 mod c_strategy;
 mod conformance;
 mod directory;
 mod drop_in;
 mod faulty_strategies;
 mod frozen_abi;
-mod install;
 mod isolation;
+mod pins;
 mod third_parties;
-mod verification;
+mod trust;

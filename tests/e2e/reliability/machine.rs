@@ -133,7 +133,7 @@ fn exhausted_descriptors_remove_no_member() {
 #[ignore = "make faults"]
 fn a_killed_plugin_process_is_always_restarted() {
     run(0, |_| {
-        let mut machine = Machine::start("opts = { isolation = { process = { read = [\"/run\"] } } }");
+        let mut machine = Machine::start("opts = { isolation = \"process\" }");
         let [(shown_after, recovered_after), ..] = [2, 4, 8, 16].map(|restart_delay_s| {
             let processes = children(&machine.host);
             assert_eq!(processes.len(), 1, "{processes:?}");

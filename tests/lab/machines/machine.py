@@ -12,8 +12,6 @@ from tests.lab.clock import wait_for
 WAIT_SECONDS_MAX = 90
 # systemd-nspawn exits with this code when its container reboots.
 REBOOT = 133
-# Older versions of systemd-nspawn forbid these, because they don't know them.
-LANDLOCK = "landlock_create_ruleset landlock_add_rule landlock_restrict_self"
 CGROUPS = [Path("/sys/fs/cgroup", name) for name in ("", "systemd", "unified")]
 
 
@@ -72,7 +70,7 @@ class Machine:
         enter = "".join(f"echo 0 > {cgroup}/cgroup.procs; " for cgroup in self.cgroups)
         command = f"""{enter}exec systemd-nspawn --quiet --boot --directory={self.root} --machine={self.name} \\
             --network-namespace-path=/run/netns/{self.name} --register=no --keep-unit --console=pipe --resolv-conf=off \\
-            --capability=CAP_NET_ADMIN --system-call-filter='{LANDLOCK}' -- systemd.unit=multi-user.target"""
+            --capability=CAP_NET_ADMIN -- systemd.unit=multi-user.target"""
         code = REBOOT
         while code == REBOOT:
             with self.console.open("a") as log:

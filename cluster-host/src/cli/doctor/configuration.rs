@@ -7,6 +7,7 @@ use cluster_sdk::{Check, config::key_path};
 
 use super::report::{Phase, Report};
 use crate::{
+    cli::permissions::is_world_writable,
     config::{self, Diagnostic, DiagnosticOrigin, LoadedConfig},
     platform,
     text::count,
@@ -39,15 +40,31 @@ pub(super) fn check(
     }
     add_all(report, &errors);
     add_all(report, &config::warnings(&loaded));
+    check_permissions(registry, report);
     if errors.iter().all(|error| error.origin == DiagnosticOrigin::Plugin) {
         let details = format!("{}: {}", path.display(), count(loaded.config.topologies.len(), "topology"));
         report.add(Phase::Config, Check::pass("config", details));
     }
     loaded.config.topologies.retain(|name, _| {
         let table = key_path("topologies", name.as_str());
-        !errors.iter().any(|error| error.is_within("plugins") || error.is_within(&table))
+        !errors.iter().any(|error| error.path == "plugins" || error.is_within(&table))
     });
     Some(loaded)
+}
+
+/// Warns about plugins that any user could add or replace. The daemon loads them all the same, as a pod's volume is often
+/// like that.
+fn check_permissions(registry: &PluginRegistry, report: &mut Report) {
+    let files = registry.files().iter().map(|file| &file.path);
+    let exposed = registry.directories().iter().chain(files).filter(|path| is_world_writable(path));
+
+    for path in exposed.take(ERRORS_MAX) {
+        let shown = path.display();
+        let details =
+            format!("{shown} is world-writable, so any user who can reach it can run code in the daemon");
+        let fix = format!("run 'chmod o-w {shown}', unless no other user can reach it, as in a container");
+        report.add(Phase::Plugin, Check::warn("plugin", details, fix));
+    }
 }
 
 fn add_all(report: &mut Report, diagnostics: &[Diagnostic]) {
@@ -62,7 +79,7 @@ fn add_all(report: &mut Report, diagnostics: &[Diagnostic]) {
         });
         let details = diagnostic.without_help().to_string();
         let check = match diagnostic.severity {
-            config::Severity::Error => Check::fail(name, details, fix),
+            config::Severity::Error | config::Severity::Degraded => Check::fail(name, details, fix),
             config::Severity::Warning => Check::warn(name, details, fix),
         };
         report.add(phase, check);

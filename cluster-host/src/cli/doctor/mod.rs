@@ -28,10 +28,9 @@ use self::report::{Entry, Report};
 use super::{
     ApiArgs, Exit,
     logging::{self, LogLevel},
-    machine::{Machine, local_file},
+    machine::{Machine, check_found_file, local_file, unnamed_file_error},
     output::{Colour, Table, plain, plain_lines, print_json},
-    plugins::DirectoryArgs,
-    sudo::{self, Inputs},
+    plugins::{self, DirectoryArgs},
 };
 use crate::clock;
 
@@ -90,9 +89,8 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
     logging::init(args.log_level.clone())?;
     let machine = Machine::find(args.api.address.clone(), args.api.instance.as_ref())?;
     let given = args.config.as_deref();
-    let daemon = machine.selected(given);
-    let found = if given.is_none() { default_config(args, &machine) } else { None };
-    sudo::drop_root(daemon, Inputs { given, found: found.as_deref(), ..Inputs::default() })?;
+    machine.refuse_root(given)?;
+    let found = if given.is_none() { default_config(args, &machine)? } else { None };
 
     let config = given.or(found.as_deref());
     ensure!(
@@ -101,7 +99,7 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
     );
 
     // A problem with the plugin directory is only reported if a topology needs a plugin.
-    let mut registry = args.directory.scan(daemon.filter(|daemon| daemon.has_config_file()))?;
+    let mut registry = plugins::scan(&args.directory, &machine, config)?;
     let runtime = clock::runtime()?;
     let examined = runtime.block_on(examine::examine(args, machine.instance.as_ref(), config, &mut registry));
     // A hostname lookup may still be hanging, so don't wait for it.
@@ -132,13 +130,20 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
 }
 
 /// Returns the file to check without `--config`, or `None` if only the running daemon can be checked.
-fn default_config(args: &DoctorArgs, machine: &Machine) -> Option<PathBuf> {
-    match machine.selected(None) {
-        Some(daemon) if !args.without_daemon => daemon.trusted_config().map(Path::to_owned),
+fn default_config(args: &DoctorArgs, machine: &Machine) -> Result<Option<PathBuf>> {
+    let file = match machine.selected(None) {
+        Some(daemon) if !args.without_daemon => return Ok(daemon.trusted_config().map(Path::to_owned)),
         _ if machine.has_default_address() => Some(machine.default_file()),
         // A daemon at another address is hardly this machine's systemd service.
         _ => local_file(),
+    };
+
+    if let Some(file) = &file
+        && file.exists()
+    {
+        check_found_file(file).map_err(|exposure| unnamed_file_error(file, &exposure))?;
     }
+    Ok(file)
 }
 
 /// Prints the checks as a table, then each suggested fix, and the summary.

@@ -5,8 +5,8 @@ use std::{
     net::IpAddr,
 };
 
-use cluster_core::{Node, NodeName, Reason, TopologyName};
-use cluster_loader::{DryRun, PluginHandle, PluginRegistry, open_plugin};
+use cluster_core::{Node, NodeName, TopologyName};
+use cluster_loader::{DryRun, PluginHandle, PluginRegistry};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
 use libcluster::engine::seed_addresses;
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     clock,
-    config::{ConnectorConfig, IsolationConfig, LoadedConfig, PluginConfig, TopologyConfig, load_reason},
+    config::{LoadedConfig, PluginConfig, PluginRef, TopologyConfig},
     text::{few, joined},
 };
 
@@ -60,13 +60,8 @@ impl TopologyCheck<'_> {
     /// Runs the checks, and returns the nodes known to the strategy or the daemon, excluding the local node.
     pub(super) async fn run(&mut self) -> Vec<NodeName> {
         let topology = self.topology;
-        let TopologyConfig { strategy, config, opts, connect, .. } = topology;
-        let strategy =
-            strategy.as_ref().map(|name| self.load(ExportKind::Strategy, name, config, &opts.isolation));
-        let connector =
-            connect.connector().and_then(|ConnectorConfig { name, config, isolation, .. }| {
-                self.load(ExportKind::Connector, name, config, isolation)
-            });
+        let strategy = topology.strategy_plugin().map(|wanted| self.load(&wanted));
+        let connector = topology.connector_plugin().and_then(|wanted| self.load(&wanted));
         let mut nodes = match strategy {
             Some(Some(strategy)) => self.discover(&strategy).await,
             Some(None) => return Vec::new(),
@@ -92,7 +87,7 @@ impl TopologyCheck<'_> {
         if let Some(connector) = connector {
             check_resolution(&nodes, &mut self.report).await;
             self.check_connections(&connector, &nodes).await;
-        } else if connect.connector().is_none() {
+        } else if topology.connect.connector().is_none() {
             let reason = "connect = \"none\": nodes are not connected";
             self.report.add(Phase::Connection, Check::skipped("connection", reason));
         }
@@ -100,24 +95,16 @@ impl TopologyCheck<'_> {
     }
 
     /// Loads a strategy's or connector's plugin, and reports the result.
-    fn load<'a>(
-        &mut self,
-        kind: ExportKind,
-        name: &'a str,
-        config: &'a PluginConfig,
-        isolation: &IsolationConfig,
-    ) -> Option<Component<'a>> {
-        let reason = match self.registry.find(kind, name) {
-            Ok(source) => match open_plugin(self.registry, source, isolation, &config.to_value()) {
-                Ok(plugin) => {
-                    let manifest = source.manifest();
-                    let description = format!("{kind} {name} of {} {}", manifest.name, manifest.version);
-                    self.report.add(Phase::Plugin, Check::pass("plugin", &description));
-                    return Some(Component { kind, name, config, plugin, description });
-                }
-                Err(error) => load_reason(error),
-            },
-            Err(error) => Reason::new(error.message).with_help(error.help),
+    fn load<'a>(&mut self, wanted: &PluginRef<'a>) -> Option<Component<'a>> {
+        let PluginRef { kind, name, config, .. } = *wanted;
+        let reason = match wanted.open(self.registry) {
+            Ok(plugin) => {
+                let manifest = plugin.source.manifest();
+                let description = format!("{kind} {name} of {} {}", manifest.name, manifest.version);
+                self.report.add(Phase::Plugin, Check::pass("plugin", &description));
+                return Some(Component { kind, name, config, plugin: plugin.handle, description });
+            }
+            Err(problem) => problem.reason(),
         };
 
         let fix = reason.help().unwrap_or("see the available plugins: cluster-host plugins");

@@ -1,31 +1,20 @@
 //! What a running daemon says about itself, and what the kernel says about its process.
 
-use std::{
-    fs,
-    os::unix::fs::MetadataExt as _,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use cluster_client::{Address, Client};
-use cluster_loader::check_protected;
-use nix::unistd::Uid;
 use tokio::net::UnixStream;
 
-use crate::cli::account::Account;
-
-/// The permission that a socket's group needs in order to connect.
-const GROUP_WRITE: u32 = 0o020;
+use crate::cli::{daemon_user::DaemonUser, permissions::check_protected};
 
 /// A daemon that answers on a Unix socket.
 #[derive(Debug, Clone, PartialEq)]
 pub(in crate::cli) struct DaemonProcess {
     socket: PathBuf,
-    pub(in crate::cli) account: Account,
+    pub(in crate::cli) user: DaemonUser,
     /// Its config file. The daemon's user can claim any path here.
     pub(super) config_file: Option<PathBuf>,
     pub(in crate::cli) plugin_directories: Vec<PathBuf>,
-    /// Its environment variables, each terminated by a NUL. Only root can read them.
-    pub(in crate::cli) environment: Option<String>,
 }
 
 impl DaemonProcess {
@@ -37,10 +26,9 @@ impl DaemonProcess {
 
         Some(Self {
             socket: socket.clone(),
-            account: Account { uid: peer.uid().into(), gid: peer.gid().into() },
+            user: DaemonUser { uid: peer.uid().into(), gid: peer.gid().into() },
             config_file: daemon.config_file.map(PathBuf::from),
             plugin_directories: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
-            environment: peer.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/environ")).ok()),
         })
     }
 
@@ -48,20 +36,20 @@ impl DaemonProcess {
         Address::Unix(self.socket.clone())
     }
 
-    pub(in crate::cli) fn has_config_file(&self) -> bool {
-        self.config_file.is_some()
+    /// Whether this is its config file.
+    pub(in crate::cli) fn has_config(&self, file: &Path) -> bool {
+        self.config_file.as_ref().is_some_and(|own| is_same_file(own, file))
     }
 
     /// Returns the config file, if this process may act on it without giving the daemon's user its own rights.
     pub(in crate::cli) fn trusted_config(&self) -> Option<&Path> {
         let file = self.config_file.as_deref()?;
-        let uid = self.account.uid;
-        (uid.is_root() || uid == Uid::effective() || check_protected(file).is_ok()).then_some(file)
+        (self.user.is_trusted() || check_protected(file).is_ok()).then_some(file)
     }
+}
 
-    /// Returns the ID of its `--socket-group`.
-    pub(in crate::cli) fn socket_group(&self) -> Option<u32> {
-        let socket = self.socket.metadata().ok()?;
-        (socket.mode() & GROUP_WRITE != 0).then(|| socket.gid())
-    }
+/// Whether two paths refer to the same file, which doesn't have to exist yet.
+pub(in crate::cli) fn is_same_file(one: &Path, other: &Path) -> bool {
+    let resolve = |path: &Path| path.canonicalize().or_else(|_| std::path::absolute(path)).ok();
+    resolve(one) == resolve(other)
 }

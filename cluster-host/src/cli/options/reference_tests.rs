@@ -118,7 +118,7 @@ fn write_reference(out: &mut dyn Write) -> Result<()> {
 fn offers(registry: &PluginRegistry, kind: ExportKind, out: &mut dyn Write) -> Result<()> {
     let mut described = Vec::new();
     for source in registry.sources() {
-        let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin, &Value::Null)?;
+        let plugin = open_plugin(registry, source, &IsolationConfig::ByPlugin)?;
         let offers = plugin.describe()?;
         let offers = offers
             .into_iter()

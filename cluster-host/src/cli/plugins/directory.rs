@@ -1,24 +1,20 @@
-//! The `--plugins` option, and the plugins that this program finds through it.
+//! The `--plugins` option, and where this program looks for plugins without it.
 
 use std::{
-    fs,
-    io::ErrorKind,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
-use anyhow::{Result, ensure};
-use cluster_loader::{DirectoryError, PluginRegistry, connectors};
-use cluster_sdk::{ExportKind, abi::PluginEntry};
-use nix::unistd::Group;
+use anyhow::Result;
+use cluster_loader::{PluginRegistry, connectors};
+use cluster_sdk::abi::PluginEntry;
 
 use crate::{
-    cli::machine::DaemonProcess,
-    config::{SYSTEM_DIRECTORY, installation::SERVICE_USER},
+    cli::permissions::{check_owner, is_sticky, is_world_writable},
     platform,
 };
 
-/// The plugin directory of a program that isn't installed, relative to the current directory.
+/// The name of the plugin directory beside a config file.
 const LOCAL_DIRECTORY: &str = "plugins";
 
 /// Plugins that are linked into this program.
@@ -27,69 +23,58 @@ pub(in crate::cli) static BUILTINS: OnceLock<Vec<&'static PluginEntry>> = OnceLo
 // No doc comment here: it would replace the command's description.
 #[derive(Debug, Clone, clap::Args)]
 pub(in crate::cli) struct DirectoryArgs {
-    /// Directory with plugin files; can be repeated
-    #[arg(long, value_name = "DIR", env = "CLUSTER_HOST_PLUGINS", default_values_os_t = [default_directory()])]
-    pub(in crate::cli) plugins: Vec<PathBuf>,
+    /// Directory with plugin files; can be repeated [default: the installation's, then plugins/ beside the config file]
+    #[arg(long, value_name = "DIR", env = "CLUSTER_HOST_PLUGINS")]
+    plugins: Vec<PathBuf>,
 }
 
 impl DirectoryArgs {
-    pub(in crate::cli) fn is_default(&self) -> bool {
-        self.plugins == [default_directory()]
+    /// Whether the command line names the directories.
+    pub(in crate::cli) fn is_given(&self) -> bool {
+        !self.plugins.is_empty()
     }
 
-    /// Returns the plugins as `daemon` would find them, unless the command line names other directories.
-    pub(in crate::cli) fn scan(&self, daemon: Option<&DaemonProcess>) -> Result<PluginRegistry> {
-        let directories = match daemon {
-            Some(daemon) if self.is_default() => &daemon.plugin_directories,
-            _ => &self.plugins,
+    /// Returns the directories that a daemon with this config file searches.
+    pub(in crate::cli) fn for_config(&self, config: Option<&Path>) -> Vec<PathBuf> {
+        if self.is_given() {
+            return self.plugins.clone();
+        }
+        installed().into_iter().chain(config.and_then(beside)).collect()
+    }
+
+    /// Returns the plugins in `directories` along with the built-in ones. Plugin processes run this same program.
+    pub(in crate::cli) fn scan(&self, directories: &[PathBuf]) -> Result<PluginRegistry> {
+        let mut registry = if self.is_given() {
+            PluginRegistry::scan_all(directories)
+        } else {
+            PluginRegistry::scan_existing(directories)
         };
-        registry(directories, daemon.and_then(DaemonProcess::socket_group))
+
+        for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
+            registry = registry.with_builtin(plugin)?;
+        }
+        let registry = registry.with_likely_directory(LOCAL_DIRECTORY.as_ref());
+        Ok(registry.with_plugin_process(&platform::this_program()?))
     }
 }
 
-/// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`, otherwise
-/// `plugins` in the current directory.
-fn default_directory() -> PathBuf {
-    installed_directory().filter(|directory| directory.is_dir()).unwrap_or_else(|| LOCAL_DIRECTORY.into())
+/// Returns `plugins` beside a config file, unless someone who can't change the file could have created it.
+pub(super) fn beside(config: &Path) -> Option<PathBuf> {
+    // A stream may be redirected from a regular file, but that's somewhere else.
+    let is_stream = config == "/dev/stdin" || config.starts_with("/dev/fd");
+    let is_shared = is_sticky(&config.with_file_name("."));
+    (config.is_file() && !is_stream && !is_shared).then(|| config.with_file_name(LOCAL_DIRECTORY))
 }
 
-fn installed_directory() -> Option<PathBuf> {
+/// Returns `./plugins` for a command that has no config file, unless it's somebody else's or everybody's.
+pub(super) fn local() -> Option<PathBuf> {
+    let directory = Path::new(LOCAL_DIRECTORY);
+    (check_owner(directory).is_ok() && !is_world_writable(directory)).then(|| directory.to_owned())
+}
+
+/// Returns `PREFIX/lib/cluster-host/plugins` if this program is installed in `PREFIX/bin`.
+fn installed() -> Option<PathBuf> {
     let program = std::env::current_exe().ok()?;
-    let prefix = program.parent()?.parent()?;
-    Some(prefix.join("lib/cluster-host/plugins"))
-}
-
-/// Returns the plugins in `directories` along with the built-in ones. Plugin processes run this same program.
-pub(in crate::cli) fn registry(directories: &[PathBuf], socket_group: Option<u32>) -> Result<PluginRegistry> {
-    let mut registry = PluginRegistry::scan_all(directories).with_likely_directory(LOCAL_DIRECTORY.as_ref());
-    for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
-        registry = registry.with_builtin(plugin)?;
-    }
-
-    // The systemd units give their sockets the package's group, which `check` has to know even while they're stopped.
-    let package_group = || Some(Group::from_name(SERVICE_USER).ok()??.gid.as_raw());
-    if let Some(group) = socket_group.or_else(package_group) {
-        registry = registry.with_socket_group(group);
-    }
-    registry.hide(vec![SYSTEM_DIRECTORY.into()]);
-    Ok(registry.with_plugin_process(&platform::this_program()?))
-}
-
-/// Fails if a plugin directory can't be read. A program with built-in strategies may lack its default directory.
-pub(super) fn require_plugins(registry: &PluginRegistry, is_default: bool) -> Result<()> {
-    let Some(problem @ DirectoryError::Unreadable { error, .. }) = registry.directory_error() else {
-        return Ok(());
-    };
-    let has_strategy = registry.exports().iter().any(|(export, _)| export.kind == ExportKind::Strategy);
-    ensure!(has_strategy, "{problem}; {}", registry.missing_plugin_help());
-    ensure!(error.kind() == ErrorKind::NotFound && is_default, "{problem}");
-    Ok(())
-}
-
-/// Returns the paths in a directory, sorted. An unreadable directory has none.
-pub(super) fn entries(directory: &Path) -> Vec<PathBuf> {
-    let mut paths: Vec<_> =
-        fs::read_dir(directory).into_iter().flatten().flatten().map(|it| it.path()).collect();
-    paths.sort();
-    paths
+    let directory = program.parent()?.parent()?.join("lib/cluster-host/plugins");
+    directory.is_dir().then_some(directory)
 }

@@ -1,11 +1,10 @@
 //! `cluster-host plugins inspect`: describes a plugin file without running it.
 
-use std::{io::Write, path::PathBuf, process::ExitCode};
+use std::{collections::BTreeSet, io::Write, path::PathBuf, process::ExitCode};
 
 use anyhow::Result;
-use cluster_loader::inspect_content;
 
-use super::{exports, pin_tables};
+use super::exports;
 use crate::cli::{Exit, output::plain, print_error};
 
 #[derive(Debug, Clone, clap::Args)]
@@ -15,7 +14,7 @@ pub(super) struct InspectArgs {
 }
 
 pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    let inspected = match inspect_content(&args.file) {
+    let inspected = match cluster_loader::inspect(&args.file) {
         Ok(inspected) => inspected,
         Err(refusal) => {
             print_error(&refusal);
@@ -32,8 +31,11 @@ pub(super) fn inspect(args: &InspectArgs, out: &mut dyn Write) -> Result<ExitCod
     }
     line("needs", &plain(&inspected.libraries.join(", ")))?;
     line("built", &format!("ABI {}, SDK {}, rustc {}", manifest.abi(), manifest.sdk, manifest.rustc))?;
-    if let Some(content) = inspected.content {
-        writeln!(out, "\n{}", pin_tables(manifest, None, content))?;
+
+    // Each name gets a table, because once the file is gone, the config file is the only record of them.
+    let sha256 = inspected.content_hash()?;
+    for name in BTreeSet::from_iter(manifest.exports.iter().map(|export| &export.name)) {
+        writeln!(out, "\n[plugins.{name}]\nsha256 = \"{sha256}\"")?;
     }
     Ok(ExitCode::SUCCESS)
 }

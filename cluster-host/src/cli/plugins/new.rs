@@ -101,8 +101,7 @@ const REGISTRY: CrateTemplate = CrateTemplate {
     tests: include_str!("../../../templates/registry/tests.rs"),
     cluster: include_str!("../../../templates/cluster.toml.registry"),
     config: "{ directory = \"/tmp\" }",
-    // `discover` cannot give the plugin process access to the directory.
-    can_discover: false,
+    can_discover: true,
 };
 const CONNECTOR: CrateTemplate = CrateTemplate {
     word: "connector",
@@ -118,9 +117,8 @@ const CONNECTOR: CrateTemplate = CrateTemplate {
 const SHIPPED_NAMES: &str = "authenticated_gossip dns ec2 ecs epmd erlang erlang_hosts exec file gossip http kubernetes \
                              kubernetes_dns kubernetes_dns_srv local_epmd postgres stdio tcp";
 
-/// The mode for new directories, before the umask. A plugin isn't loaded if other users can write to its directory.
+/// The modes before the umask. Root's commands only use the project's `cluster.toml` if nobody else can change it.
 const DIRECTORY_MODE: u32 = 0o755;
-/// Root only uses the project's `cluster.toml` if nobody else can change it.
 const FILE_MODE: u32 = 0o644;
 
 /// Runs the command.
@@ -150,9 +148,9 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let file = format!("lib{library}{DLL_SUFFIX}");
     let test = format!("cluster-host plugins test target/debug/{file} --config '{}'", kind.config);
     let attempt = if kind.can_discover {
-        format!("cluster-host discover {} --plugins plugins --config '{}'", args.name, kind.config)
+        format!("cluster-host discover {} --config '{}'", args.name, kind.config)
     } else {
-        format!("cluster-host strategies {} --plugins plugins", args.name)
+        format!("cluster-host strategies {}", args.name)
     };
 
     // The SDK's path comes last, because it could contain any of the other placeholders.
@@ -189,7 +187,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     }
     if SHIPPED_NAMES.split(' ').any(|name| name == args.name) {
         print_error(&format_args!(
-            "warning: cluster-host already has {}, so 'plugins install' will refuse this plugin; choose another name",
+            "warning: cluster-host already has {}, which this plugin would replace; consider another name",
             args.name
         ));
     }
@@ -197,7 +195,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     writeln!(out, "{shown}: a {} {}, ready to build. Next:", kind.word, args.name)?;
     writeln!(out, "  cd {shown} && cargo test && cargo build")?;
     writeln!(out, "  {test}")?;
-    writeln!(out, "  cluster-host plugins install target/debug/{file} --plugins plugins")?;
+    writeln!(out, "  mkdir -p plugins && cp target/debug/{file} plugins/")?;
     writeln!(out, "  {attempt}")?;
     if let Sdk::Version(version) = sdk {
         writeln!(

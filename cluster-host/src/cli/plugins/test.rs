@@ -13,14 +13,14 @@ use cluster_loader::{CONFORMANCE_STEP_MAX, Progress, test_conformance};
 use cluster_sdk::{Check, CheckResult};
 
 use crate::{
-    cli::{Exit, output::plain, sudo},
+    cli::{Exit, output::plain},
     config, platform,
     text::prefixed,
 };
 
 pub(super) const EXAMPLES: &str = "\
-The file is loaded in a plugin process, as by the daemon. The other checks run it outside of the sandbox, with the
-rights of this user. It announces no node, and connects none. The exit code is 1 if a check fails.
+The plugin runs as it would in the daemon, with your rights and environment. It announces no node, and connects none.
+The exit code is 1 if a check fails.
 
 Examples:
   cluster-host plugins test target/debug/libstrategy_roster.so --config '{ path = \"nodes.txt\" }'
@@ -43,10 +43,6 @@ pub(super) struct TestArgs {
 }
 
 pub(super) fn test(args: &TestArgs, out: &mut dyn Write) -> Result<ExitCode> {
-    if let Some(file) = args.config.strip_prefix('@') {
-        sudo::check_safe_for_root(file.as_ref())?;
-    }
-
     let config = config::inline(&args.config, &platform::variable).map_err(anyhow::Error::msg)?;
     if std::env::var_os(WORKER).is_some() {
         test_conformance(

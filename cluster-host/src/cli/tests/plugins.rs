@@ -66,15 +66,13 @@ fn plugins_lists_each_file_without_loading_it() {
     write(&directory.path().join("bad.so"), b"text");
     let root = directory.path().to_str().unwrap();
     let list = plugins(&["--plugins", root]).replace(root, "DIR");
-    let [builtin, bad, good, "", _, version] = *list.lines().collect::<Vec<_>>() else { panic!("{list}") };
+    let [builtin, bad, good] = *list.lines().collect::<Vec<_>>() else { panic!("{list}") };
     assert_eq!(builtin, format!("(built in): cluster-loader {VERSION}: connectors tcp, exec, stdio"));
     assert_eq!(
         bad,
         "DIR/bad.so: rejected: not a shared library: it starts with \"text\"; remove it from the plugin directory"
     );
     assert!(good.starts_with(&format!("DIR/good.so: plugin-faulty {VERSION}: strategies ")), "{good}");
-    let hash = ContentHash::of_bytes(&fs::read(directory.path().join("good.so")).unwrap());
-    assert_eq!(version.trim(), format!("plugin-faulty {VERSION}: sha256 = \"{hash}\""));
 
     let json: Value = serde_json::from_str(&plugins(&["--json", "--plugins", root])).unwrap();
     let [builtin, bad, good] = json["plugins"].as_array().unwrap().as_slice() else { panic!("{json}") };
@@ -123,10 +121,11 @@ async fn a_host_applies_the_pins_of_its_configuration() {
     let host =
         Host::builder(config, PluginRegistry::scan(directory.path())).reload_from(&file).start().unwrap();
 
-    // A pin whose version is missing leaves the strategy running.
-    for (hash, restarts) in [(hash, 1), (ContentHash::of_bytes(b"another version"), 0)] {
+    // Neither pinning the running version nor a pin whose version is missing restarts the strategy.
+    for (hash, warnings) in [(hash, 0), (ContentHash::of_bytes(b"another version"), 1)] {
         write(&file, format!("{topology}\n[plugins.fixed]\nsha256 = '{hash}'").as_bytes());
-        assert_eq!(host.handle().reload().await.unwrap().changes.restarted.len(), restarts);
+        let reloaded = host.handle().reload().await.unwrap();
+        assert_eq!((reloaded.changes.restarted.len(), reloaded.warnings.len()), (0, warnings));
     }
     host.stop().await;
 }

@@ -13,7 +13,7 @@ fn top_level_seeds_are_short_for_the_default_topology() {
         assert_eq!(lines(&warnings(&short)), "");
 
         // With or without a node, there is neither a strategy nor a connector to load.
-        assert_eq!(short.config.topologies.values().flat_map(TopologyConfig::components).count(), 0);
+        assert_eq!(short.config.topologies.values().flat_map(TopologyConfig::plugins).count(), 0);
     }
 }
 

@@ -50,9 +50,6 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
     image.check_dynamic()?;
 
     let (symbol, address) = image.plugin_symbol()?;
-    if let Some(path) = image.search_path()? {
-        return Err(RejectReason::SearchPath(path));
-    }
     if image.has_text_relocations() {
         return Err(RejectReason::TextRelocations);
     }

@@ -41,31 +41,6 @@ pub enum RejectReason {
     #[error("too large: {0} bytes, the limit is {PLUGIN_BYTES_MAX}")]
     TooLarge(u64),
 
-    /// The file, or a directory or link on the way to it, belongs to a user who may not choose the plugins.
-    #[error("{} belongs to another user (uid {uid})", path.display())]
-    OtherOwner {
-        /// The file, directory or link.
-        path: PathBuf,
-        /// Its owner.
-        uid: u32,
-    },
-    /// Other users can write to the file, or to a directory above it, through its group or its access control list.
-    #[error("{} is group-writable (mode {mode:04o}), which can let other users change it", path.display())]
-    GroupWritable {
-        /// The file or directory.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
-    /// Every user can write to the file, or to a directory above it.
-    #[error("{} is world-writable (mode {mode:04o})", path.display())]
-    WorldWritable {
-        /// The file or directory.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
-
     /// The file has no content.
     #[error("empty")]
     Empty,
@@ -98,9 +73,6 @@ pub enum RejectReason {
     #[error("has no valid handshake: {0}")]
     InvalidHandshake(#[source] Cause),
 
-    /// The library would load others from this place, which isn't checked.
-    #[error("has its own library search path ({0:?})")]
-    SearchPath(String),
     /// The dynamic loader would have to make the library's code writable.
     #[error("has relocations in its code (TEXTREL)")]
     TextRelocations,
@@ -155,7 +127,7 @@ impl RejectedPlugin {
     /// Returns the fix, if there is a known one.
     #[must_use]
     pub fn help(&self) -> Option<String> {
-        self.reason.help(&self.path)
+        self.reason.help()
     }
 }
 
@@ -179,29 +151,21 @@ impl RejectReason {
         RejectedPlugin { path: path.to_owned(), reason: self }
     }
 
-    /// Returns the fix for a file with this path, if there is a known one.
+    /// Returns the fix, if there is a known one.
     #[must_use]
-    pub fn help(&self, file: &Path) -> Option<String> {
+    pub fn help(&self) -> Option<String> {
         let help = match self {
+            Self::Unreadable(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+                "let the daemon's user read it, as 'install -m 644' does"
+            }
             Self::Unreadable(_) => return None,
             Self::NotRegular(_) | Self::UnknownFormat(_) | Self::NotLibrary(_) | Self::NotPlugin => {
                 "remove it from the plugin directory"
             }
             Self::TooLarge(_) => "build it in release mode and strip it",
-            // The path may be someone's home directory, so `chown` would be bad advice.
-            Self::OtherOwner { .. } => {
-                "if you trust the plugin, make sure that it and its directories belong to root, the \
-                 daemon's user or the program's owner"
-            }
-            Self::GroupWritable { path, .. } => &format!("run chmod g-w {}", path.display()),
-            Self::WorldWritable { path, .. } => &format!("run chmod go-w {}", path.display()),
             Self::Empty | Self::Truncated { .. } | Self::Damaged(_) => "copy or build it again",
             Self::SeveralPlugins(_) => "call export_plugin! once",
             Self::InvalidHandshake(_) => "build it with cluster-sdk's export_plugin!",
-            Self::SearchPath(_) if file.extension().is_some_and(|extension| extension == "dylib") => {
-                "link it without -rpath, and only to libraries with absolute paths"
-            }
-            Self::SearchPath(_) => &format!("run patchelf --remove-rpath {}", file.display()),
             Self::TextRelocations => "build it as position-independent code",
             Self::PanicAborts => "build it with panic=unwind, or run it with isolation = \"process\"",
             Self::OtherTarget(_) => "build it for this machine",
@@ -218,21 +182,18 @@ impl RejectReason {
         Some(help.to_owned())
     }
 
-    /// Returns the reason's label in metrics, such as `damaged` or `writable`.
+    /// Returns the reason's label in metrics, such as `damaged` or `other_target`.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {
             Self::Unreadable(_) => "unreadable",
             Self::NotRegular(_) => "not_regular",
             Self::TooLarge(_) => "too_large",
-            Self::OtherOwner { .. } => "other_owner",
-            Self::GroupWritable { .. } | Self::WorldWritable { .. } => "writable",
             Self::Empty => "empty",
             Self::UnknownFormat(_) | Self::NotLibrary(_) | Self::NotPlugin => "not_plugin",
             Self::SeveralPlugins(_) => "several_plugins",
             Self::Truncated { .. } | Self::Damaged(_) => "damaged",
             Self::InvalidHandshake(_) => "invalid_handshake",
-            Self::SearchPath(_) => "search_path",
             Self::TextRelocations => "text_relocations",
             Self::PanicAborts => "panic_aborts",
             Self::OtherTarget(_) | Self::Universal => "other_target",

@@ -9,6 +9,6 @@ use super::parse_library;
 /// Inspects the input as a plugin file.
 pub fn elf(input: &[u8]) {
     if let Err(reason) = parse_library(&ReadCache::new(Cursor::new(input))) {
-        black_box((reason.to_string(), reason.help("plugin.so".as_ref())));
+        black_box((reason.to_string(), reason.help()));
     }
 }

@@ -46,7 +46,6 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
 
     let mut segments = Vec::new();
     let mut table = None;
-    let mut search_path = None;
     let mut libraries = Vec::new();
     for command in header.load_commands(ENDIAN, data, 0).map_err(damaged)? {
         let command = command.map_err(damaged)?;
@@ -58,25 +57,17 @@ pub(super) fn read<'d, R: ReadRef<'d>>(data: R) -> Result<PluginLibrary, RejectR
                 segments.push(segment);
             }
             LoadCommandVariant::Symtab(symbols) => table = Some(symbols),
-            LoadCommandVariant::Rpath(rpath) => {
-                search_path = Some(command.string(ENDIAN, rpath.path).map_err(damaged)?);
-            }
-            // A name such as `@loader_path/libx.dylib` leads to a file that is not checked.
             LoadCommandVariant::Dylib(library) => {
                 let name = command.string(ENDIAN, library.dylib.name).map_err(damaged)?;
                 if libraries.len() < super::library::LIBRARIES_MAX {
                     libraries.push(String::from_utf8_lossy(name).into_owned());
                 }
-                search_path = search_path.or_else(|| (!name.starts_with(b"/")).then_some(name));
             }
             _ => {}
         }
     }
 
     let (symbol, address) = plugin_symbol(data, table)?;
-    if let Some(path) = search_path {
-        return Err(RejectReason::SearchPath(String::from_utf8_lossy(path).into_owned()));
-    }
     let handshake = segments.iter().find_map(|segment| handshake(data, segment, address));
     let handshake = handshake.ok_or_else(|| invalid_handshake("its symbol is outside of the file"))?;
     Ok(PluginLibrary { symbol, handshake, glibc_needed: None, libraries })
@@ -158,8 +149,6 @@ mod tests {
     #[test]
     fn rejects_unsuitable_files() {
         const FILE_TYPE: usize = 12;
-        const LC_UUID: [u8; 8] = [0x1b, 0, 0, 0, 24, 0, 0, 0];
-        const LC_RPATH_OF_THE_SAME_SIZE: &[u8] = b"\x1c\0\0\x80\x18\0\0\0\x0c\0\0\0/opt\0";
 
         let universal = patched(&plugin(), 0, b"\xca\xfe\xba\xbe");
         assert_matches!(parse_library(&*universal), Err(RejectReason::Universal));
@@ -172,12 +161,6 @@ mod tests {
 
         let other_library = replaced(b"_libcluster_", b"_other");
         assert_matches!(parse_library(&*other_library), Err(RejectReason::NotPlugin));
-
-        let relative = replaced(b"/usr/lib/libSystem", b"@rpath/x\0");
-        assert_matches!(parse_library(&*relative), Err(RejectReason::SearchPath(path)) if path == "@rpath/x");
-
-        let with_rpath = replaced(&LC_UUID, LC_RPATH_OF_THE_SAME_SIZE);
-        assert_matches!(parse_library(&*with_rpath), Err(RejectReason::SearchPath(path)) if path == "/opt");
     }
 
     #[test]

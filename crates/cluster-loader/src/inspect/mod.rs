@@ -1,9 +1,6 @@
 //! Checks a plugin file without running any of its code.
 //!
-//! Loading a plugin runs its code as the daemon's user, so we first have to know that no other user can have
-//! changed it. There are two ways to do that. [`inspect`] relies on permissions: only the [`Writers`] may be able to
-//! change the file, or any directory above it. [`inspect_content`] ignores permissions and hashes a
-//! [sealed copy](crate#terms) instead, so that the caller can compare it with a [pin](crate#terms).
+//! The checks find files that are damaged, or that can't run on this machine. A file's owner and mode don't matter.
 
 mod content_hash;
 mod elf;
@@ -16,14 +13,13 @@ mod library;
 mod machine;
 mod macho;
 mod manifest;
-mod permissions;
-mod writers;
 
 use std::{
     fs::{File, Metadata},
     io,
-    os::unix::fs::{FileTypeExt as _, MetadataExt as _},
+    os::unix::fs::FileTypeExt as _,
     path::{Path, PathBuf},
+    sync::OnceLock,
 };
 
 use cluster_sdk::abi::handshake::{HANDSHAKE_BYTES, TARGET};
@@ -37,12 +33,11 @@ pub use self::{
     export_id::ExportId,
     glibc_version::GlibcVersion,
     manifest::PluginManifest,
-    writers::Writers,
 };
 use crate::platform;
 
 /// With these flags, opening a FIFO doesn't wait for a writer.
-pub(crate) const READ_FLAGS: OFlags =
+const READ_FLAGS: OFlags =
     OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::CLOEXEC).union(OFlags::NOCTTY);
 
 /// A plugin file that may be loaded.
@@ -57,13 +52,14 @@ pub struct InspectedPlugin {
     pub glibc_needed: Option<GlibcVersion>,
     /// Shared libraries that the plugin needs, such as `libc.so.6`.
     pub libraries: Vec<String>,
-    /// The content's hash, if it vouches for the file in place of its permissions. No other content will be loaded.
-    pub content: Option<ContentHash>,
+    /// Whether a [pin](crate#terms) has selected this file.
+    pub is_pinned: bool,
     /// The exported symbol that makes the file a plugin.
     pub(crate) symbol: String,
     /// Bytes that must be at the symbol once the file is loaded.
     pub(crate) handshake: [u8; HANDSHAKE_BYTES],
-    pub(crate) file_id: FileId,
+    /// The content's hash, once somebody has asked for it. Most files in a directory are never used.
+    hash: OnceLock<ContentHash>,
 }
 
 /// Identifies a plugin's code, so that a replaced file can be told from the original.
@@ -73,23 +69,9 @@ pub enum CodeId {
     BuiltIn,
     /// A file with this content.
     Content(ContentHash),
-    /// A file whose content was not hashed.
-    File(FileId),
-    /// The pinned version is not installed.
-    Missing,
 }
 
-/// Identifies a file and its last modification. In practice, it changes whenever the content does.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub struct FileId {
-    device: u64,
-    inode: u64,
-    bytes: u64,
-    modified_s: i64,
-    modified_ns: i64,
-}
-
-/// Checks a file's permissions and content.
+/// Checks a file's content. Follows symbolic links.
 ///
 /// # Examples
 ///
@@ -108,69 +90,39 @@ pub struct FileId {
 /// # Errors
 /// [`RejectedPlugin`] with the first reason that was found.
 pub fn inspect(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    inspect_protected(path, &Writers::default())
-}
-
-/// Like [`inspect`], for these `writers`.
-pub(crate) fn inspect_protected(path: &Path, writers: &Writers) -> Result<InspectedPlugin, RejectedPlugin> {
-    let inspected = open_protected(path, writers).and_then(|file| inspect_open_file(&file, path));
+    let inspected = open_regular(path).and_then(|file| inspect_open_file(&file, path));
     inspected.map_err(|reason| reason.at(path))
 }
 
-/// Returns what a file says about itself, if it's a plugin for this machine. That doesn't mean that it may be loaded.
-#[must_use]
-pub fn read_manifest(path: &Path) -> Option<PluginManifest> {
-    let file = open_regular(path, READ_FLAGS).ok()?;
-    Some(inspect_open_file(&file, path).ok()?.manifest)
-}
-
-/// Checks and hashes a file's content, regardless of its owner and mode. Follows symbolic links.
-///
-/// # Errors
-/// As [`inspect`].
-pub fn inspect_content(path: &Path) -> Result<InspectedPlugin, RejectedPlugin> {
-    open_sealed_copy(path).map(|(_, plugin)| plugin).map_err(|reason| reason.at(path))
-}
-
-/// Makes a copy that no process can change, and checks that. Another user may have written the file, so the
-/// caller must compare the hash.
+/// Makes a copy that no process can change, and checks and hashes that.
 pub(crate) fn open_sealed_copy(path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    let (copy, mut plugin) = inspect_copy(&open_regular(path, READ_FLAGS)?, path)?;
-    plugin.content = Some(ContentHash::of(&copy)?);
+    let file = open_regular(path)?;
+    let copy = platform::sealed_copy(&file, PLUGIN_BYTES_MAX + 1).map_err(RejectReason::NoSealedCopy)?;
+
+    // The file may have grown since it was opened.
+    check_regular(&copy.metadata()?)?;
+
+    let mut plugin = inspect_open_file(&copy, path)?;
+    plugin.hash = ContentHash::of(&copy)?.into();
     Ok((copy, plugin))
 }
 
-/// Checks that only root and this process's user can change a file or a directory, or redirect its path. If it doesn't
-/// exist, that must hold for the place where it would be created.
-///
-/// # Errors
-/// [`RejectReason`] with the first owner or mode that lets another user in.
-pub fn check_protected(path: &Path) -> Result<(), RejectReason> {
-    let existing = path.ancestors().find(|it| it.symlink_metadata().is_ok()).unwrap_or_else(|| ".".as_ref());
-    permissions::resolve(existing, &Writers::this_user()).map(drop)
-}
-
-/// Opens a file, provided that only `writers` can change it, or any link or directory on its way.
-pub(crate) fn open_protected(path: &Path, writers: &Writers) -> Result<File, RejectReason> {
-    if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
-        return Err(RejectReason::NotRegular("a symbolic link to a missing file"));
-    }
-    // Advice on permissions would be misleading for something that can't be a plugin anyway.
-    check_regular(&path.metadata()?)?;
-
-    let resolved = permissions::resolve(path, writers)?;
-    let file = open_regular(&resolved, READ_FLAGS | OFlags::NOFOLLOW)?;
-    permissions::check_entry(&resolved, &file.metadata()?, writers)?;
-    Ok(file)
+/// Hashes a file, which doesn't have to be a plugin for this machine.
+pub(crate) fn hash_file(path: &Path) -> Result<ContentHash, RejectReason> {
+    Ok(ContentHash::of(&open_regular(path)?)?)
 }
 
 /// Opens a regular file that isn't too large for a plugin.
-fn open_regular(path: &Path, flags: OFlags) -> Result<File, RejectReason> {
+fn open_regular(path: &Path) -> Result<File, RejectReason> {
+    if path.is_symlink() && matches!(path.try_exists(), Ok(false)) {
+        return Err(RejectReason::NotRegular("a symbolic link to a missing file"));
+    }
+
     // Check before opening, because opening a device or a FIFO can have side effects.
     check_regular(&path.metadata()?)?;
 
     // The file may have been swapped since, so check what was actually opened too.
-    let file = File::from(open(path, flags, Mode::empty()).map_err(io::Error::from)?);
+    let file = File::from(open(path, READ_FLAGS, Mode::empty()).map_err(io::Error::from)?);
     check_regular(&file.metadata()?)?;
     Ok(file)
 }
@@ -187,20 +139,6 @@ fn check_regular(metadata: &Metadata) -> Result<(), RejectReason> {
     }
 }
 
-/// Copies an open file so that no process can change it, and checks the copy.
-pub(crate) fn inspect_copy(file: &File, path: &Path) -> Result<(File, InspectedPlugin), RejectReason> {
-    let copy = platform::sealed_copy(file, PLUGIN_BYTES_MAX + 1).map_err(RejectReason::NoSealedCopy)?;
-
-    // The file may have grown since it was opened.
-    check_regular(&copy.metadata()?)?;
-
-    let mut plugin = inspect_open_file(&copy, path)?;
-
-    // Take the identity after copying, so that a write during the copy shows up as a change.
-    plugin.file_id = FileId::of(file)?;
-    Ok((copy, plugin))
-}
-
 /// Checks an open file, or an open copy of a file. `path` is only used for the result.
 pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlugin, RejectReason> {
     let (library, manifest) = parse_library(&ReadCache::new(file))?;
@@ -209,10 +147,10 @@ pub(crate) fn inspect_open_file(file: &File, path: &Path) -> Result<InspectedPlu
         manifest,
         glibc_needed: library.glibc_needed,
         libraries: library.libraries,
-        content: None,
+        is_pinned: false,
         symbol: library.symbol,
         handshake: library.handshake,
-        file_id: FileId::of(file)?,
+        hash: OnceLock::new(),
     })
 }
 
@@ -245,29 +183,24 @@ fn check_platform(manifest: &PluginManifest, glibc_needed: Option<GlibcVersion>)
 }
 
 impl InspectedPlugin {
-    /// Whether a pin has selected this file. A registry hashes no others.
-    #[must_use]
-    pub fn is_pinned(&self) -> bool {
-        self.content.is_some()
+    /// Returns the hash of the file's content. The first call reads the file, and from then on, no other content will
+    /// be loaded as this plugin.
+    ///
+    /// # Errors
+    /// [`RejectedPlugin`] if the file can no longer be read.
+    pub fn content_hash(&self) -> Result<ContentHash, RejectedPlugin> {
+        if let Some(hash) = self.hash.get() {
+            return Ok(*hash);
+        }
+        let hash = hash_file(&self.path).map_err(|reason| reason.at(&self.path))?;
+        Ok(*self.hash.get_or_init(|| hash))
     }
 
-    /// Returns the identity of the code.
+    /// Whether this is other code than an earlier scan found. If that was never used, only the handshakes are compared.
     #[must_use]
-    pub fn code_id(&self) -> CodeId {
-        self.content.map_or(CodeId::File(self.file_id), CodeId::Content)
-    }
-}
-
-impl FileId {
-    fn of(file: &File) -> Result<Self, RejectReason> {
-        let metadata = file.metadata()?;
-        Ok(Self {
-            device: metadata.dev(),
-            inode: metadata.ino(),
-            bytes: metadata.len(),
-            modified_s: metadata.mtime(),
-            modified_ns: metadata.mtime_nsec(),
-        })
+    pub fn differs_from(&self, earlier: &Self) -> bool {
+        self.handshake != earlier.handshake
+            || earlier.hash.get().is_some_and(|hash| self.content_hash().ok() != Some(*hash))
     }
 }
 

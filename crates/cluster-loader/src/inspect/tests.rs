@@ -1,7 +1,7 @@
 use std::{
     fs::{self, OpenOptions, Permissions},
     os::unix::{
-        fs::{FileExt as _, PermissionsExt as _, chown, symlink},
+        fs::{FileExt as _, PermissionsExt as _, symlink},
         net::UnixListener,
     },
     path::Path,
@@ -14,15 +14,14 @@ use object::{
     NativeEndian, elf,
     read::elf::{FileHeader as _, SectionHeader as _},
 };
-use rustix::fs::{CWD, FileType, XattrFlags, mknodat, setxattr};
+use rustix::fs::{CWD, FileType, mknodat};
 
 use super::*;
 use crate::test_plugin::{
-    self as test, assert_matches, padded, patched, plugin, protected_directory, with_handshake, write,
+    self as test, assert_matches, padded, patched, plugin, scratch_directory, with_handshake, write,
 };
 
 const DT_TEXTREL: u64 = 22;
-const DT_RUNPATH: u64 = 29;
 
 /// Returns why a file is rejected.
 #[track_caller]
@@ -35,7 +34,7 @@ fn rejection(path: &Path) -> RejectReason {
 /// Returns why a file with this content is rejected.
 #[track_caller]
 fn rejection_of(content: &[u8]) -> RejectReason {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("x.so");
     write(&path, content);
     rejection(&path)
@@ -61,13 +60,25 @@ fn with_dynamic_tag(plugin: &[u8], tag: u64) -> Vec<u8> {
 
 #[test]
 fn accepts_a_plugin() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("libplugin.so");
     write(&path, &plugin());
     let plugin = inspect(&path).unwrap();
     assert_eq!(plugin.manifest.name, "plugin-faulty");
     assert!(plugin.manifest.unwinds);
     assert!(plugin.manifest.exports(cluster_sdk::ExportKind::Strategy, "fixed"));
+}
+
+#[test]
+fn accepts_a_plugin_that_anyone_can_write_to() {
+    let directory = scratch_directory();
+    let path = directory.path().join("libplugin.so");
+    write(&path, &plugin());
+
+    for entry in [&path, directory.path()] {
+        fs::set_permissions(entry, Permissions::from_mode(0o777)).unwrap();
+    }
+    inspect(&path).unwrap();
 }
 
 #[test]
@@ -115,9 +126,8 @@ fn rejects_plugins_for_other_machines() {
 }
 
 #[test]
-fn rejects_unsafe_libraries() {
+fn rejects_text_relocations() {
     let plugin = plugin();
-    assert_matches!(rejection_of(&with_dynamic_tag(&plugin, DT_RUNPATH)), RejectReason::SearchPath(_));
     assert_matches!(rejection_of(&with_dynamic_tag(&plugin, DT_TEXTREL)), RejectReason::TextRelocations);
 }
 
@@ -163,7 +173,7 @@ fn rejects_invalid_handshakes() {
 
 #[test]
 fn accepts_a_later_minor_version_of_the_abi() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("x.so");
     write(&path, &with_handshake(&plugin(), test::ABI_MINOR, &5_u32.to_le_bytes()));
     assert_eq!(inspect(&path).unwrap().manifest.abi(), "2.5");
@@ -171,7 +181,7 @@ fn accepts_a_later_minor_version_of_the_abi() {
 
 #[test]
 fn rejects_files_that_are_not_regular() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let (target, path) = (directory.path().join("good.so"), directory.path().join("x.so"));
     write(&target, &plugin());
     symlink(&target, &path).unwrap();
@@ -196,7 +206,7 @@ fn rejects_files_that_are_not_regular() {
 
 #[test]
 fn does_not_wait_for_the_writer_of_a_fifo() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("x.so");
     mknodat(CWD, &path, FileType::Fifo, Mode::from_raw_mode(0o644), 0).unwrap();
     let (sender, receiver) = mpsc::channel();
@@ -206,93 +216,8 @@ fn does_not_wait_for_the_writer_of_a_fifo() {
 }
 
 #[test]
-fn rejects_files_that_other_users_can_write_to() {
-    let directory = protected_directory();
-    let path = directory.path().join("x.so");
-    write(&path, &plugin());
-
-    // The sticky bit only protects directories.
-    for open in [0o666, 0o642, 0o1666] {
-        fs::set_permissions(&path, Permissions::from_mode(open)).unwrap();
-        assert_matches!(rejection(&path), RejectReason::WorldWritable { mode, .. } if mode == open);
-    }
-}
-
-#[test]
-fn the_group_of_the_socket_is_never_private() {
-    let directory = protected_directory();
-    let file = directory.path().join("x.so");
-    write(&file, &plugin());
-    let mut writers = Writers::this_user();
-    writers.socket_group = Some(file.metadata().unwrap().gid());
-    inspect_protected(&file, &writers).unwrap();
-
-    for entry in [&file, directory.path()] {
-        fs::set_permissions(entry, Permissions::from_mode(0o775)).unwrap();
-        let reason = inspect_protected(&file, &writers).unwrap_err().reason;
-        assert_matches!(reason, RejectReason::GroupWritable { path, .. } if path == entry);
-    }
-}
-
-#[test]
-#[ignore = "needs root"]
-fn as_root_rejects_files_and_directories_of_other_users_and_groups() {
-    let directory = protected_directory();
-    let file = directory.path().join("x.so");
-    write(&file, &plugin());
-
-    for entry in [&file, directory.path()] {
-        chown(entry, Some(1234), None).unwrap();
-        assert_matches!(rejection(&file), RejectReason::OtherOwner { path, uid: 1234 } if path == entry);
-
-        chown(entry, Some(0), Some(1234)).unwrap();
-        fs::set_permissions(entry, Permissions::from_mode(0o775)).unwrap();
-        assert_matches!(rejection(&file), RejectReason::GroupWritable { path, .. } if path == entry);
-    }
-}
-
-#[test]
-#[ignore = "needs root, and a file system with access control lists"]
-fn as_root_rejects_a_file_that_an_access_control_list_opens_to_another_user() {
-    let directory = protected_directory();
-    let file = directory.path().join("x.so");
-    write(&file, &plugin());
-
-    // This is what `setfacl -m u:1234:rw` stores, in the format of Linux's `posix_acl_xattr.h`.
-    let mut list = 2_u32.to_le_bytes().to_vec();
-    for (tag, permissions, id) in
-        [(0x01_u16, 6_u16, 0_u32), (0x02, 6, 1234), (0x04, 4, 0), (0x10, 6, 0), (0x20, 4, 0)]
-    {
-        list.extend(tag.to_le_bytes());
-        list.extend(permissions.to_le_bytes());
-        list.extend(id.to_le_bytes());
-    }
-    setxattr(&file, "system.posix_acl_access", &list, XattrFlags::empty()).unwrap();
-
-    assert_matches!(rejection(&file), RejectReason::GroupWritable { .. });
-}
-
-#[test]
-fn rejects_files_below_directories_that_other_users_can_write_to() {
-    let above = protected_directory();
-    let directory = above.path().join("plugins");
-    fs::create_dir(&directory).unwrap();
-    fs::set_permissions(&directory, Permissions::from_mode(0o755)).unwrap();
-    let path = directory.join("x.so");
-    write(&path, &plugin());
-    for directory in [directory.as_path(), above.path()] {
-        fs::set_permissions(directory, Permissions::from_mode(0o777)).unwrap();
-        assert_matches!(rejection(&path), RejectReason::WorldWritable { path, .. } if path == directory);
-
-        // In a sticky directory, other users cannot replace the file.
-        fs::set_permissions(directory, Permissions::from_mode(0o1777)).unwrap();
-        inspect(&path).unwrap();
-    }
-}
-
-#[test]
 fn rejects_truncated_plugins() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("x.so");
     let plugin = plugin();
     write(&path, &plugin);
@@ -312,7 +237,7 @@ fn survives_wrong_bits() {
     const THREADS: u64 = 2;
     const ROUNDS: u64 = 10_000 / THREADS;
     let plugin = with_one_relocation(&plugin());
-    let directory = protected_directory();
+    let directory = scratch_directory();
     thread::scope(|scope| {
         for seed in 1..=THREADS {
             let path = directory.path().join(format!("{seed}.so"));

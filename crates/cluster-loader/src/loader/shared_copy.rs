@@ -9,21 +9,24 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::inspect::CodeId;
+use crate::inspect::ContentHash;
 
-/// Returns the sealed copy of this code if one is still open, and otherwise calls `create`.
+/// Returns the sealed copy with this content if one is still open, and otherwise calls `create`.
 ///
 /// A sealed copy never changes, so it doesn't have to be checked again.
-pub(super) fn shared_copy<E>(code: CodeId, create: impl FnOnce() -> Result<File, E>) -> Result<Arc<File>, E> {
-    static COPIES: LazyLock<Mutex<HashMap<CodeId, Weak<File>>>> = LazyLock::new(Mutex::default);
+pub(super) fn shared_copy<E>(
+    hash: ContentHash,
+    create: impl FnOnce() -> Result<File, E>,
+) -> Result<Arc<File>, E> {
+    static COPIES: LazyLock<Mutex<HashMap<ContentHash, Weak<File>>>> = LazyLock::new(Mutex::default);
 
     let mut copies = COPIES.lock();
-    if let Some(copy) = copies.get(&code).and_then(Weak::upgrade) {
+    if let Some(copy) = copies.get(&hash).and_then(Weak::upgrade) {
         return Ok(copy);
     }
 
     let copy = Arc::new(create()?);
     copies.retain(|_, copy| copy.strong_count() > 0);
-    copies.insert(code, Arc::downgrade(&copy));
+    copies.insert(hash, Arc::downgrade(&copy));
     Ok(copy)
 }

@@ -5,7 +5,7 @@ use cluster_sdk::ExportKind;
 use super::*;
 use crate::{
     registry::PluginRegistry,
-    test_plugin::{self as test, plugin, protected_directory, with_exports, with_handshake, write},
+    test_plugin::{self as test, plugin, scratch_directory, with_exports, with_handshake, write},
 };
 
 /// Returns how many parts of a file are mapped into this process.
@@ -18,14 +18,15 @@ fn mappings(path: &Path) -> usize {
 #[test]
 #[cfg(target_os = "linux")]
 fn loads_each_file_once() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let (one, two) = (directory.path().join("one.so"), directory.path().join("two.so"));
-    write(&one, &with_exports(&plugin(), "s:one"));
-    write(&two, &with_exports(&plugin(), "s:two"));
+    // Other tests of this process must not load the same content.
+    write(&one, &with_exports(&plugin(), "s:one s:loaded_once"));
+    write(&two, &with_exports(&plugin(), "s:two s:loaded_once"));
     let registry = PluginRegistry::scan(directory.path());
     let load = |name| load(registry.find(ExportKind::Strategy, name).unwrap()).unwrap();
     let is_loaded = |name| match registry.find(ExportKind::Strategy, name).unwrap() {
-        Source::File(file) => loaded_plugins().contains_key(&file.code_id()),
+        Source::File(file) => loaded_plugins().contains_key(&file.content_hash().unwrap()),
         Source::Builtin(_) => unreachable!(),
     };
     for name in ["one", "two"] {
@@ -39,7 +40,7 @@ fn loads_each_file_once() {
 
 #[test]
 fn loads_the_checked_content_from_a_private_copy_and_removes_the_copy() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("a.dylib");
     write(&path, &plugin());
     let (file, checked) = inspect::open_sealed_copy(&path).unwrap();
@@ -53,7 +54,7 @@ fn loads_the_checked_content_from_a_private_copy_and_removes_the_copy() {
 
 #[test]
 fn does_not_load_a_file_that_changed_after_the_scan() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let (path, new) = (directory.path().join("a.so"), directory.path().join("new"));
     write(&path, &with_exports(&plugin(), "s:one"));
     let registry = PluginRegistry::scan(directory.path());
@@ -67,7 +68,7 @@ fn does_not_load_a_file_that_changed_after_the_scan() {
 
 #[test]
 fn does_not_load_a_plugin_whose_panics_abort() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("a.so");
     write(&path, &with_handshake(&plugin(), test::FLAGS, &0_u32.to_le_bytes()));
     let registry = PluginRegistry::scan(directory.path());

@@ -1,20 +1,15 @@
 mod replacement;
 
-use std::{
-    fs::{self, Permissions},
-    os::unix::fs::{PermissionsExt as _, symlink},
-};
+use std::fs;
 
-use cluster_sdk::abi::handshake::TARGET;
-use rustix::fs::{CWD, FileType, mknodat};
 use serde_json::json;
 use tempfile::TempDir;
 
 use super::*;
 use crate::{
+    inspect::ContentHash,
     registry::{LookupErrorCause, PluginRegistry},
-    scan::PluginFile,
-    test_plugin::{self, protected_directory, write},
+    test_plugin::{self, scratch_directory, write},
 };
 
 const FILE: &str = "libplugin_faulty.so";
@@ -24,9 +19,8 @@ struct Fixture(TempDir);
 
 impl Fixture {
     fn new() -> Self {
-        let fixture = Self(protected_directory());
+        let fixture = Self(scratch_directory());
         fs::create_dir(fixture.path("plugins")).unwrap();
-        fs::set_permissions(fixture.path("plugins"), Permissions::from_mode(0o755)).unwrap();
         fixture.install("one");
         fixture
     }
@@ -46,23 +40,21 @@ impl Fixture {
         ContentHash::of_bytes(&plugin(mark))
     }
 
-    /// Adds a version or a manifest next to the plugin file, as `plugins install` does.
-    fn add_version(&self, bytes: &[u8]) -> ContentHash {
-        let hash = ContentHash::of_bytes(bytes);
-        write(&self.version(hash), bytes);
-        hash
-    }
-
-    fn version(&self, hash: ContentHash) -> PathBuf {
-        self.file().with_added_extension(hash.to_string())
+    /// Adds another file next to the plugin file.
+    fn add(&self, name: &str, bytes: &[u8]) -> ContentHash {
+        write(&self.path("plugins").join(name), bytes);
+        ContentHash::of_bytes(bytes)
     }
 
     /// Returns the plugins with `[plugins.fixed]` pinned to this hash.
     fn pinned(&self, hash: ContentHash) -> PluginRegistry {
+        self.pinned_as("fixed", &[hash])
+    }
+
+    fn pinned_as(&self, name: &str, hashes: &[ContentHash]) -> PluginRegistry {
+        let hashes: Vec<_> = hashes.iter().map(ToString::to_string).collect();
         let mut registry = PluginRegistry::scan(&self.path("plugins"));
-        registry.apply_config(
-            &serde_json::from_value(json!({ "fixed": { "sha256": hash.to_string() } })).unwrap(),
-        );
+        registry.apply_config(&serde_json::from_value(json!({ name: { "sha256": hashes } })).unwrap());
         registry
     }
 }
@@ -70,13 +62,9 @@ impl Fixture {
 /// Returns the hash of the plugin with the strategy `fixed`, or why there is none.
 fn selected(registry: &PluginRegistry) -> Result<ContentHash, LookupErrorCause> {
     match registry.find(ExportKind::Strategy, "fixed").map_err(|error| error.cause)? {
-        crate::Source::File(plugin) => Ok(plugin.content.unwrap()),
+        crate::Source::File(plugin) => Ok(plugin.content_hash().unwrap()),
         crate::Source::Builtin(_) => panic!("there is no such built-in strategy"),
     }
-}
-
-fn manifest(target: &str, hash: ContentHash) -> Vec<u8> {
-    format!("targets.{target} = {{ file = 'a.so', sha256 = '{hash}' }}").into()
 }
 
 fn plugin(mark: &str) -> Vec<u8> {
@@ -90,53 +78,72 @@ fn other_plugin(exports: &str) -> Vec<u8> {
 }
 
 #[test]
-fn without_a_pin_only_the_plugin_file_counts_and_nothing_is_hashed() {
-    let fixture = Fixture::new();
-    fixture.add_version(&plugin("two"));
-
-    let registry = PluginRegistry::scan(&fixture.path("plugins"));
-    let [PluginFile { result: Ok(found), .. }] = registry.files() else { panic!("{registry:?}") };
-    assert_eq!((&found.path, found.content), (&fixture.file(), None));
-}
-
-#[test]
 fn a_pin_selects_one_version_and_the_others_raise_no_alarm() {
     let fixture = Fixture::new();
-    let versions = ["one", "two"].map(|mark| fixture.add_version(&plugin(mark)));
+    let versions = [fixture.install("one"), fixture.add("two.so", &plugin("two"))];
 
     for hash in versions {
-        let of_manifest = fixture.add_version(&manifest(TARGET, hash));
-        for pin in [hash, of_manifest] {
-            let registry = fixture.pinned(pin);
-            assert_eq!(selected(&registry), Ok(hash));
-            assert_eq!(registry.files().len(), 1);
-        }
+        let registry = fixture.pinned(hash);
+        assert_eq!(selected(&registry), Ok(hash));
+        assert_eq!(registry.files().len(), 1);
     }
 }
 
 #[test]
-fn the_name_of_a_version_proves_nothing() {
+fn the_first_hash_in_a_list_that_matches_a_file_is_used() {
     let fixture = Fixture::new();
     let one = fixture.install("one");
-    let two = ContentHash::of_bytes(&plugin("two"));
+    let two = fixture.add("two.so", &plugin("two"));
+    let absent = ContentHash::of_bytes(b"not here");
 
-    for content in [plugin("three"), manifest(TARGET, one)] {
-        write(&fixture.version(two), &content);
-        assert_eq!(selected(&fixture.pinned(two)), Err(LookupErrorCause::NotInstalled));
-    }
-
-    fs::remove_file(fixture.version(two)).unwrap();
-    mknodat(CWD, fixture.version(two), FileType::Fifo, 0o644.into(), 0).unwrap();
-    assert_eq!(selected(&fixture.pinned(two)), Err(LookupErrorCause::NotInstalled));
+    assert_eq!(selected(&fixture.pinned_as("fixed", &[absent, two, one])), Ok(two));
+    assert_eq!(selected(&fixture.pinned_as("fixed", &[one, two])), Ok(one));
+    serde_json::from_value::<PluginPin>(json!({ "sha256": [] })).unwrap_err();
 }
 
 #[test]
-fn a_release_for_other_platforms_is_not_installed() {
+fn no_other_version_takes_over_from_a_damaged_file_until_the_pin_changes() {
     let fixture = Fixture::new();
-    let pin = fixture.add_version(&manifest("another-target", fixture.install("one")));
+    let one = fixture.install("one");
+    let two = fixture.add("two.so", &plugin("two"));
+    let mut registry = fixture.pinned_as("fixed", &[two, one]);
+    let pins = registry.config().clone();
+    fixture.add("two.so", &plugin("two")[..8000]);
 
-    let registry = fixture.pinned(pin);
-    assert_eq!(registry.missing_pins(), ["fixed"]);
+    for _reload in 0..2 {
+        registry = registry.rescan();
+        registry.apply_config(&pins);
+        assert_eq!(selected(&registry), Err(LookupErrorCause::Rejected));
+    }
+
+    registry.apply_config(fixture.pinned(one).config());
+    assert_eq!(selected(&registry), Ok(one));
+}
+
+#[test]
+fn a_listed_file_for_another_platform_raises_no_alarm() {
+    let fixture = Fixture::new();
+    let ours = fixture.install("one");
+    let target = test_plugin::padded("riscv64gc-unknown-linux-gnu", 64);
+    let theirs =
+        fixture.add("riscv.so", &test_plugin::with_handshake(&plugin(""), test_plugin::TARGET, &target));
+
+    let registry = fixture.pinned_as("fixed", &[theirs, ours]);
+    assert_eq!((selected(&registry), registry.files().len()), (Ok(ours), 1));
+
+    let error = fixture.pinned(theirs).find(ExportKind::Strategy, "fixed").unwrap_err();
+    assert!(error.message.contains("riscv.so is not loaded: built for riscv64gc"), "{error}");
+}
+
+#[test]
+fn a_pin_is_stray_if_no_topology_uses_its_name_and_no_file_has_it() {
+    let fixture = Fixture::new();
+    let next = ContentHash::of_bytes(b"the next version");
+    let is_stray = |name, used: &[&str]| !fixture.pinned_as(name, &[next]).stray_pins(used).is_empty();
+
+    assert!(is_stray("fixd", &["fixed"]));
+    assert!(!is_stray("fixed", &[]));
+    assert!(!is_stray("awaited", &["awaited"]));
 }
 
 #[test]
@@ -148,31 +155,14 @@ fn a_pin_affects_no_other_plugin() {
         write(&other, &other_plugin("s:other"));
         let unpinned = PluginRegistry::scan(&fixture.path("plugins"));
         assert_eq!(
-            fixture.pinned(pin).find(ExportKind::Strategy, "other").unwrap().code_id(),
-            unpinned.find(ExportKind::Strategy, "other").unwrap().code_id(),
+            fixture.pinned(pin).find(ExportKind::Strategy, "other").unwrap().code_id().unwrap(),
+            unpinned.find(ExportKind::Strategy, "other").unwrap().code_id().unwrap(),
             "adding a pin must not restart another strategy"
         );
 
-        fs::set_permissions(&other, Permissions::from_mode(0o666)).unwrap();
-        for name in ["other", "mistyped"] {
-            let error = fixture.pinned(pin).find(ExportKind::Strategy, name).unwrap_err();
-            test_plugin::assert_matches!(error.cause, LookupErrorCause::Unknown { .. });
-        }
+        let error = fixture.pinned(pin).find(ExportKind::Strategy, "mistyped").unwrap_err();
+        test_plugin::assert_matches!(error.cause, LookupErrorCause::Unknown { .. });
     }
-}
-
-#[test]
-fn a_hash_replaces_the_rules_for_owner_and_mode() {
-    let fixture = Fixture::new();
-    let hash = fixture.install("one");
-    fs::set_permissions(fixture.file(), Permissions::from_mode(0o666)).unwrap();
-    fs::set_permissions(fixture.path("plugins"), Permissions::from_mode(0o2777)).unwrap();
-    fs::rename(fixture.file(), fixture.path("elsewhere")).unwrap();
-    symlink(fixture.path("elsewhere"), fixture.file()).unwrap();
-    assert_eq!(selected(&fixture.pinned(hash)), Ok(hash));
-
-    fs::write(fixture.file(), plugin("two")).unwrap();
-    assert_eq!(selected(&fixture.pinned(hash)), Err(LookupErrorCause::NotInstalled));
 }
 
 #[test]

@@ -1,20 +1,16 @@
 //! macOS-specific code. The `linux` module documents each item.
 
-use std::{fs::File, io, os::unix::net::UnixStream, path::PathBuf, sync::Once, thread, time::Duration};
+use std::{fs::File, io, os::unix::net::UnixStream, thread, time::Duration};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{Socket, TcpKeepalive};
-use tracing::warn;
 
 use crate::private_copy::PrivateCopy;
 
-pub(crate) const HAS_SANDBOX: bool = false;
+pub(crate) const CAN_LIMIT_MEMORY: bool = false;
 pub(crate) const LOADS_DESCRIPTORS: bool = false;
 pub(crate) const DESCRIPTORS: &str = "/dev/fd";
 pub(crate) const RTLD_NODELETE: i32 = 0x80;
-/// The `admin` group, which can write to `/Applications` and to Homebrew's directories, such as
-/// `/usr/local/lib`.
-pub(crate) const ADMIN_GROUP: Option<u32> = Some(80);
 pub(crate) const SEALED_COPY_PLACE: &str = "a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str = "set TMPDIR to a writable directory with free space";
 
@@ -48,26 +44,9 @@ pub(crate) fn limit_silence(socket: &Socket, _limit: Duration, keepalives: u32) 
     socket.set_tcp_keepalive(&TcpKeepalive::new().with_retries(keepalives))
 }
 
-/// Restricts nothing. Options that would need a sandbox are rejected as configuration errors.
-pub(crate) fn confine(_read: &[PathBuf], _write: &[PathBuf], _plugin: Option<&File>) -> io::Result<()> {
+/// `top` already shows the program's name.
+pub(crate) fn name_plugin_process() -> io::Result<()> {
     Ok(())
-}
-
-pub(crate) const fn has_sandbox() -> bool {
-    false
-}
-
-pub(crate) const fn system_paths() -> Vec<PathBuf> {
-    Vec::new()
-}
-
-pub(crate) fn warn_if_unconfined() {
-    static LOGGED: Once = Once::new();
-    LOGGED.call_once(|| {
-        warn!(
-            "plugin processes have no memory limit, and can open all files of their user; limits need Linux"
-        );
-    });
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::{
 use super::*;
 use crate::{
     connectors,
-    test_plugin::{FLAGS, plugin, protected_directory, with_exports, with_handshake, write},
+    test_plugin::{FLAGS, plugin, scratch_directory, with_exports, with_handshake, write},
 };
 
 /// Returns the error for a strategy, with the plugin directory as `DIR`.
@@ -19,7 +19,7 @@ fn unknown_strategy(directory: &Path, name: &str) -> LookupError {
 
 #[test]
 fn finds_valid_plugins_next_to_rejected_files() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     write(&directory.path().join("b.so"), &with_exports(&plugin(), "s:gossip"));
     write(&directory.path().join("a.so"), b"text");
     write(&directory.path().join("README.md"), b"text");
@@ -37,7 +37,7 @@ fn finds_valid_plugins_next_to_rejected_files() {
 
 #[test]
 fn a_name_of_several_plugins_is_an_error_when_it_is_used() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     write(&directory.path().join("a.so"), &with_exports(&plugin(), "s:one s:two"));
     write(&directory.path().join("b.so"), &with_exports(&plugin(), "s:two c:one"));
     let registry = PluginRegistry::scan(directory.path());
@@ -56,7 +56,7 @@ fn a_name_of_several_plugins_is_an_error_when_it_is_used() {
 
 #[test]
 fn a_link_or_an_identical_copy_is_the_same_plugin() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let [link, hard_link, copy, original] =
         ["a.so", "e.so", "c.so", "d.so"].map(|it| directory.path().join(it));
     write(&original, &plugin());
@@ -74,7 +74,7 @@ fn a_link_or_an_identical_copy_is_the_same_plugin() {
 
 #[test]
 fn a_file_replaces_only_the_builtin_exports_of_the_same_kind_and_name() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let path = directory.path().join("a.so");
     write(&path, &with_exports(&plugin(), "s:exec c:tcp"));
     let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
@@ -89,7 +89,7 @@ fn a_file_replaces_only_the_builtin_exports_of_the_same_kind_and_name() {
 
 #[test]
 fn a_third_party_keeps_a_name_that_a_later_release_ships() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let [ours, theirs] = ["ours.so", "theirs.so"].map(|name| directory.path().join(name));
     for (path, flags) in [(&ours, 3_u32), (&theirs, 1)] {
         write(path, &with_handshake(&with_exports(&plugin(), "s:redis"), FLAGS, &flags.to_le_bytes()));
@@ -102,8 +102,37 @@ fn a_third_party_keeps_a_name_that_a_later_release_ships() {
 }
 
 #[test]
+fn the_earlier_directory_wins() {
+    let directories = [scratch_directory(), scratch_directory()];
+    let [first, second] = directories.each_ref().map(|directory| directory.path().join("a.so"));
+    write(&first, &with_exports(&plugin(), "s:one"));
+    write(&second, &with_exports(&plugin(), "s:one s:two"));
+
+    let registry = PluginRegistry::scan_all(&directories.each_ref().map(|it| it.path().to_owned()));
+    assert_eq!(registry.find(ExportKind::Strategy, "one").unwrap().path(), Some(&*first));
+    assert_eq!(registry.replaced(ExportKind::Strategy, "one").unwrap().path(), Some(&*second));
+    assert_eq!(registry.find(ExportKind::Strategy, "two").unwrap().path(), Some(&*second));
+}
+
+#[test]
+fn only_the_content_identifies_the_code() {
+    let directory = scratch_directory();
+    let code_of = |name: &str, content: &[u8]| {
+        let path = directory.path().join(name);
+        write(&path, content);
+        let code =
+            PluginRegistry::scan(directory.path()).find(ExportKind::Strategy, "fixed").unwrap().code_id();
+        fs::remove_file(path).unwrap();
+        code.unwrap()
+    };
+
+    assert_eq!(code_of("a.so", &plugin()), code_of("b.so", &plugin()));
+    assert_ne!(code_of("a.so", &plugin()), code_of("a.so", &[plugin(), b"rebuilt".to_vec()].concat()));
+}
+
+#[test]
 fn a_static_program_refuses_plugin_files_and_their_configuration() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let error = |is_static, is_pinned: bool| {
         let mut registry = PluginRegistry { is_static, ..PluginRegistry::scan(directory.path()) };
         registry.check_files();
@@ -132,7 +161,7 @@ fn a_static_program_refuses_plugin_files_and_their_configuration() {
 
 #[test]
 fn an_unknown_name_has_a_suggestion() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     write(&directory.path().join("a.so"), &with_exports(&plugin(), "s:gossip s:epmd c:erlang"));
     let similar = unknown_strategy(directory.path(), "gosip");
     assert_eq!(similar.message, r#"no plugin has the strategy "gosip" (searched DIR)"#);
@@ -148,7 +177,7 @@ fn an_unknown_name_has_a_suggestion() {
 
 #[test]
 fn an_unknown_name_can_belong_to_a_rejected_file() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     write(&directory.path().join("a.so"), b"text");
     let error = unknown_strategy(directory.path(), "gossip");
     assert_eq!(
@@ -156,11 +185,12 @@ fn an_unknown_name_can_belong_to_a_rejected_file() {
         r#"no plugin has the strategy "gossip" (searched DIR): DIR/a.so is not loaded: not a shared library: it starts with "text""#
     );
     assert_eq!(error.help, "remove it from the plugin directory");
+    assert_eq!(error.cause, LookupErrorCause::Rejected);
 }
 
 #[test]
 fn an_unknown_name_without_any_plugin_has_the_directory() {
-    let directory = protected_directory();
+    let directory = scratch_directory();
     let error = unknown_strategy(directory.path(), "gossip");
     assert_eq!(error.message, r#"no plugin has the strategy "gossip" (searched DIR)"#);
     assert_eq!(

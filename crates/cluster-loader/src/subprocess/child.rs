@@ -30,7 +30,6 @@ use super::{
     host_proxy::HostProxy,
     inherited_fds,
     message::{Init, PluginId, Request, ToPlugin, parse_json, to_json},
-    sandbox,
 };
 use crate::{inspect::inspect_open_file, loader::load_open_file, platform};
 
@@ -55,9 +54,10 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<Infallible> {
     // closes the received descriptor, so that commands run by the plugin don't inherit it.
     let file = file.map(|file| platform::reopen(&file)).transpose()?;
 
-    // The order matters: the sandbox only covers threads that start after it, and loading runs the plugin's
-    // code.
-    sandbox::enter(&init, file.as_ref())?;
+    // Loading already runs the plugin's code, so the limits come first.
+    init.limits.apply()?;
+    platform::name_plugin_process()?;
+
     let watched = socket.try_clone()?;
     thread::Builder::new().stack_size(WATCHER_STACK_BYTES).spawn(move || exit_with_host(&watched))?;
     let host = Arc::new(HostProxy::new(socket.try_clone()?));

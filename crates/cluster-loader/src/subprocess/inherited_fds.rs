@@ -12,6 +12,7 @@ use std::{
         unix::{net::UnixStream, process::CommandExt as _},
     },
     process::Command,
+    ptr,
 };
 
 use nix::{
@@ -48,17 +49,15 @@ pub(super) fn take_socket() -> io::Result<UnixStream> {
     Ok(socket.into())
 }
 
-/// Makes a command of root run as another user, with these supplementary `groups`.
+/// Makes a command of root run as another user, without supplementary groups.
 ///
 /// The process leads a new session and process group, so it has no controlling terminal through which it could read or
 /// type root's input. It inherits no open files except the standard streams, which the caller has to replace.
 ///
 /// # Errors
 /// Fails if this process's open files can't be listed.
-pub fn switch_user(command: &mut Command, uid: u32, gid: u32, groups: Vec<u32>) -> io::Result<()> {
+pub(super) fn switch_user(command: &mut Command, uid: u32, gid: u32) -> io::Result<()> {
     let descriptors = extra_descriptors()?;
-    #[allow(clippy::useless_conversion, reason = "the count is an `int` on macOS")]
-    let group_count = groups.len().try_into().map_err(io::Error::other)?;
 
     // All of this has to happen before the program starts, because from then on its user can take control of it.
     let prepare = move || {
@@ -68,8 +67,8 @@ pub fn switch_user(command: &mut Command, uid: u32, gid: u32, groups: Vec<u32>) 
         }
         setsid()?;
 
-        // SAFETY: `groups` has that many elements.
-        Errno::result(unsafe { libc::setgroups(group_count, groups.as_ptr()) })?;
+        // SAFETY: the list is empty, so the pointer is not read.
+        Errno::result(unsafe { libc::setgroups(0, ptr::null()) })?;
         setgid(gid.into())?;
         setuid(uid.into())?;
         Ok(())

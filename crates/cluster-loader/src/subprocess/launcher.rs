@@ -26,21 +26,17 @@ use serde_json::Value;
 
 use super::{
     ARGUMENT,
-    files::Files,
     frame::to_frame,
     inherited_fds::switch_user,
     instance::ProcessInstance,
+    limits::Limits,
     message::{Init, PluginId, Request, StartRequest, ToPlugin, to_json},
     not_started, one_shot,
     session::{Dispatcher, RunningProcess},
     user::User,
 };
-use crate::{
-    InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader, platform, source::Source,
-};
+use crate::{InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader, source::Source};
 
-const BACKTRACE: &str = "RUST_BACKTRACE";
-const MIB: u64 = 1024 * 1024;
 /// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
 
@@ -52,28 +48,15 @@ pub(crate) struct Launcher {
     /// A sealed copy of the checked file, so that every process loads the same code.
     file: Option<Arc<File>>,
     user: Option<User>,
-    /// The strategy's or connector's config. The processes may read the files that it names.
-    config: Value,
     process: ProcessConfig,
-    /// Paths to carve out of every allowed directory.
-    hidden: Vec<PathBuf>,
-    /// The daemon's own sockets, which a config can't grant by naming them.
-    own_sockets: Vec<PathBuf>,
 }
 
 impl Launcher {
     /// Opens a checked copy of the plugin file. None of its code runs.
-    pub(crate) fn new(
-        program: &Path,
-        source: Source<'_>,
-        mut process: ProcessConfig,
-        config: &Value,
-        hidden: Vec<PathBuf>,
-        own_sockets: Vec<PathBuf>,
-    ) -> Result<Self, LoadError> {
+    pub(crate) fn new(program: &Path, source: Source<'_>, process: ProcessConfig) -> Result<Self, LoadError> {
         let user = process.user.as_deref().map(|name| {
             User::find(name)
-                .map_err(|message| LoadError::Unusable(format!("{source}: user {name:?}: {message}")))
+                .map_err(|message| LoadError::Isolation(format!("{source}: user {name:?}: {message}")))
         });
         let (plugin, file) = match source {
             Source::Builtin(builtin) => (PluginId::Builtin(builtin.manifest.name.clone()), None),
@@ -84,67 +67,34 @@ impl Launcher {
             ),
         };
 
-        add_named_variables(config, &mut process.pass_env);
-        let config = config.clone();
-        Ok(Self {
-            program: program.to_owned(),
-            plugin,
-            file,
-            user: user.transpose()?,
-            config,
-            process,
-            hidden,
-            own_sockets,
-        })
+        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, process })
     }
 
     /// Prepares a process. Returns its command and its socket, which already holds the first message.
     ///
     /// The command owns the other end of the socket, so drop it after spawning. Until then, the socket won't
     /// close when the process exits.
-    fn command(&self, label: &str, files: &Files) -> io::Result<(Command, UnixStream)> {
+    fn command(&self, label: &str) -> io::Result<(Command, UnixStream)> {
         let (ours, theirs) = UnixStream::pair()?;
-        let environment = self.process.environment().variables();
-        self.send_init(&ours, files)?;
+        self.send_init(&ours)?;
 
         let mut command = Command::new(&self.program);
-        command
-            .arg0(format!("cluster-host: {label}"))
-            .arg(ARGUMENT)
-            .env_clear()
-            .envs(std::env::var_os(BACKTRACE).filter(|value| value != "0").map(|value| (BACKTRACE, value)))
-            .envs(environment)
-            .stdin(OwnedFd::from(theirs));
+        command.arg0(format!("cluster-host: {label}")).arg(ARGUMENT).stdin(OwnedFd::from(theirs));
 
         // Either way, the process gets its own group, so that killing it also kills whatever it starts.
         if let Some(User { uid, gid }) = self.user {
-            switch_user(&mut command, uid, gid, Vec::new())?;
+            // Another user mustn't get the secrets in the daemon's environment.
+            command.env_clear().envs(self.process.environment().variables());
+            switch_user(&mut command, uid, gid)?;
         } else {
-            command.process_group(0);
+            command.envs(&self.process.env.0).process_group(0);
         }
         Ok((command, ours))
     }
 
-    fn files(&self) -> Files {
-        let environment = self.process.environment().variables();
-        Files::new(
-            &self.config,
-            environment.values().filter_map(|value| value.to_str()),
-            &self.process,
-            &self.hidden,
-        )
-    }
-
-    fn send_init(&self, socket: &UnixStream, files: &Files) -> io::Result<()> {
-        let frame = to_frame(&ToPlugin::Init(Init {
-            plugin: self.plugin.clone(),
-            read: files.readable(),
-            // Landlock counts connecting to a socket as writing.
-            write: [self.process.write.clone(), files.sockets(&self.own_sockets)].concat(),
-            hidden: self.hidden.clone(),
-            core_dumps: self.process.core_dumps,
-            memory_bytes_max: u64::from(self.process.memory_mib_max.get()).saturating_mul(MIB),
-        }));
+    fn send_init(&self, socket: &UnixStream) -> io::Result<()> {
+        let init = Init { plugin: self.plugin.clone(), limits: Limits::of(&self.process) };
+        let frame = to_frame(&ToPlugin::Init(init));
 
         let mut space = [MaybeUninit::uninit(); cmsg_space!(ScmRights(1))];
         let mut ancillary = SendAncillaryBuffer::new(&mut space);
@@ -155,16 +105,12 @@ impl Launcher {
 
         // Nobody is reading yet, so waiting for room in the socket would block forever.
         let sent = sendmsg(socket, &[IoSlice::new(&frame)], &mut ancillary, SendFlags::DONTWAIT)?;
-        if sent == frame.len() {
-            Ok(())
-        } else {
-            Err(io::Error::other("`read` and `write` have too many paths"))
-        }
+        if sent == frame.len() { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
     }
 
     /// Has a new process answer one request.
     fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T, PluginError> {
-        one_shot::request(self.command("request", &self.files()), request)
+        one_shot::request(self.command("request"), request)
     }
 
     fn start_process(
@@ -172,9 +118,7 @@ impl Launcher {
         start: &InstanceArgs,
         host: Arc<dyn HostCallbacks>,
     ) -> io::Result<ProcessInstance> {
-        platform::warn_if_unconfined();
-        let files = self.files();
-        let (mut command, socket) = self.command(&start.topology, &files)?;
+        let (mut command, socket) = self.command(&start.topology)?;
         let (output, written) = io::pipe()?;
         command.stdout(written.try_clone()?).stderr(written);
         let process = tokio::process::Command::from(command).kill_on_drop(true).spawn()?;
@@ -182,36 +126,15 @@ impl Launcher {
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixStream::from_std(socket)?;
 
-        let receiver = Arc::new(CallDecoder::new(Arc::clone(&host)));
+        let receiver = Arc::new(CallDecoder::new(host));
         let hang_after = self.process.hang_after.get();
-        let dispatcher = Dispatcher::new(Arc::clone(&receiver), host, files, hang_after);
+        let dispatcher = Dispatcher::new(Arc::clone(&receiver), hang_after);
         let session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
         let instance = ProcessInstance::new(session, receiver);
 
         let request = Request::Start(Box::new(StartRequest::new(start, hang_after / KEEP_ALIVES)));
         instance.send(&ToPlugin::Request(&to_json(&request)));
         Ok(instance)
-    }
-}
-
-/// Adds each variable that a config names as `{ env = "NAME" }`. Naming it grants it, just as for a file.
-fn add_named_variables(config: &Value, names: &mut Vec<String>) {
-    let children: Vec<_> = match config {
-        Value::Array(items) => items.iter().collect(),
-        Value::Object(table) => {
-            // In `pass_env`, a star is a wildcard. Here it's more likely part of a selector for the label `env`.
-            if let Some(Value::String(name)) = table.get("env")
-                && table.len() == 1
-                && !name.contains('*')
-            {
-                names.push(name.clone());
-            }
-            table.values().collect()
-        }
-        _ => return,
-    };
-    for child in children {
-        add_named_variables(child, names);
     }
 }
 

@@ -13,6 +13,8 @@ use cluster_sdk::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
+use super::limits::Limits;
+
 /// A message to `cluster-host`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum ToHost<'a> {
@@ -46,14 +48,7 @@ pub(super) enum ToPlugin<'a> {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Init {
     pub(super) plugin: PluginId,
-    /// Files and directories that the process may read, besides the system's.
-    pub(super) read: Vec<PathBuf>,
-    /// Files and directories that the process may read and write.
-    pub(super) write: Vec<PathBuf>,
-    /// Paths to carve out of all of those.
-    pub(super) hidden: Vec<PathBuf>,
-    pub(super) memory_bytes_max: u64,
-    pub(super) core_dumps: bool,
+    pub(super) limits: Limits,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,32 +6,30 @@
 //!                        log ◀───── pipe ────────── stdout, stderr
 //! ```
 //!
-//! The program is started again with a hidden argument, a clean environment and one end of a socket pair. The
-//! first message carries the open plugin file. The process drops its privileges, and only then loads the
+//! The program is started again with a hidden argument and one end of a socket pair. The
+//! first message carries the open plugin file. The process applies its limits, and only then loads the
 //! plugin, using the same loader as the daemon. From there on, every call between plugin and host is one
 //! message (see `message.rs`), so neither the plugin nor the controller notices a difference. Each instance
 //! gets its own process, and so does each standalone request, such as validating a config.
 //!
 //! A *session* is the daemon's task for one process: see `RunningProcess` in `session.rs`.
 //!
-//! **This isolates faults and is not a security boundary**: see `docs/plugins/isolation.md`.
+//! **This isolates faults and is not a security boundary**: see `docs/plugins/plugins.md`.
 
 mod child;
 mod deadlines;
-mod files;
 mod frame;
 #[cfg(fuzzing)]
 pub(crate) mod fuzz;
-mod hidden_paths;
 mod host_proxy;
 mod inherited_fds;
 mod instance;
 mod launcher;
+mod limits;
 mod message;
 mod one_shot;
 mod output;
 mod process_group;
-mod sandbox;
 mod session;
 mod user;
 
@@ -42,8 +40,7 @@ use std::{
 
 use cluster_sdk::{abi::PluginEntry, host::PluginError};
 
-pub use self::inherited_fds::switch_user;
-pub(crate) use self::launcher::Launcher;
+pub(crate) use self::{launcher::Launcher, limits::Limits};
 
 /// The first argument of a plugin process.
 const ARGUMENT: &str = "__plugin-process";

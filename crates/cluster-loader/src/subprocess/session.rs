@@ -1,11 +1,11 @@
 //! The daemon's side of the connection to one plugin process, from its start to its exit.
 
-use std::{io, os::fd::OwnedFd, path::Path, pin::pin, sync::Arc, time::Duration};
+use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
 
 use cluster_sdk::{
     Reason,
     abi::table::{Code, ExitCode, LevelCode},
-    host::{Call, CallDecoder, HostCallbacks, PluginError, RawHostCalls as _, ReasonBytes},
+    host::{Call, CallDecoder, PluginError, RawHostCalls as _, ReasonBytes},
 };
 use tokio::{
     io::Interest,
@@ -18,7 +18,6 @@ use tokio::{
 use super::{
     deadlines::{Deadlines, Missed, START_WITHIN},
     describe_exit,
-    files::{Files, is_denial},
     frame::{FrameError, FrameReader, TO_HOST_BYTES_MAX, to_frame},
     message::{ToHost, ToPlugin},
     output::OutputLines,
@@ -92,13 +91,9 @@ impl RunningProcess {
 
     /// Sends the messages, and passes the instance's calls to the receiver. The last call is always `Exited`.
     pub(super) async fn run(mut self, mut messages: mpsc::Receiver<ProcessMessage>) {
-        let mut replacement = pin!(self.dispatcher.files.clone().replacement());
         let cause = loop {
-            tokio::select! {
-                result = self.handle_next(&mut messages) => if let Err(cause) = result {
-                    break cause;
-                },
-                path = &mut replacement, if !self.dispatcher.is_outdated => self.dispatcher.request_restart(&path),
+            if let Err(cause) = self.handle_next(&mut messages).await {
+                break cause;
             }
         };
         self.finish(cause).await;
@@ -245,11 +240,6 @@ impl RunningProcess {
 /// Handles the messages from a plugin process.
 pub(super) struct Dispatcher {
     receiver: Arc<CallDecoder>,
-    /// The callbacks behind `receiver`.
-    host: Arc<dyn HostCallbacks>,
-    files: Files,
-    /// Whether a restart was requested, because a file was replaced.
-    is_outdated: bool,
     /// How the current report has fared so far. The process only finds out when it commits.
     report: Code,
     /// Frames that wait to be written.
@@ -258,22 +248,9 @@ pub(super) struct Dispatcher {
 }
 
 impl Dispatcher {
-    pub(super) fn new(
-        receiver: Arc<CallDecoder>,
-        host: Arc<dyn HostCallbacks>,
-        files: Files,
-        hang_after: Duration,
-    ) -> Self {
+    pub(super) fn new(receiver: Arc<CallDecoder>, hang_after: Duration) -> Self {
         let deadlines = Deadlines::new(Instant::now(), hang_after);
-        Self {
-            receiver,
-            host,
-            files,
-            is_outdated: false,
-            report: Code::OUT_OF_ORDER,
-            outgoing: Vec::new(),
-            deadlines,
-        }
+        Self { receiver, report: Code::OUT_OF_ORDER, outgoing: Vec::new(), deadlines }
     }
 
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
@@ -303,38 +280,11 @@ impl Dispatcher {
                 };
                 self.outgoing.extend(to_frame(&ToPlugin::Committed(code)));
             }
-            // The plugin only sees "permission denied", so add what we know about its sandbox.
-            Call::Status { health, reason, counters } if is_denial(reason.message) => {
-                if let Some(reason) = self.handle_denial(reason) {
-                    self.receiver.call(Call::Status { health, reason: (&reason).into(), counters });
-                }
-            }
-            Call::Exited { kind, reason } if is_denial(reason.message) && kind == ExitCode::FAILED => {
-                return Err(ExitCause::Exited(kind, self.handle_denial(reason)));
-            }
             // The exit is only passed on once the process is really gone.
             Call::Exited { kind, reason } => return Err(ExitCause::Exited(kind, reason.to_reason())),
             call => _ = self.receiver.call(call),
         }
         Ok(())
-    }
-
-    /// Returns the reason with an explanation, or `None` if a restart will fix the problem.
-    fn handle_denial(&mut self, reason: ReasonBytes<'_>) -> Option<Reason> {
-        if let Some(path) = self.files.replaced() {
-            self.request_restart(&path);
-        }
-        if self.is_outdated {
-            return None;
-        }
-        reason.to_reason().map(|reason| self.files.explain(reason))
-    }
-
-    fn request_restart(&mut self, path: &Path) {
-        if !self.is_outdated {
-            self.is_outdated = true;
-            self.host.needs_restart(format!("{} is a new file", path.display()).into());
-        }
     }
 
     fn log(&self, line: &str) {

@@ -90,11 +90,6 @@ pub trait HostCallbacks: Send + Sync {
     fn local(&self, report: LocalReport) {
         drop(report);
     }
-    /// Handles a request to restart the instance. This comes from the code that runs a plugin in a separate process,
-    /// not from the plugin itself.
-    fn needs_restart(&self, reason: Reason) {
-        drop(reason);
-    }
     /// Handles the instance's exit.
     fn exited(&self, exit: Exit);
 }

@@ -128,10 +128,6 @@ impl HostCallbacks for InstanceCallbacks {
         self.push(InstanceEvent::Local(report));
     }
 
-    fn needs_restart(&self, reason: Reason) {
-        self.push(InstanceEvent::NeedsRestart(reason));
-    }
-
     fn exited(&self, exit: Exit) {
         self.push(InstanceEvent::Exited(match exit.kind {
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,

@@ -145,11 +145,7 @@ impl SupervisedInstance {
     pub(crate) fn replace(&mut self, spec: InstanceSpec, policy: RestartPolicy, now: Instant) {
         self.spec = spec;
         self.restarts = RestartTracker::new(policy, now);
-        self.restart(now);
-    }
 
-    /// Stops the plugin, and starts it again once it has exited. This doesn't count as a failure.
-    pub(crate) fn restart(&mut self, now: Instant) {
         self.state = match std::mem::replace(&mut self.state, InstanceState::Waiting { due: now }) {
             InstanceState::Running { plugin, .. } => {
                 plugin.stop(StopReason::Restart, STOP_MAX);

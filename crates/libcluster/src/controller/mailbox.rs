@@ -26,8 +26,6 @@ pub(crate) enum InstanceEvent {
     Connector(ConnectorInput),
     /// The local node's state.
     Local(LocalReport),
-    /// The plugin process has to be restarted, although it hasn't failed.
-    NeedsRestart(Reason),
     Exited(ExitReason),
 }
 

@@ -420,18 +420,6 @@ impl Controller {
                 }
                 self.membership.handle_connector(*connector, input, now);
             }
-            (id, InstanceEvent::NeedsRestart(reason)) => {
-                if let Some(instance) = self.instances.get_mut(id) {
-                    info!(instance = instance.spec.label(), %reason, "plugin process restarts");
-                    instance.restart(now.instant);
-                }
-                match id {
-                    InstanceId::Strategy(topology) => self.membership.strategy_stopped(topology, now),
-                    InstanceId::Connector(id) => {
-                        self.membership.handle_connector(*id, ConnectorInput::Stopped { reason }, now);
-                    }
-                }
-            }
             (id, InstanceEvent::Exited(exit)) => self.on_exit(id, &exit),
         }
     }

@@ -23,10 +23,10 @@ pub struct ResolvedPlugin {
     /// The plugin that exports it.
     pub handle: PluginHandle,
     /// Which code runs, and where. The instance restarts when this changes.
-    ///
-    /// `None` means that `handle` only stands in for a plugin that isn't installed yet. Such a connector doesn't replace
-    /// one that is running.
-    pub code: Option<Identity>,
+    pub code: Identity,
+    /// Whether `handle` is expected to work. If not, it keeps failing with the reason, and as a connector, it doesn't
+    /// replace a usable one.
+    pub is_usable: bool,
     /// How the plugin describes it. If asking fails, the error is left for the start to report.
     pub offer: Option<Export>,
     /// The plugin's display name, if known.

@@ -103,7 +103,7 @@ fn the_configurations_of_the_guide_start() {
         .split("```")
         .filter(|block| block.starts_with("toml"));
     let config: String = blocks.map(|block| block.split_once('\n').unwrap().1).collect();
-    // This plugin was not installed with the program, so the secret of the cluster would put it into a sandbox.
+    // This machine has neither the guide's secret file nor its network.
     let config = config
         .replace("secret = { file = \"/etc/cluster-host/secret\" }", "failure_detector.secret = \"test\"")
         .replace("[node]", "[node]\ninterface = \"127.0.0.1\"");

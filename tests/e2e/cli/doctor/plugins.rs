@@ -32,16 +32,29 @@ fn reports_an_unknown_strategy() {
     "#]]);
 }
 
-/// A file that everyone can write to is refused, with the command that fixes it.
 #[test]
-fn names_the_fix_for_a_refused_plugin() {
-    let plugins = Plugins::with(&[FAULTY]);
-    let mode = std::os::unix::fs::PermissionsExt::from_mode(0o666);
-    fs::set_permissions(plugins.path().join(FAULTY), mode).unwrap();
+fn names_the_fix_for_a_damaged_plugin() {
+    let plugins = Plugins::with(&[]);
+    fs::write(plugins.path().join(FAULTY), "").unwrap();
     Setup::new(CONFIG, plugins.path()).diagnose().check(&expect![[r#"
-        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS): PLUGINS/libplugin_faulty.so is not loaded: PLUGINS/libplugin_faulty.so is world-writable (mode 0666)
-          fix: run chmod go-w PLUGINS/libplugin_faulty.so
-        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS): PLUGINS/libplugin_faulty.so is not loaded: PLUGINS/libplugin_faulty.so is world-writable (mode 0666); to fix it: run chmod go-w PLUGINS/libplugin_faulty.so.
+        fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS): PLUGINS/libplugin_faulty.so is not loaded: empty
+          fix: copy or build it again
+        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS): PLUGINS/libplugin_faulty.so is not loaded: empty; to fix it: copy or build it again.
+    "#]]);
+}
+
+#[test]
+fn warns_about_a_world_writable_file_or_directory() {
+    let plugins = Plugins::with(&[FAULTY]);
+    for path in [plugins.path(), &plugins.path().join(FAULTY)] {
+        fs::set_permissions(path, std::os::unix::fs::PermissionsExt::from_mode(0o777)).unwrap();
+    }
+    Setup::new(CONFIG, plugins.path()).diagnose().check_warned(&expect![[r#"
+        warn plugin [] PLUGINS is world-writable, so any user who can reach it can run code in the daemon
+          fix: run 'chmod o-w PLUGINS', unless no other user can reach it, as in a container
+        warn plugin [] PLUGINS/libplugin_faulty.so is world-writable, so any user who can reach it can run code in the daemon
+          fix: run 'chmod o-w PLUGINS/libplugin_faulty.so', unless no other user can reach it, as in a container
+        no check failed, but there is a warning: plugin: PLUGINS is world-writable, so any user who can reach it can run code in the daemon; to fix it: run 'chmod o-w PLUGINS', unless no other user can reach it, as in a container.
     "#]]);
 }
 

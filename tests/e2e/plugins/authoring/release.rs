@@ -14,16 +14,17 @@ use crate::harness::{
     recipe,
 };
 
-/// Builds a release for both processors, without optimisation. Returns the command that installs it.
-fn release(project: &Path, server: &Server) -> String {
+/// Builds a release for both processors, without optimisation. Returns the hashes of its files.
+fn release(project: &Path) -> Vec<String> {
     let target = Path::new(env!("CARGO_BIN_EXE_cluster-host")).ancestors().nth(2).unwrap();
     let mut shell = command(project, "sh");
-    shell
-        .args(["-c", "PATH=$0/cross/bin:$PATH sh release.sh"])
-        .arg(target)
-        .env("RELEASE_URL", server.url(""));
+    shell.args(["-c", "PATH=$0/cross/bin:$PATH sh release.sh"]).arg(target);
     shell.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_LTO", "off");
-    recipe::output(shell.env("CARGO_BUILD_BUILD_DIR", target.join("plugin-release")))
+    recipe::output(shell.env("CARGO_BUILD_BUILD_DIR", target.join("plugin-release")));
+
+    run(&project.join("dist"), "sha256sum", &["--check", "SHA256SUMS"]);
+    let sums = fs::read_to_string(project.join("dist/SHA256SUMS")).unwrap();
+    sums.lines().map(|line| line.split(' ').next().unwrap().to_owned()).collect()
 }
 
 fn edit(file: &Path, old: &str, new: &str) {
@@ -34,7 +35,7 @@ fn edit(file: &Path, old: &str, new: &str) {
 
 #[test]
 #[ignore = "make test-real"]
-fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
+fn a_plugin_is_downloaded_upgraded_and_rolled_back_without_losing_a_member() {
     let directory = private_directory();
     run(directory.path(), "cluster-host", &["plugins", "new", "desks"]);
     let project = directory.path().join("strategy-desks");
@@ -44,14 +45,24 @@ fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
     });
     let machines = [1, 2].map(|number| {
         let (plugins, config) =
-            (Plugins::with(&[]), format!("node.name = 'app@127.0.0.{number}'\n#topology"));
+            (Plugins::with(&[]), format!("node.name = 'app@127.0.0.{number}'\n#topology\n#pin"));
         (Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() }), plugins)
     });
-    let on_each = |line: &str| {
-        for (host, _) in &machines {
-            recipe::output(
-                command(directory.path(), "sh").args(["-c", line]).env("CLUSTER_HOST_API", host.api()),
+    let download = |version: &str| {
+        let url = server.url(&format!("/libstrategy_desks-{}.so", cluster_sdk::abi::handshake::TARGET));
+        for (_, plugins) in &machines {
+            run(
+                plugins.path(),
+                "curl",
+                &["--fail", "--noproxy", "*", &url, "--output", &format!("desks-{version}.so")],
             );
+        }
+    };
+    let pin = |hashes: &[String]| {
+        for (host, _) in &machines {
+            let text = fs::read_to_string(host.config_file()).unwrap();
+            let (start, _) = text.split_once("#pin").unwrap();
+            write_file(&host.config_file(), &format!("{start}#pin\nplugins.desks.sha256 = {hashes:?}"));
         }
     };
     let expect = |version: &str, health: &str| {
@@ -75,9 +86,11 @@ fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
         }
     };
 
-    on_each(&release(&project, &server));
+    let first = release(&project);
+    download("0.1.0");
+    pin(&first);
     assert_eq!(fs::read_dir(project.join("dist")).unwrap().count(), 3);
-    let installed = cluster_loader::inspect(&machines[0].1.path().join("libstrategy_desks.so")).unwrap();
+    let installed = cluster_loader::inspect(&machines[0].1.path().join("desks-0.1.0.so")).unwrap();
     assert!(installed.glibc_needed.unwrap().to_string().as_str() <= "2.28");
     for ((host, _), other) in machines.iter().zip([2, 1]) {
         let topology = format!(
@@ -88,14 +101,18 @@ fn a_plugin_is_installed_upgraded_and_rolled_back_without_losing_a_member() {
     expect("0.1.0", "running");
 
     edit(&project.join("Cargo.toml"), "0.1.0", "0.2.0");
-    on_each(&release(&project, &server));
+    let second = release(&project);
+    download("0.2.0");
+    pin(&second);
     expect("0.2.0", "running");
 
     edit(&project.join("Cargo.toml"), "0.2.0", "0.3.0");
     edit(&project.join("src/lib.rs"), "let host =", "std::process::abort(); let host =");
-    on_each(&release(&project, &server));
+    let third = release(&project);
+    download("0.3.0");
+    pin(&third);
     expect("0.3.0", "SIGABRT");
 
-    on_each("cluster-host plugins rollback strategy-desks");
+    pin(&second);
     expect("0.2.0", "running");
 }

@@ -1,8 +1,7 @@
-//! Files change while a plugin runs: the plugin itself, and those that its configuration names.
+//! Which process loads a plugin file, and what happens if that file changes.
 
-use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
+use std::{fs, path::Path, process::Command};
 
-use super::confinement::has_landlock;
 use crate::harness::{
     c_plugin,
     host::{EPMD, FAULTY, Host, Launch, Plugins, built, private_directory},
@@ -61,90 +60,6 @@ fn without_memfd_a_private_copy_is_loaded() {
         fs::write(&plugin, "").unwrap();
         fs::write(at("nodes"), "a@h b@h").unwrap();
         host.wait_up(&["a@h", "b@h"]);
-    }
-}
-
-/// Otherwise, a plugin that replaces a file of its own would restart without end.
-#[test]
-fn a_new_file_in_an_allowed_directory_causes_no_restart() {
-    for option in ["read", "write"] {
-        let (plugins, directory) = (Plugins::with(&[]), private_directory());
-        c_plugin::build(&plugins, &[]);
-        let (nodes, new) = (directory.path().join("nodes"), directory.path().join("new"));
-        fs::write(&nodes, "").unwrap();
-        let host =
-            start(&plugins, &nodes, &format!("opts.isolation.process.{option} = [{:?}]", directory.path()));
-        // The plugin reads once per second, and the daemon looks for new files as often.
-        let names = ["a@h", "b@h", "c@h", "d@h"];
-        for count in 1..=names.len() {
-            fs::write(&new, names[..count].join(" ")).unwrap();
-            fs::rename(&new, &nodes).unwrap();
-            host.wait_up(&names[..count]);
-        }
-        assert!(!host.log().contains("plugin process restarts"), "{}", host.log());
-    }
-}
-
-#[test]
-fn a_file_of_the_config_can_be_replaced() {
-    let (plugins, directory) = (Plugins::with(&[]), private_directory());
-    c_plugin::build(&plugins, &[]);
-    let at = |name: &str| directory.path().join(name);
-    let host = start(&plugins, &at("nodes"), "opts.max_restarts = 1");
-    host.wait_health("hall", "degraded", &["No such file"]);
-    let mut nodes = Vec::new();
-    for round in 0..5 {
-        nodes.push(format!("n{round}@h"));
-        if round < 3 {
-            // As `sed -i` and editors do it.
-            fs::write(at("new"), nodes.join(" ")).unwrap();
-            fs::rename(at("new"), at("nodes")).unwrap();
-        } else {
-            // As the kubelet updates a ConfigMap.
-            fs::create_dir(at(&format!("..{round}"))).unwrap();
-            fs::write(at(&format!("..{round}/nodes")), nodes.join(" ")).unwrap();
-            for (target, link) in [(format!("..{round}"), "..data"), ("..data/nodes".to_owned(), "nodes")] {
-                symlink(target, at("new")).unwrap();
-                fs::rename(at("new"), at(link)).unwrap();
-            }
-        }
-        host.wait_up(&nodes);
-    }
-    host.wait_health("hall", "running", &[]);
-    assert!(!host.log().contains("Permission denied"), "{}", host.log());
-}
-
-/// The plugin opens a neighbour of the file that its configuration names.
-#[test]
-fn a_refusal_of_the_sandbox_names_the_path_and_the_option() {
-    let (plugins, directory) = (Plugins::with(&[]), private_directory());
-    let neighbour = directory.path().join("neighbour");
-    let changes = [
-        ("fopen(self->path,", &*format!("fopen({neighbour:?},")),
-        (
-            "strerror(errno)",
-            &format!("errno == EACCES ? \"{}: Permission denied\" : \"\"", neighbour.display()),
-        ),
-    ];
-    c_plugin::build(&plugins, &changes);
-    fs::write(&neighbour, "a@h").unwrap();
-    fs::write(directory.path().join("target"), "").unwrap();
-    let nodes = directory.path().join("nodes");
-    symlink("target", &nodes).unwrap();
-    let option = format!("isolation = {{ process = {{ read = [{neighbour:?}] }} }}");
-    if has_landlock() {
-        let host = start(&plugins, &nodes, "");
-        host.wait_health("hall", "degraded", &[&format!("does not allow it to read {neighbour:?}")]);
-        assert!(host.topology("hall")["help"].as_str().unwrap().contains(&option));
-    }
-    start(&plugins, &nodes, &format!("opts.{option}")).wait_up(&["a@h"]);
-
-    // Without a path in the message, none is guessed.
-    c_plugin::build(&plugins, &changes[..1]);
-    if has_landlock() {
-        let host = start(&plugins, &nodes, "");
-        host.wait_health("hall", "degraded", &["Permission denied; the plugin runs in a sandbox"]);
-        assert!(host.topology("hall")["help"].as_str().unwrap().contains("read = […]"));
     }
 }
 

@@ -1,9 +1,9 @@
 //! Plugins in their own processes. Their faults do not affect the daemon and other topologies.
 
-mod confinement;
 mod connectors;
 mod faults;
 mod files;
+mod rights;
 mod thousand;
 
 use std::path::Path;

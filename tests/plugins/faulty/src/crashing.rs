@@ -6,7 +6,7 @@ use std::{
     ffi::c_void,
     fs::File,
     future::pending,
-    io::{Read as _, Write as _},
+    io::Write as _,
     os::fd::{FromRawFd as _, RawFd},
     path::PathBuf,
     sync::Mutex,
@@ -254,15 +254,6 @@ fn describe_process() -> Result<String> {
     }
     for line in std::fs::read_to_string("/proc/self/status")?.lines() {
         lines.push(format!("status {}", line.split_whitespace().collect::<Vec<_>>().join(" ")));
-    }
-    for path in ["/etc/hosts", "/root", "/tmp", "/proc/1/environ", "/dev/null"] {
-        let read = if path == "/dev/null" || path.starts_with("/etc") || path.starts_with("/proc") {
-            File::open(path).and_then(|mut file| file.read(&mut [0])).map(drop)
-        } else {
-            std::fs::read_dir(path).map(drop)
-        };
-        let kind = read.map_or_else(|error| format!("{:?}", error.kind()), |()| "read".to_owned());
-        lines.push(format!("path {path} {kind}"));
     }
     lines.sort();
     Ok(lines.join("\n"))

@@ -34,12 +34,6 @@ impl<'d, R: ReadRef<'d>> Image<'d, R> {
         symbols.into_only()
     }
 
-    /// Returns the plugin's own search path, where the dynamic loader would look for its libraries first.
-    pub(super) fn search_path(&self) -> Result<Option<String>, RejectReason> {
-        let offset = self.dynamic(elf::DT_RPATH).or_else(|| self.dynamic(elf::DT_RUNPATH));
-        offset.map(|offset| self.dynamic_string(offset)).transpose()
-    }
-
     /// Returns the names of the libraries that the dynamic loader must find.
     pub(super) fn libraries(&self) -> Result<Vec<String>, RejectReason> {
         let needed = self.dynamic.iter().filter(|(tag, _)| *tag == elf::DT_NEEDED);

@@ -1,6 +1,6 @@
 //! Plugin files that are replaced or changed between the check and the loading.
 
-use std::{os::unix::fs::FileExt as _, thread};
+use std::{fs::File, os::unix::fs::FileExt as _, thread};
 
 use super::*;
 use crate::{
@@ -26,7 +26,7 @@ fn opens_only_the_pinned_content() {
     fixture.install("one");
     let opened = loader::open(plugin_file).unwrap();
     fs::write(fixture.file(), plugin("two")).unwrap();
-    assert_eq!(plugin_file.content, Some(one));
+    assert_eq!(plugin_file.content_hash().unwrap(), one);
     assert!(content(&opened) == plugin("one"));
 }
 

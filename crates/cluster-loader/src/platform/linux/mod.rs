@@ -1,7 +1,5 @@
 //! Linux-specific code.
 
-#[cfg(feature = "loader")]
-mod sandbox;
 mod sealed_copy;
 
 use std::{
@@ -14,20 +12,16 @@ use std::{
 use rustix::event::{PollFd, PollFlags, poll};
 use socket2::Socket;
 
-#[cfg(feature = "loader")]
-pub(crate) use self::sandbox::{confine, has_sandbox, system_paths, warn_if_unconfined};
 pub(crate) use self::sealed_copy::sealed_copy;
 
-/// Whether a plugin process's file access and memory can be limited.
-pub(crate) const HAS_SANDBOX: bool = true;
+/// Whether a plugin process's memory can be limited.
+pub(crate) const CAN_LIMIT_MEMORY: bool = true;
 /// Whether the dynamic loader can open a file by its name in [`DESCRIPTORS`].
 pub(crate) const LOADS_DESCRIPTORS: bool = true;
 /// The directory that has an entry for each of this process's open files.
 pub(crate) const DESCRIPTORS: &str = "/proc/self/fd";
 /// A flag that `libloading` lacks: not even `dlclose` unloads the library.
 pub(crate) const RTLD_NODELETE: i32 = 0x1000;
-/// A group whose members can become root anyway, so it may have write access to plugin directories.
-pub(crate) const ADMIN_GROUP: Option<u32> = None;
 /// Where a [`sealed_copy()`] is kept, for error messages.
 pub(crate) const SEALED_COPY_PLACE: &str = "protected memory, or to a temporary file";
 pub(crate) const SEALED_COPY_HELP: &str =
@@ -36,6 +30,11 @@ pub(crate) const SEALED_COPY_HELP: &str =
 /// Opens the same content again, with an independent file position.
 pub(crate) fn reopen(file: &File) -> io::Result<File> {
     File::open(format!("{DESCRIPTORS}/{}", file.as_raw_fd()))
+}
+
+/// Gives this process the name that `top` shows, which would otherwise be `exe`.
+pub(crate) fn name_plugin_process() -> io::Result<()> {
+    Ok(rustix::thread::set_name(c"cluster-plugin")?)
 }
 
 /// Blocks until the other end of a socket is closed, without reading from it.

@@ -8,7 +8,13 @@ use cluster_sdk::{
 use proptest::prelude::*;
 
 use super::*;
-use crate::subprocess::message::{Init, PluginId, ToHost, ToPlugin};
+use crate::{
+    isolation::ProcessConfig,
+    subprocess::{
+        limits::Limits,
+        message::{Init, PluginId, ToHost, ToPlugin},
+    },
+};
 
 const BYTES: &[u8] = b"some bytes";
 const REASON: ReasonBytes<'_> = ReasonBytes { message: BYTES, help: b"" };
@@ -42,11 +48,7 @@ fn to_plugin() -> Vec<ToPlugin<'static>> {
     vec![
         ToPlugin::Init(Init {
             plugin: PluginId::File("libplugin.so".into()),
-            read: vec!["/etc".into(), "/srv".into()],
-            write: Vec::new(),
-            core_dumps: false,
-            hidden: vec!["/etc/secret".into()],
-            memory_bytes_max: u64::MAX,
+            limits: Limits::of(&ProcessConfig::default()),
         }),
         ToPlugin::Request(BYTES),
         ToPlugin::Update(BYTES),

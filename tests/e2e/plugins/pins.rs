@@ -1,8 +1,7 @@
-//! `[plugins.NAME]` and the permissions decide which plugin files are loaded. Each error suggests its fix.
+//! `[plugins.NAME]` fixes which file a plugin is.
 
 use std::{
-    fs::{self, Permissions},
-    os::unix::fs::{PermissionsExt as _, symlink},
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -13,8 +12,7 @@ use tempfile::TempDir;
 use crate::harness::{
     c_plugin,
     host::{
-        EPMD, FAULTY, GOSSIP, Host, Launch, Plugins, built, cluster_host, outcome, private_directory,
-        with_version,
+        EPMD, FAULTY, GOSSIP, Host, Launch, Plugins, cluster_host, outcome, private_directory, with_version,
     },
     lan::Lan,
 };
@@ -64,32 +62,6 @@ impl Fixture {
         )
     }
 
-    /// Runs the command that an error suggests after "run ".
-    #[track_caller]
-    fn run_suggested_fix(&self, error: &str) {
-        let (_, command) =
-            error.split_once("run ").unwrap_or_else(|| panic!("no suggested command: {error}"));
-        let command = command.trim().replace("PLUGINS", self.plugins.path().to_str().unwrap());
-        let command = command.replace("DIR/", self.path("").to_str().unwrap());
-        let programs = Path::new(env!("CARGO_BIN_EXE_cluster-host")).parent().unwrap();
-        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
-        let home = self.path("home");
-        let output =
-            Command::new("sh").args(["-ec", &command]).env("PATH", path).env("HOME", home).output().unwrap();
-        assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
-    }
-
-    /// Checks that `check` and `run` fail for this reason, and returns the output of `check`.
-    #[track_caller]
-    fn check_refused(&self, reason: &str) -> String {
-        let (code, out) = self.run(&["check"]);
-        assert_eq!(code, Some(1), "{out}");
-        assert!(out.contains(reason), "{reason}: {out}");
-        let (code, host) = self.run(&["run", "--listen", "unix:/nowhere/to/listen"]);
-        assert!(code == Some(2) && host.contains(reason), "`run` must fail for the same reason: {host}");
-        out
-    }
-
     #[track_caller]
     fn check_good(&self) {
         let (code, out) = self.run(&["check"]);
@@ -102,46 +74,13 @@ fn pin(name: &str, file: &Path) -> String {
 }
 
 #[test]
-fn suggested_commands_fix_refused_files() {
-    let fixture = Fixture::with(&[FAULTY]);
-    let file = fixture.file(FAULTY);
-    fixture.configure("");
-
-    fs::set_permissions(&file, Permissions::from_mode(0o666)).unwrap();
-    fixture.run_suggested_fix(&fixture.check_refused(" is world-writable (mode 0666); "));
-    fixture.check_good();
-}
-
-/// Nix and Stow fill a directory with links.
-#[test]
-fn a_link_is_followed_unless_another_user_could_change_where_it_leads() {
-    let fixture = Fixture::with(&[FAULTY]);
-    fixture.configure("");
-    for directory in ["store", "profile"] {
-        fs::create_dir(fixture.path(directory)).unwrap();
-    }
-    fs::rename(fixture.file(FAULTY), fixture.path("store/real.so")).unwrap();
-    symlink("../store/real.so", fixture.path("profile/link.so")).unwrap();
-    symlink(fixture.path("profile/link.so"), fixture.file(FAULTY)).unwrap();
-
-    for (path, open, closed) in
-        [("store", 0o777, 0o755), ("profile", 0o777, 0o755), ("store/real.so", 0o666, 0o644)]
-    {
-        fs::set_permissions(fixture.path(path), Permissions::from_mode(open)).unwrap();
-        fixture.check_refused(&format!("(mode 0{open:o})"));
-        fs::set_permissions(fixture.path(path), Permissions::from_mode(closed)).unwrap();
-    }
-    fixture.check_good();
-}
-
-#[test]
-fn a_file_that_others_can_write_to_needs_the_table_that_inspect_prints() {
+fn the_table_that_inspect_prints_chooses_among_several_versions() {
     let fixture = Fixture::with(&[FAULTY]);
     let other = pin("machines", &c_plugin::build(&fixture.plugins, &[]));
     fixture.configure(&other);
     fixture.check_good();
-    fs::set_permissions(fixture.file(FAULTY), Permissions::from_mode(0o666)).unwrap();
-    fixture.check_refused("world-writable");
+    fs::write(fixture.file("next.so"), with_version(FAULTY, "9.9.9")).unwrap();
+    assert!(fixture.run(&["check"]).1.contains("several plugins"));
 
     let (code, out, errors) =
         outcome(&cluster_host(&["plugins", "inspect", fixture.file(FAULTY).to_str().unwrap()]));
@@ -170,9 +109,28 @@ fn the_printed_pin_covers_every_name_even_after_the_file_is_gone() {
         c_plugin::build(&fixture.plugins, &[("s:machines", &format!("s:{name}"))]);
         fs::write(fixture.path("host.toml"), format!("{tables}\n[topologies.t]\nstrategy = '{name}'"))
             .unwrap();
-        let (_, out) = fixture.run(&["check"]);
-        assert!(out.contains("is not installed"), "{out}");
+        let (code, out) = fixture.run(&["check"]);
+        assert!(code == Some(0) && out.contains("is not installed"), "{out}");
     }
+}
+
+#[test]
+fn a_misspelled_pin_fails_the_check_and_is_a_warning_of_the_daemon() {
+    const WARNING: &str = r#"the pin "fixd" matches nothing"#;
+    let fixture = Fixture::with(&[FAULTY]);
+    fixture.configure(&format!("[plugins.fixd]\nsha256 = '{}'", ContentHash::of_bytes(b"another version")));
+
+    let (code, out) = fixture.run(&["check"]);
+    assert!(
+        code == Some(1) && out.contains(WARNING) && out.contains("did you mean [plugins.fixed]?"),
+        "{out}"
+    );
+
+    let config = fs::read_to_string(fixture.path("host.toml")).unwrap();
+    let host = Host::start(Launch { config, plugins: fixture.plugins.path().into(), ..Launch::default() });
+    host.wait_health("t", "running", &[]);
+    host.wait_line(WARNING);
+    assert!(outcome(&host.cli("status")).1.contains(WARNING));
 }
 
 /// The strategy sends heartbeats, so its members would time out if the daemon expected more of them.
@@ -206,7 +164,7 @@ fn a_pin_that_arrives_before_its_plugin_stops_nothing_until_the_daemon_restarts(
     // A daemon that starts never loads a version that isn't pinned.
     alice.kill_once_saved();
     alice.restart_with_state();
-    alice.wait_health("lan", "degraded", &["is not installed", "cluster-host plugins install"]);
+    alice.wait_health("lan", "degraded", &["is not installed", "copy its file"]);
     alice.wait_topology("lan", "another attempt", |topology| topology["restarts"].as_u64() > Some(0));
     alice.wait_health("list", "running", &[]);
     alice.wait_up(&members);
@@ -221,16 +179,6 @@ fn a_pin_that_arrives_before_its_plugin_stops_nothing_until_the_daemon_restarts(
 
 mod lab {
     use super::*;
-    use crate::harness::{host::BASIC, recipe};
-
-    #[test]
-    #[ignore = "needs namespaces, root"]
-    fn as_root_no_command_runs_the_code_of_another_user() {
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/plugins/sudo.sh");
-        let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
-        let files = [env!("CARGO_BIN_EXE_cluster-host").into(), built(BASIC), built(FAULTY)];
-        recipe::output(Command::new("unshare").args(namespaces).args(["bash", script]).args(files));
-    }
 
     /// Pinned plugins are loaded even if the kernel forbids to execute memory files (`vm.memfd_noexec = 2`,
     /// set for a process namespace).

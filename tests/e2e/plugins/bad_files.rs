@@ -1,0 +1,160 @@
+//! A bad plugin file costs only the topologies that need it.
+
+use std::{fs, path::PathBuf};
+
+use tempfile::TempDir;
+use test_support::write_file;
+
+use crate::harness::{
+    c_plugin,
+    host::{EPMD, Host, Launch, Plugins, cluster_host, outcome, private_directory},
+};
+
+const OURS: &str = "[topologies.ours]\nstrategy = 'epmd'\nconfig.hosts = ['ours@h']\n";
+const FILE: &str = "libstrategy_c.so";
+
+/// A daemon with one of our strategies, and the C example in the topology `hall`.
+struct Machine {
+    host: Host,
+    plugins: Plugins,
+    data: TempDir,
+}
+
+impl Machine {
+    fn start() -> Self {
+        let plugins = Plugins::with(&[EPMD]);
+        c_plugin::build(&plugins, &[]);
+        let data = private_directory();
+        let nodes = data.path().join("nodes");
+        fs::write(&nodes, "theirs@h").unwrap();
+
+        let config = c_plugin::config(nodes.to_str().unwrap()) + OURS;
+        let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+        host.wait_up(&["ours@h", "theirs@h"]);
+        Self { host, plugins, data }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.plugins.path().join(name)
+    }
+
+    /// Puts a file into the plugin directory in one step.
+    fn install(&self, name: &str, content: &[u8]) {
+        fs::write(self.file("new"), content).unwrap();
+        fs::rename(self.file("new"), self.file(name)).unwrap();
+    }
+
+    fn edit(&self, old: &str, new: &str) {
+        let text = fs::read_to_string(self.host.config_file()).unwrap();
+        assert!(text.contains(old), "{text}");
+        write_file(&self.host.config_file(), &text.replace(old, new));
+    }
+
+    /// Returns the exit code and the errors of `check`.
+    fn check(&self) -> (Option<i32>, String) {
+        let config = self.host.config_file();
+        let arguments = [
+            "check",
+            "--config",
+            config.to_str().unwrap(),
+            "--plugins",
+            self.plugins.path().to_str().unwrap(),
+        ];
+        let (code, out, _) = outcome(&cluster_host(&arguments));
+        (code, out)
+    }
+
+    /// Follows the daemon through a bad file with this `error`, a restart, and the `repair`.
+    fn survives(mut self, error: &str, repair: impl FnOnce(&Self)) {
+        let (code, out) = self.check();
+        assert!(code == Some(1) && out.contains(error), "{out}");
+
+        // The running version carries on, and other topologies can still be changed.
+        self.edit("'ours@h'", "'ours@h', 'more@h'");
+        let members = ["more@h", "ours@h", "theirs@h"];
+        self.host.wait_up(&members);
+        self.host.wait_health("hall", "running", &[]);
+        self.host.wait_for("the warning", || {
+            let (_, status, _) = outcome(&self.host.cli("status"));
+            (status.contains(error) && status.contains("would start without it")).then_some(())
+        });
+
+        self.host.kill_once_saved();
+        self.host.restart_with_state();
+        self.host.wait_health("hall", "degraded", &[error]);
+        self.host.wait_health("ours", "running", &[]);
+        self.host.wait_up(&members);
+        self.host.wait_for("the log", || {
+            let log = self.host.log();
+            log.lines().any(|line| line.contains("configuration error") && line.contains(error)).then_some(())
+        });
+
+        fs::write(self.data.path().join("nodes"), "theirs@h later@h").unwrap();
+        repair(&self);
+        self.host.wait_up(&["later@h", "more@h", "ours@h", "theirs@h"]);
+        assert_eq!(self.host.view().count("node_down") + self.host.view().count("node_left"), 0);
+        assert_eq!(self.check().0, Some(0));
+    }
+}
+
+/// Returns the C example, built with these replacements in its source.
+fn version(changes: &[(&str, &str)]) -> Vec<u8> {
+    fs::read(c_plugin::build(&Plugins::with(&[]), changes)).unwrap()
+}
+
+#[test]
+fn a_cut_off_copy_degrades_only_its_topology() {
+    let machine = Machine::start();
+    let whole = version(&[]);
+    machine.install(FILE, &whole[..8000]);
+    machine.survives("cut off", |machine| machine.install(FILE, &whole));
+}
+
+#[test]
+fn a_second_version_degrades_only_its_topology() {
+    let machine = Machine::start();
+    machine.install("libmachines-next.so", &version(&[("\"0.1.0\"", "\"0.2.0\"")]));
+    machine.survives("several plugins have", |machine| fs::remove_file(machine.file(FILE)).unwrap());
+}
+
+#[test]
+fn a_version_that_rejects_its_options_degrades_only_its_topology() {
+    let machine = Machine::start();
+    machine.install(FILE, &version(&[(r#"strstr(text, "\"file\"")"#, r#"strstr(text, "\"path\"")"#)]));
+    machine.survives("is missing", |machine| machine.edit("file = ", "path = "));
+}
+
+#[test]
+fn a_cut_off_plugin_with_one_of_our_names_degrades_only_its_topology() {
+    let plugins = Plugins::with(&[EPMD]);
+    fs::write(plugins.path().join(FILE), &version(&[("s:machines", "s:local_epmd")])[..8000]).unwrap();
+
+    let config = c_plugin::config("/nodes").replace("machines", "local_epmd") + OURS;
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_up(&["ours@h"]);
+    host.wait_health("hall", "degraded", &[]);
+    host.wait_line("cut off");
+}
+
+#[test]
+fn an_edit_that_a_third_party_rejects_is_refused() {
+    let machine = Machine::start();
+    machine.edit("file = ", "flie = ");
+
+    let (code, _, errors) = outcome(&machine.host.cli("reload"));
+    assert!(code == Some(2) && errors.contains("topologies.hall.config"), "{errors}");
+}
+
+#[test]
+fn mistakes_that_no_file_explains_keep_the_daemon_from_starting() {
+    let plugins = Plugins::with(&[EPMD]);
+
+    for (config, error) in [
+        (OURS.replace("'epmd'", "'empd'"), "no plugin has the strategy"),
+        (OURS.replace("hosts", "hots"), "unknown key"),
+    ] {
+        let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+        assert_eq!(host.wait_end().code(), Some(2));
+        assert!(host.log().contains(error), "{}", host.log());
+    }
+}
