@@ -18,7 +18,7 @@ mod man {
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
         assert_eq!(files, expected);
-        assert!(files.contains("cluster-host-plugins-install.1"), "{files:?}");
+        assert!(files.contains("cluster-host-plugins-list.1"), "{files:?}");
         for file in &files {
             let mut man = Command::new("man");
             man.args(["--warnings", "--local-file"]).arg(directory.path().join(file));
