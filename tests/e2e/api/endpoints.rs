@@ -91,10 +91,13 @@ fn a_watcher_that_restarts_without_a_network_serves_its_saved_endpoints() {
         watcher.terminate();
         lab.filter(1, "iif eth0 drop");
         watcher.restart_with_state();
+        // The two instances don't time out at the same moment, and in between, the later one is served alone.
         watcher.wait_for("the isolation", || {
-            assert_eq!(lab.within(1, || ask(8600, "web")), "21 31");
+            let answer = lab.within(1, || ask(8600, "web"));
+            assert!(matches!(&*answer, "21 31" | "21" | "31"), "{answer}");
             (watcher.members()["isolated"] == true).then_some(())
         });
+        assert_eq!(lab.within(1, || ask(8600, "web")), "21 31");
         assert_eq!((&watcher.get("/v1/endpoints/web")["stale"], stale(&watcher)), (&Value::Bool(true), 1));
         let status = outcome(&watcher.cli("status")).1;
         assert!(
