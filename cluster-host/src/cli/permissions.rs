@@ -31,7 +31,7 @@ pub(super) enum Exposure {
     Unknown(#[from] io::Error),
 }
 
-/// Checks that only root and this process's user can change a file or a directory, or any link or directory on its way.
+/// Checks that only root and this process's user can change a file or a directory, or any link or directory in its path.
 pub(super) fn check_protected(path: &Path) -> Result<(), Exposure> {
     // This reports a missing target, and rules out a loop of links.
     fs::metadata(path)?;

@@ -1,8 +1,7 @@
 //! [`cluster-host`](https://docs.rs/cluster-host) in a single binary, with all of its plugins except `strategy-ec2`.
 //! Install it with `cargo install --locked cluster-host-bundle`.
 //!
-//! The package for Elixir and Erlang uses this program, because `cluster-host` loads only files of its own
-//! user or of root. The files of an Elixir release can belong to another user.
+//! The package for Elixir and Erlang ships this program, so a release has only one file to carry.
 
 #![forbid(unsafe_code)]
 

@@ -12,7 +12,7 @@ use crate::{
     scan::PluginFile,
 };
 
-/// What the pins make of the files in the plugin directories.
+/// The result of matching the pins against the files in the plugin directories.
 #[derive(Debug, Default)]
 pub(crate) struct Selection {
     /// The pins whose version isn't installed.
@@ -35,7 +35,9 @@ impl Selection {
         for (name, pin) in pins {
             let pinned = find(name, pin, &plugins);
             match pinned {
-                Some(plugin) => drop(pinned_paths.insert(plugin.path.clone())),
+                Some(plugin) => {
+                    pinned_paths.insert(plugin.path.clone());
+                }
                 None => selection.missing.push(name.clone()),
             }
             if !plugins.iter().any(|plugin| plugin.manifest.has_name(name)) {
@@ -91,6 +93,8 @@ fn find<'a>(name: &str, pin: &PluginPin, plugins: &[&'a InspectedPlugin]) -> Opt
 fn is_pinned_for_other_machines(file: &PluginFile, pins: &PluginsConfig) -> bool {
     let is_foreign =
         file.result.as_ref().is_err_and(|rejected| matches!(rejected.reason, RejectReason::OtherTarget(_)));
+
+    // A pin with a single hash asks for that very file, so the user needs to hear that it can't run here.
     let mut lists = pins.values().filter(|pin| pin.sha256.len() > 1);
 
     is_foreign && lists.any(|pin| hash_file(&file.path).is_ok_and(|hash| pin.sha256.contains(&hash)))
