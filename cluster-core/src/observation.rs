@@ -44,6 +44,11 @@ pub enum Observation {
         /// Incarnation that has stopped answering.
         incarnation: Option<u64>,
     },
+    /// The daemon doesn't answer, and has said goodbye to us or to a witness.
+    Left {
+        /// The incarnation that has left. The earlier ones are gone too.
+        incarnation: Option<u64>,
+    },
 }
 
 impl Observation {
@@ -54,6 +59,7 @@ impl Observation {
             Self::Alive(_) => Liveness::Alive,
             Self::Unanswered => Liveness::Unanswered,
             Self::Dead { liveness, .. } => *liveness,
+            Self::Left { .. } => Liveness::Stopped,
         }
     }
 }

@@ -74,6 +74,15 @@ impl Topology {
             }
         }
 
+        // The strategy may have missed its own leave message, and would believe the last heartbeat for minutes. A
+        // registry's entry has a lease, and is the registry's to remove.
+        if let Observation::Left { incarnation } = observation
+            && let Some(known) = self.get(name).filter(|it| it.is_heartbeat && it.node.lease().is_none())
+            && known.node.incarnation().is_some_and(|it| Some(it) <= *incarnation)
+        {
+            self.expire_heartbeat(name, now);
+        }
+
         // The node has stopped answering or has said goodbye, which for a learned member is the same as silence.
         if self.get(name).is_some_and(|known| known.is_learned) {
             self.silence(&Node::new(name.clone()), now);

@@ -186,7 +186,23 @@ impl Record {
                 let since = if let LastResult::Dead { since, .. } = self.last { since } else { now };
                 self.last = LastResult::Dead { liveness, since };
             }
+            Observation::Left { incarnation } => self.handle_departure(incarnation, now),
             Observation::Unanswered => self.handle_unanswered(),
+        }
+    }
+
+    /// Handles the goodbye of an incarnation that no longer answers. It says nothing about a later one, or about a node
+    /// that we only know by name, which may be running without a daemon.
+    fn handle_departure(&mut self, incarnation: Option<u64>, now: Now) {
+        let is_identified = self.has_answered() || self.incarnation().is_some();
+        if !is_identified || self.incarnation() > incarnation {
+            return;
+        }
+
+        self.description = self.description.take().map(Node::with_left);
+        self.damping = Damping::default();
+        if !matches!(self.last, LastResult::Dead { .. }) {
+            self.last = LastResult::Dead { liveness: Liveness::Stopped, since: now };
         }
     }
 

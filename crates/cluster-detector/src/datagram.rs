@@ -10,6 +10,6 @@ mod window;
 
 pub use self::{
     endpoint::{DATAGRAM_BYTES_MAX, Endpoint, Transport},
-    session::{Rejection, Sessions},
+    session::{Received, Rejection, Sessions, Transmit},
     version::Version,
 };

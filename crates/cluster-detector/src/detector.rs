@@ -12,9 +12,15 @@ use cluster_core::{NodeName, Suspicion};
 use tracing::debug;
 
 pub use self::namesakes::NameConflict;
-use self::{broadcasts::Broadcasts, namesakes::Namesakes, turns::Turns};
+use self::{
+    broadcasts::Broadcasts,
+    leaving::{Goodbye, Inquiry},
+    namesakes::Namesakes,
+    turns::Turns,
+};
 use crate::{
-    budget::Budget,
+    budget::{Budget, Priority},
+    departures::Departures,
     digest::Digest,
     message::{Body, Description, Message, NodeId, ProbeResult, Target, TopologyTag},
     options::Options,
@@ -28,12 +34,14 @@ use crate::{
 };
 
 mod broadcasts;
+mod leaving;
 mod machines;
 mod namesakes;
 mod observing;
 mod probing;
 mod receiving;
 mod repair;
+mod search;
 mod sending;
 mod turns;
 
@@ -44,10 +52,7 @@ const FORMING_NEWCOMERS_MIN: usize = 3;
 
 /// One daemon's failure detector. The [crate] documentation describes the protocol.
 ///
-/// 1. Follow the membership with [`Detector::set_local`], [`Detector::set_member`] and [`Detector::remove_member`].
-/// 2. Pass in every message and port test result: [`Detector::handle_message`], [`Detector::handle_port`].
-/// 3. At the time of [`Detector::poll_timeout`], call [`Detector::handle_timeout`].
-/// 4. After each input, take all outputs with [`Detector::poll_output`].
+/// A [`Protocol`](crate::Protocol) drives it. Other crates can only look at it.
 #[derive(Debug)]
 pub struct Detector {
     pub(crate) options: Options,
@@ -83,6 +88,11 @@ pub struct Detector {
     disagreement: Option<(NodeId, Digest)>,
     turns: Turns,
     broadcasts: Broadcasts,
+    departures: Departures,
+    /// Set for a moment after a silent peer has returned, which may know of departures that we missed.
+    inquiry: Option<Inquiry>,
+    /// Set once the local node has left.
+    goodbye: Option<Goodbye>,
     /// When we last heard from any member.
     pub(crate) received_at: Instant,
     /// Number of rounds since then.
@@ -91,14 +101,13 @@ pub struct Detector {
     intervals: u64,
     interval_at: Instant,
     round_at: Option<Instant>,
-    random: fastrand::Rng,
+    pub(crate) random: fastrand::Rng,
     outputs: VecDeque<Output>,
 }
 
 impl Detector {
     /// Creates a detector without members. A daemon without a node uses [`Description::of_watcher`].
-    #[must_use]
-    pub fn new(options: Options, mut local: Description, now: Instant) -> Self {
+    pub(crate) fn new(options: Options, mut local: Description, now: Instant) -> Self {
         let mut random = fastrand::Rng::with_seed(options.seed);
         local.revision.run = random.u32(1..);
         let id = local.id();
@@ -126,6 +135,9 @@ impl Detector {
             disagreement: None,
             turns: Turns::new(id),
             broadcasts: Broadcasts::default(),
+            departures: Departures::default(),
+            inquiry: None,
+            goodbye: None,
             received_at: now,
             silent_rounds: 0,
             intervals: 0,
@@ -195,17 +207,17 @@ impl Detector {
     }
 
     /// Sets this machine's IP addresses, which tell the daemons that share it from those on other machines.
-    pub fn set_local_hosts(&mut self, hosts: BTreeSet<IpAddr>) {
+    pub(crate) fn set_local_hosts(&mut self, hosts: BTreeSet<IpAddr>) {
         self.local_hosts = hosts;
     }
 
     /// Changes [`Options::timeout`].
-    pub fn set_timeout(&mut self, timeout: Duration) {
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) {
         self.options.timeout = timeout;
     }
 
     /// Changes the description of the local node, and sends it to all subscribers. The name must be the same.
-    pub fn set_local(&mut self, mut local: Description, now: Instant) {
+    pub(crate) fn set_local(&mut self, mut local: Description, now: Instant) {
         // These fields are the detector's own, and must not count as a change.
         local.revision = self.local.revision;
         local.observer = self.local.observer;
@@ -232,7 +244,13 @@ impl Detector {
 
     /// Adds a member, or changes its location. A member that `is_expected` to answer, for example because it sends
     /// heartbeats, jumps the queue for first probes. Until it answers, we also ask witnesses about it.
-    pub fn set_member(&mut self, name: &NodeName, location: Location, is_expected: bool, now: Instant) {
+    pub(crate) fn set_member(
+        &mut self,
+        name: &NodeName,
+        location: Location,
+        is_expected: bool,
+        now: Instant,
+    ) {
         let id = NodeId::of(name);
         if id == self.id {
             return;
@@ -293,7 +311,12 @@ impl Detector {
             self.confirm_member(name, now);
         } else {
             peer.route.suggest(address);
-            self.probe_again(id, now);
+            // A dead peer's probe starts over, because it may be about to end.
+            if peer.is_dead() && !peer.has_backlog(now) {
+                self.start_probe(id, Probe::new(Purpose::Contact(Priority::Expected), now), now);
+            }
+            self.probe(id, now);
+            self.finish(now);
         }
     }
 
@@ -304,7 +327,7 @@ impl Detector {
 
     /// Marks a newly added member as one that was answering before this daemon restarted. Until its first probe ends,
     /// an earlier incarnation can't replace it, and if its machine is up it gets the grace period.
-    pub fn restore_member(&mut self, name: &NodeName, incarnation: Option<u64>) {
+    pub(crate) fn restore_member(&mut self, name: &NodeName, incarnation: Option<u64>) {
         if let Some(peer) = self.peers.get_mut(NodeId::of(name)).filter(|peer| peer.liveness().is_none()) {
             peer.is_restored = true;
             peer.incarnation = incarnation;
@@ -313,7 +336,7 @@ impl Detector {
 
     /// Probes a member, and reports its next ack even if nothing has changed. Call it for the result of
     /// [`Membership::take_confirmations`](cluster_core::Membership::take_confirmations).
-    pub fn confirm_member(&mut self, name: &NodeName, now: Instant) {
+    pub(crate) fn confirm_member(&mut self, name: &NodeName, now: Instant) {
         let id = NodeId::of(name);
         if let Some(peer) = self.peers.get_mut(id) {
             peer.confirm_from = Some(now);
@@ -322,7 +345,7 @@ impl Detector {
     }
 
     /// Repeats the result for a node that only became a member after the detector had begun to watch it.
-    pub fn report_again(&mut self, name: &NodeName, now: Instant) {
+    pub(crate) fn report_again(&mut self, name: &NodeName, now: Instant) {
         let Some(peer) = self.peers.get(NodeId::of(name)) else { return };
         if let Some(liveness) = peer.liveness() {
             if !peer.is_alive() {
@@ -333,7 +356,7 @@ impl Detector {
     }
 
     /// Removes a member.
-    pub fn remove_member(&mut self, name: &NodeName, now: Instant) {
+    pub(crate) fn remove_member(&mut self, name: &NodeName, now: Instant) {
         let id = NodeId::of(name);
         let endpoints = self.endpoints([&id]);
         if let Some(peer) = self.peers.remove(id).filter(|peer| peer.is_alive() && !peer.has_left) {
@@ -351,13 +374,13 @@ impl Detector {
     }
 
     /// Tells all other daemons that an operator has removed a dead member.
-    pub fn announce_forget(&mut self, name: &NodeName) {
+    pub(crate) fn announce_forget(&mut self, name: &NodeName) {
         self.send_forget(name, &Vec::from_iter(self.peers.alive().iter().copied()));
     }
 
     /// Passes that news on to the watchers and to a few members, which makes up for lost datagrams and unequal lists. It
     /// dies out because each daemon removes the member only once.
-    pub fn relay_forget(&mut self, name: &NodeName) {
+    pub(crate) fn relay_forget(&mut self, name: &NodeName) {
         let mut members = self.peers.witnesses(|_| false, &mut self.random);
         members.truncate(WITNESSES);
         self.send_forget(name, &members);
@@ -371,7 +394,11 @@ impl Detector {
 
     /// Handles all deadlines that have passed. Pass any queued datagrams to [`Detector::handle_message`] first, or use
     /// [`Detector::handle_backlog`].
-    pub fn handle_timeout(&mut self, now: Instant) {
+    pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        if self.has_left() {
+            return self.send_goodbye(now);
+        }
+
         if self.tcp_until.is_some_and(|until| until <= now) {
             debug!("TCP fallback ended");
             self.tcp_until = None;
@@ -388,6 +415,7 @@ impl Detector {
             self.intervals += 1;
             self.subscribers.expire(now);
             self.namesakes.expire(&self.peers, now);
+            self.departures.expire(now);
             self.check_observer();
             // While the cluster forms, our successor keeps changing, and each change costs a message to every member.
             if !self.is_forming() {
@@ -396,6 +424,8 @@ impl Detector {
             self.ping_regularly(now);
             self.follow_machines(now);
             self.repair(now);
+            self.search(now);
+            self.ask_about_departures(now);
             self.newcomers = 0;
         }
         self.finish(now);
@@ -405,20 +435,22 @@ impl Detector {
     ///
     /// Those may be acks, so the deadlines wait for them. Otherwise a slow daemon would provoke more acks than it can
     /// read.
-    pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
-        if self.budget.add_backlog(datagrams) || self.probes.is_empty() {
+    pub(crate) fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
+        if self.budget.add_backlog(datagrams) || self.probes.is_empty() || self.has_left() {
             self.handle_timeout(now);
         }
     }
 
     /// Returns when to call [`Detector::handle_timeout`] next.
-    #[must_use]
-    pub fn poll_timeout(&self) -> Instant {
+    pub(crate) fn poll_timeout(&self) -> Instant {
+        if let Some(goodbye) = &self.goodbye {
+            return goodbye.due;
+        }
         self.round_at.map_or(self.interval_at, |at| at.min(self.interval_at))
     }
 
     /// Takes the next output.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    pub(crate) fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 

@@ -26,6 +26,7 @@
 //! 6. **A cluster is its name, its secret and its topology name.** The handshake checks the first two, and a member's
 //!    description lists its topologies. The seeds play no part in that, so changing them never removes a member.
 //! 7. With multicast, a newly heard daemon acts as the seed.
+//! 8. A list with a lost page is fetched again at once.
 //!
 //! [memberlist]: https://github.com/hashicorp/memberlist#protocol
 
@@ -47,6 +48,7 @@ use crate::{
 
 mod exchange;
 mod listed;
+mod pages;
 mod saved;
 mod seeds;
 mod topology;
@@ -55,14 +57,8 @@ mod topology;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Exchanges members with other daemons, without I/O.
-///
-/// 1. Describe the topologies with [`Discovery::configure`] and [`Discovery::set_seeds`], and follow the membership
-///    with [`Discovery::set_member`].
-/// 2. Pass each received message to [`Discovery::handle_message`] before the detector gets it.
-/// 3. Pass each result of the detector to [`Discovery::handle_observation`].
-/// 4. After taking the detector's outputs, and at the time of [`Discovery::poll_timeout`], call [`Discovery::advance`].
 #[derive(Debug, Default)]
-pub struct Discovery {
+pub(crate) struct Discovery {
     topologies: BTreeMap<TopologyName, Topology>,
     /// The topologies as the local description names them.
     tags: Vec<TopologyTag>,
@@ -72,7 +68,7 @@ pub struct Discovery {
 
 impl Discovery {
     /// Replaces the topologies. Those that exist already keep their members and their saved peers.
-    pub fn configure(&mut self, topologies: BTreeMap<TopologyName, DiscoveryOptions>, now: Instant) {
+    pub(crate) fn configure(&mut self, topologies: BTreeMap<TopologyName, DiscoveryOptions>, now: Instant) {
         let mut previous = std::mem::take(&mut self.topologies);
         for (name, options) in topologies {
             let topology = match previous.remove(&name) {
@@ -85,17 +81,20 @@ impl Discovery {
     }
 
     /// Replaces the addresses of a topology's seeds.
-    ///
-    /// `is_reported` says that they are a strategy's answer, and not a fixed list. Only such an answer can show that
-    /// there is no cluster to join yet, so leave it `false` until the strategy has answered.
-    pub fn set_seeds(&mut self, name: &TopologyName, seeds: Vec<Seed>, is_reported: bool, now: Instant) {
+    pub(crate) fn set_seeds(
+        &mut self,
+        name: &TopologyName,
+        seeds: Vec<Seed>,
+        is_reported: bool,
+        now: Instant,
+    ) {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.set_seeds(seeds, is_reported, now);
         }
     }
 
     /// Follows a change of a member. `None` means that it was removed.
-    pub fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
+    pub(crate) fn set_member(&mut self, name: &NodeName, member: Option<&Member>) {
         let id = NodeId::of(name);
         for (topology_name, topology) in &mut self.topologies {
             if member.is_some_and(|it| it.topologies.iter().any(|it| it.name == *topology_name)) {
@@ -107,7 +106,7 @@ impl Discovery {
     }
 
     /// Handles a heartbeat that a strategy has reported. It has an effect only with [`Node::with_daemon`].
-    pub fn handle_heartbeat(
+    pub(crate) fn handle_heartbeat(
         &mut self,
         detector: &mut Detector,
         name: &TopologyName,
@@ -120,7 +119,7 @@ impl Discovery {
     }
 
     /// Handles the parts of a message that concern discovery.
-    pub fn handle_message(
+    pub(crate) fn handle_message(
         &mut self,
         detector: &mut Detector,
         from: Endpoint,
@@ -145,13 +144,14 @@ impl Discovery {
                         topology: request.reply_topology.clone(),
                         source: None,
                         members: Vec::new(),
+                        page: None,
                     };
                     detector.send(vec![from], Body::Members(reply));
                 }
             }
             Some(Body::Members(members)) => {
                 if let Some(topology) = self.topology(&members.topology, from) {
-                    topology.handle_members(detector, from.address, message, members, now);
+                    topology.handle_members(detector, from, message, members, now);
                 }
             }
             _ => {}
@@ -173,6 +173,14 @@ impl Discovery {
         }
     }
 
+    /// Handles the daemon at an address having lost our session. If it's a seed, it may have lost its members too, and
+    /// will conclude that it's alone unless it hears from one of them.
+    pub(crate) fn handle_reset(&mut self, at: Endpoint, now: Instant) {
+        for topology in self.topologies.values_mut().filter(|topology| topology.has_seed(at.address)) {
+            topology.round_at = now;
+        }
+    }
+
     /// Returns a topology, unless it is hidden from the daemon at an address.
     fn topology(&mut self, name: &str, from: Endpoint) -> Option<&mut Topology> {
         let topology = self.topologies.values_mut().find(|topology| topology.name == name)?;
@@ -181,7 +189,7 @@ impl Discovery {
 
     /// Handles a result from the detector. Returns the topologies that the node may now join, which you pass to
     /// [`Membership::handle_candidate`](cluster_core::Membership::handle_candidate).
-    pub fn handle_observation(
+    pub(crate) fn handle_observation(
         &mut self,
         detector: &mut Detector,
         name: &NodeName,
@@ -199,10 +207,14 @@ impl Discovery {
 
     /// Handles all deadlines that have passed. Returns the events for
     /// [`Membership::handle_seed_event`](cluster_core::Membership::handle_seed_event).
-    pub fn advance(&mut self, detector: &mut Detector, now: Instant) -> Vec<(TopologyName, SeedEvent)> {
+    pub(crate) fn advance(
+        &mut self,
+        detector: &mut Detector,
+        now: Instant,
+    ) -> Vec<(TopologyName, SeedEvent)> {
         detector.set_topologies((self.tags.len() <= TAGS_MAX).then_some(&self.tags));
-        for topology in self.topologies.values_mut().filter(|topology| topology.round_at <= now) {
-            topology.run_round(detector, now);
+        for topology in self.topologies.values_mut() {
+            topology.handle_timeout(detector, now);
         }
         if self.check_at.is_some_and(|at| now < at) {
             return Vec::new();
@@ -235,22 +247,24 @@ impl Discovery {
     }
 
     /// Returns when to call [`Discovery::advance`] next. The detector's own deadlines cover the less urgent work.
-    #[must_use]
-    pub fn poll_timeout(&self) -> Option<Instant> {
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let is_busy = self.topologies.values().any(|topology| !topology.candidates.is_empty());
         let check_at = if is_busy { self.check_at } else { None };
-        self.topologies.values().map(|topology| topology.round_at).chain(check_at).min()
+        self.topologies.values().map(Topology::poll_timeout).chain(check_at).min()
     }
 
-    /// Returns the recent peers of the topologies with seeds, and forgets those that have expired. Call it every few
-    /// seconds.
-    pub fn saved_peers(&mut self, detector: &Detector, now: Instant) -> BTreeMap<TopologyName, SavedPeers> {
+    /// Returns the recent peers of the topologies with seeds.
+    pub(crate) fn saved_peers(
+        &mut self,
+        detector: &Detector,
+        now: Instant,
+    ) -> BTreeMap<TopologyName, SavedPeers> {
         let topologies = self.topologies.iter_mut();
         topologies.filter_map(|(name, it)| Some((name.clone(), it.saved_peers(detector, now)?))).collect()
     }
 
     /// Restores the peers of a topology after a restart. The time in between doesn't count.
-    pub fn restore(&mut self, name: &TopologyName, saved: SavedPeers, now: Instant) {
+    pub(crate) fn restore(&mut self, name: &TopologyName, saved: SavedPeers, now: Instant) {
         if let Some(topology) = self.topologies.get_mut(name) {
             topology.saved.restore(saved, now);
         }

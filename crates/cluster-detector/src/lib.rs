@@ -21,6 +21,8 @@
 //!   *nack*, which shows that our own network works.
 //! - A *description* is what a daemon says about its own node, and an *alert* is its verdict that a peer is dead. Both
 //!   are *news*, which goes to its *subscribers*: the daemons that list it.
+//! - A *goodbye* is the last description of a node that leaves. Its receivers remember the *departure* for an hour.
+//! - A peer is *silent* if it's dead, or has never answered.
 //! - The *grace period* is the extra time that a suspect gets if its machine is up, to cover a pause or a restart.
 //!
 //! # States of a peer
@@ -67,10 +69,13 @@
 //! 7. Each ack has a digest of the living members, which reveals lost news.
 //! 8. An earlier incarnation of a name changes nothing while a later one answers, as in memberlist.
 //! 9. Unanswered pings have a budget. If all replies are late, the rounds become longer: the *local health*.
+//! 10. **A daemon that missed a goodbye learns of it from a witness.** A node that has said goodbye acks nothing, so a
+//!     later ack overrules that news.
+//! 11. A few daemons per interval search for the silent peers, and whoever finds one tells the others.
 //!
-//! [`Detector`] is the state machine, and [`Sessions`] carries its messages in
-//! encrypted datagrams. [`PathTest`] uses the same messages to diagnose the network. [`Guard`] uses them to
-//! close the Erlang connections to a dead machine, and [`Discovery`] to learn members from seeds.
+//! [`Protocol`] is the entry point. It joins the [`Detector`] with the [`Sessions`] that carry its messages in encrypted
+//! datagrams, the discovery of members through seeds, and the [`Guard`] that closes the Erlang connections to a dead
+//! machine. [`PathTest`] uses the same messages to diagnose the network.
 //!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection
 //! [SWIM]: https://doi.org/10.1109/DSN.2002.1028914
@@ -79,12 +84,14 @@
 
 mod budget;
 mod datagram;
+mod departures;
 mod detector;
 mod digest;
 mod discovery;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod guard;
+mod hosts;
 mod message;
 mod observers;
 mod options;
@@ -94,19 +101,22 @@ mod peer;
 mod peers;
 mod ping_number;
 mod probe;
+mod protocol;
 mod route;
 mod secret_survey;
 mod subscribers;
 
 pub use self::{
-    datagram::{DATAGRAM_BYTES_MAX, Endpoint, Rejection, Sessions, Transport, Version},
+    datagram::{DATAGRAM_BYTES_MAX, Endpoint, Received, Rejection, Sessions, Transmit, Transport, Version},
     detector::{Detector, NameConflict},
-    discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
+    discovery::{DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, GuardOutput, Participation},
+    hosts::{Hosts, Lookup},
     message::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX, Description, Message, NodeId},
     options::Options,
-    output::{Output, SuspicionEvent},
+    output::SuspicionEvent,
     path_test::{PathTest, Paths},
+    protocol::{Action, DatagramResult, Finding, Protocol, WatchedMember, advertised_address},
     route::{Location, PORTS},
     secret_survey::SecretSurvey,
 };

@@ -147,6 +147,20 @@ pub(crate) struct Members {
     /// Name of each member, and the address at which the sender reaches its daemon.
     #[n(2)]
     pub(crate) members: Vec<(String, SocketAddr)>,
+    /// Which part of the list this is. `None` for a newcomer that a watcher is told about.
+    #[n(3)]
+    pub(crate) page: Option<Page>,
+}
+
+/// A message's place in a member list, which lets the receiver notice that another one got lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Page {
+    /// Its number, from 0.
+    #[n(0)]
+    pub(crate) index: u16,
+    /// The number of pages in the list.
+    #[n(1)]
+    pub(crate) count: u16,
 }
 
 /// Reply to a [`Body::SecretsRequest`].
@@ -214,6 +228,12 @@ pub(crate) enum Body {
     SecretsRequest,
     #[n(17)]
     Secrets(#[n(0)] Secrets),
+    /// News: these peers were silent, and have answered the sender's search.
+    #[n(18)]
+    Found(#[n(0)] Vec<NodeId>),
+    /// News: the sender had missed these goodbyes, so the receiver may have too.
+    #[n(19)]
+    Departures(#[n(0)] Vec<(NodeId, Departure)>),
 }
 
 /// Request for an [`Ack`]. Unless it comes from a witness, it subscribes its sender to news.
@@ -273,7 +293,7 @@ pub(crate) struct Nack {
     pub(crate) opinions: Vec<Opinion>,
 }
 
-/// What a witness itself has found out about one target.
+/// What a witness knows about one target.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(crate) struct Opinion {
@@ -281,6 +301,18 @@ pub(crate) struct Opinion {
     pub(crate) target: NodeId,
     #[n(1)]
     pub(crate) result: Option<ProbeResult>,
+    /// Set if the witness remembers the target's goodbye.
+    #[n(2)]
+    pub(crate) departure: Option<Departure>,
+}
+
+/// The news that a node has said goodbye.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub(crate) struct Departure {
+    /// The incarnation that has left. The earlier ones are gone too.
+    #[n(0)]
+    pub(crate) incarnation: Option<u64>,
 }
 
 /// Result that an observer sends to its subscribers, which verify it.

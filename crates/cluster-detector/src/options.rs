@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Settings of a [`Detector`](crate::Detector).
+/// Settings of a [`Protocol`](crate::Protocol).
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
     /// How long it takes from a late ack to the verdict. A shorter network outage goes unreported.

@@ -9,20 +9,17 @@ use crate::{
     message::{Message, NodeId},
 };
 
-/// Work that a [`Detector`](crate::Detector) requests.
+/// Work that a [`Detector`](crate::Detector) requests from its [`Protocol`](crate::Protocol).
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all outputs are messages")]
-pub enum Output {
+pub(crate) enum Output {
     /// Send a message to each of these addresses.
     Send(Vec<Endpoint>, Message),
-    /// Open a TCP connection, and pass the result to
-    /// [`Detector::handle_port`](crate::Detector::handle_port). Don't report a timeout.
+    /// Test a TCP port.
     Connect(NodeId, SocketAddr),
-    /// Pass this to [`Membership::handle_observation`](cluster_core::Membership::handle_observation).
+    /// Tell the membership about this result.
     Observed(NodeName, Observation),
-    /// An operator has removed this dead member at another daemon. Pass it to
-    /// [`Membership::forget`](cluster_core::Membership::forget), and if that removes it, call
-    /// [`Detector::relay_forget`](crate::Detector::relay_forget).
+    /// An operator has removed this dead member at another daemon.
     Forget(NodeName),
     /// Log and count this. It changes no member.
     Suspicion(NodeName, SuspicionEvent, Suspicion),

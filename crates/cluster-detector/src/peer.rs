@@ -7,12 +7,15 @@ use std::time::{Duration, Instant};
 use cluster_core::{Liveness, NodeName, Observation, PortState, Suspicion};
 
 use crate::{
-    message::{Description, NodeId, ProbeResult, Revision, TopologyTag},
+    message::{Departure, Description, NodeId, ProbeResult, Revision, TopologyTag},
     route::Route,
 };
 
 /// Extra time for a suspect whose machine is up. It covers a 3 s pause, or a restart of its daemon.
 pub(crate) const GRACE_PERIOD: Duration = Duration::from_secs(4);
+/// How long a dead peer is spared our probes after a sign that it's running but behind. A slow daemon's receive buffer
+/// holds several seconds of work.
+pub(crate) const BACKLOG_TIME: Duration = Duration::from_secs(10);
 /// How long all of a peer's acks have to come through witnesses before we blame its link, and not packet loss.
 const RELAYED_TIME_MIN: Duration = Duration::from_secs(10);
 /// How long a relayed ack says something about that link. A peer across a broken one is pinged at least every 20 s.
@@ -36,7 +39,9 @@ pub(crate) struct Peer {
     pub(crate) declared_at: Instant,
     /// When we last pinged the peer outside a probe.
     pub(crate) pinged_at: Instant,
-    /// Until when a dead peer is spared our probes, because its late acks show that it's working through a backlog.
+    /// Whether that ping was part of a search that few other daemons take part in.
+    pub(crate) is_searched: bool,
+    /// Until when a dead peer is spared our probes, because it seems to be working through a backlog.
     pub(crate) backlog_until: Option<Instant>,
     /// A generous estimate of how long its acks take.
     pub(crate) round_trip: Duration,
@@ -113,6 +118,7 @@ impl Peer {
             answered_at: None,
             declared_at: now,
             pinged_at: now,
+            is_searched: false,
             backlog_until: None,
             round_trip: Duration::ZERO,
             confirm_from: None,
@@ -162,6 +168,11 @@ impl Peer {
         self.liveness.is_some_and(Liveness::is_dead)
     }
 
+    /// Whether the peer is dead, or has never answered although its first probe has ended.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.liveness.is_some() && !self.is_alive()
+    }
+
     /// Whether the peer is alive, or was before the local daemon restarted.
     pub(crate) fn was_answering(&self) -> bool {
         self.is_alive() || self.is_restored
@@ -203,6 +214,11 @@ impl Peer {
         self.backlog_until > Some(now)
     }
 
+    /// Whether the peer has a backlog, and our last ping is probably still waiting in it.
+    pub(crate) fn has_queued_ping(&self, timeout: Duration, now: Instant) -> bool {
+        self.has_backlog(now) && now < self.pinged_at + 2 * timeout
+    }
+
     /// Whether we take in a description that arrives without an ack. Only an ack can show that another incarnation is
     /// alive.
     pub(crate) fn accepts_news(&self, description: &Description) -> bool {
@@ -235,6 +251,21 @@ impl Peer {
     /// Whether the daemon has left or stopped, whatever has become of its machine since.
     pub(crate) fn has_ended(&self) -> bool {
         self.has_left || self.daemon_state == Some(Liveness::Stopped)
+    }
+
+    /// Whether a departure is news about this peer. A later incarnation wins, and a connection that was opened after
+    /// the verdict can only lead to one.
+    pub(crate) fn accepts_departure(&self, departure: Departure) -> bool {
+        !self.has_left && departure.incarnation >= self.incarnation && self.connection != ConnectionAge::New
+    }
+
+    /// Records the departure of a peer that doesn't answer.
+    pub(crate) fn depart(&mut self, departure: Departure, now: Instant) {
+        self.has_left = true;
+        self.outlives_daemon = false;
+        self.incarnation = departure.incarnation;
+        // The answer to an earlier ping may be older than the goodbye.
+        self.declared_at = now;
     }
 
     pub(crate) fn set_connected(&mut self, is_connected: bool) {

@@ -12,7 +12,12 @@ use std::time::Instant;
 
 use cluster_core::{Liveness, NodeName, PortState, Suspicion, Witness};
 
-use crate::{budget::Priority, message::ProbeResult, peer::Peer, route::Search};
+use crate::{
+    budget::Priority,
+    message::{Departure, ProbeResult},
+    peer::Peer,
+    route::Search,
+};
 
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
 /// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
@@ -41,8 +46,11 @@ pub(crate) enum Purpose {
 
 /// What to send in one round.
 #[derive(Debug, Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent parts of a round")]
 pub(crate) struct Round {
     pub(crate) search: Search,
+    /// Whether the peer's best address is left out, because the round is only there to try other ports.
+    pub(crate) only_searches: bool,
     /// Number of destinations that are pinged by TCP too.
     pub(crate) by_tcp: usize,
     pub(crate) has_witnesses: bool,
@@ -89,6 +97,8 @@ pub(crate) struct Probe {
     /// Whether the suspicion was reported as raised.
     pub(crate) is_raised: bool,
     pub(crate) suspicion: Suspicion,
+    /// A departure that we have heard of. It takes effect with the verdict, so an ack overrules it.
+    pub(crate) departure: Option<Departure>,
 }
 
 impl Probe {
@@ -110,6 +120,7 @@ impl Probe {
             has_extra_ping: false,
             is_raised: false,
             suspicion: Suspicion::default(),
+            departure: None,
         }
     }
 
@@ -194,9 +205,13 @@ impl Probe {
         // A dense probe pings in every round, but only for twice the timeout. After that it backs off too.
         let is_dense = searches_ports || (is_urgent && !self.is_port_open());
         let is_port_old = self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS);
-        if !(round == 0 || is_sparse || is_port_old || (is_dense && round < 2 * ROUNDS)) {
+        let is_regular = round == 0 || is_sparse || is_port_old;
+        if !(is_regular || (is_dense && round < 2 * ROUNDS)) {
             return None;
         }
+
+        // If the open port does belong to the peer, the search must not add to its load.
+        let only_searches = !is_regular && self.is_port_open();
 
         // Once the ack is late, we bring in the witnesses and the peer's other addresses.
         let direct_rounds = if is_urgent || shares_machine { DIRECT_ROUNDS } else { SPARSE_ROUNDS };
@@ -227,8 +242,9 @@ impl Probe {
 
         Some(Round {
             search,
+            only_searches,
             by_tcp,
-            has_witnesses: is_late,
+            has_witnesses: is_late && !only_searches,
             tests_port: tests_port || is_port_old,
             can_wait: round > 0 && !is_urgent && !shares_machine,
         })
@@ -289,6 +305,8 @@ impl Probe {
         // The port tells us what has died: the machine, the daemon, or just its ability to answer.
         let (own, has_grace) = match self.suspicion.port {
             None | Some(PortState::Rejected) => (Liveness::Unreachable, false),
+            // A daemon that has said goodbye isn't restarting.
+            Some(PortState::Closed) if self.departure.is_some() => (Liveness::Stopped, false),
             // The peer's daemon may be restarting along with ours.
             Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon || peer.is_restored),
             Some(PortState::Open) => (Liveness::Frozen, true),
@@ -335,7 +353,7 @@ impl Probe {
         self.reported.is_some_and(|it| it.liveness == Liveness::Unreachable)
     }
 
-    fn is_port_open(&self) -> bool {
+    pub(crate) fn is_port_open(&self) -> bool {
         self.suspicion.port == Some(PortState::Open)
     }
 }

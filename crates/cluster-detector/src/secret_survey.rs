@@ -15,7 +15,7 @@ use crate::{
 const DAEMONS_MAX: usize = 100_000;
 
 /// Asks other daemons which secrets they hold, and answers when they ask. It does no I/O.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct SecretSurvey {
     /// The local daemon's [fingerprints](crate::Sessions::fingerprints).
     pub own: Vec<u32>,
@@ -25,25 +25,28 @@ pub struct SecretSurvey {
 
 impl SecretSurvey {
     /// Discards the earlier answers.
-    pub fn begin(&mut self, detector: &Detector) {
+    pub(crate) fn begin(&mut self, detector: &Detector) {
         let watchers = detector.subscribers.endpoints().map(|watcher| watcher.address);
         self.reports = detector.addresses().chain(watchers).map(|address| (address, None)).collect();
     }
 
-    /// Asks the daemons that haven't answered yet. Returns whether there are any.
-    pub fn ask(&self, detector: &mut Detector) -> bool {
+    /// Whether some daemons haven't answered yet.
+    #[must_use]
+    pub fn is_waiting(&self) -> bool {
+        self.reports.values().any(Option::is_none)
+    }
+
+    /// Asks those daemons.
+    pub(crate) fn ask(&self, detector: &mut Detector) {
         let mut to = Vec::new();
         for (address, _) in self.reports.iter().filter(|(_, report)| report.is_none()) {
             to.extend(detector.endpoints_at(*address));
         }
-
-        let is_waiting = !to.is_empty();
         detector.send(to, Body::SecretsRequest);
-        is_waiting
     }
 
     /// Handles the messages that belong to a survey.
-    pub fn handle_message(&mut self, detector: &mut Detector, from: Endpoint, message: &Message) {
+    pub(crate) fn handle_message(&mut self, detector: &mut Detector, from: Endpoint, message: &Message) {
         match &message.body {
             // If we're a watcher, the members name us too, and we end up asking ourselves. Drop that entry.
             Some(Body::SecretsRequest) if detector.is_own(message) => {

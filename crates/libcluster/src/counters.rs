@@ -6,7 +6,7 @@ use std::{
 };
 
 use cluster_core::{Event, EventKind, NodeName, membership::Dials};
-use cluster_detector::SuspicionEvent;
+use cluster_detector::{DatagramResult, SuspicionEvent};
 use parking_lot::Mutex;
 
 /// How many connectors get their own counter, since reloads can add any number of names.
@@ -22,33 +22,6 @@ const EVENT_KINDS: [EventKind; 7] = [
     EventKind::ConnectFailed,
     EventKind::TopologyChanged,
 ];
-
-/// The labels for [`DatagramResult`], in variant order.
-const DATAGRAM_RESULTS: [&str; 9] = [
-    "sent",
-    "unsent",
-    "accepted",
-    "handshake",
-    "unreadable",
-    "duplicate",
-    "unknown_session",
-    "unknown_message",
-    "unsupported_version",
-];
-
-/// The result of sending or receiving a failure detector datagram.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum DatagramResult {
-    Sent,
-    Unsent,
-    Accepted,
-    Handshake,
-    Unreadable,
-    Duplicate,
-    UnknownSession,
-    UnknownMessage,
-    UnsupportedVersion,
-}
 
 /// An engine's counters since it started.
 #[derive(Debug)]
@@ -74,7 +47,7 @@ impl Default for Counters {
     fn default() -> Self {
         Self {
             events: Tally::new(&EVENT_KINDS.map(EventKind::as_str)),
-            datagrams: Tally::new(&DATAGRAM_RESULTS),
+            datagrams: Tally::new(&DatagramResult::LABELS),
             suspicions: Tally::new(&SuspicionEvent::ALL.map(SuspicionEvent::as_str)),
             serves_endpoints: AtomicBool::new(false),
             dials: Mutex::default(),

@@ -10,12 +10,12 @@ use cluster_core::{
     Event, EventKind, MemberState, NodeName, Now, PortState, Snapshot,
     membership::{ConnectorInput, Effect, OperationId, Outcome},
 };
-use cluster_detector::{Endpoint, Message, NameConflict, Transport};
+use cluster_detector::{Detector, Endpoint, NameConflict, Transport};
 use cluster_sdk::LocalNode;
 
 use crate::{
     clock::Clock,
-    daemon::{DETECTOR_PORT, Daemon, Loss, Probe},
+    daemon::{DETECTOR_PORT, Daemon, Loss, Probe, take_probes},
     host::{Application, Datagram, Host, Input},
     options::Options,
     oracle,
@@ -51,6 +51,8 @@ pub struct Cluster {
     pub losses: Vec<Loss>,
     /// Datagrams of gossip with their senders, while a test records them.
     pub recorded: Option<Vec<(Ipv4Addr, Vec<u8>)>>,
+    /// If set, the network loses the next datagram of the failure detector that is larger than this, in bytes.
+    pub drops_next_over: Option<usize>,
     /// Number of packets that the failure detectors have sent.
     pub probes: usize,
     /// Options of the daemons that start from now on.
@@ -93,6 +95,7 @@ impl Cluster {
             delay_max: Duration::from_millis(2),
             losses: Vec::new(),
             recorded: None,
+            drops_next_over: None,
             probes: 0,
             options,
             origin: Instant::now(),
@@ -201,7 +204,10 @@ impl Cluster {
         (machine.start, machine.frozen, machine.has_power) = (self.starts, None, true);
         let now = machine.clock.at(self.now);
         let mut daemon = Daemon::new(&self.options, local, machine.saved.clone(), seed, now);
-        daemon.restore_peers(machine.saved_peers.clone(), now);
+        if let Some(detector) = &mut daemon.detector {
+            detector.restore_peers(machine.saved_peers.clone(), now.instant);
+        }
+        machine.leaving = None;
         machine.daemon = Some(daemon);
         if self.options.polls {
             self.plan(Duration::ZERO, host, Input::Poll);
@@ -229,14 +235,22 @@ impl Cluster {
 
     /// Ends a daemon without a leave message.
     pub fn crash(&mut self, host: usize) {
-        let machine = &mut self.hosts[host];
-        if let Some(mut daemon) = machine.daemon.take() {
-            machine.saved_peers = daemon.saved_peers(machine.clock.at(self.now).instant);
-            machine.saved = daemon.membership.snapshot();
-        }
+        self.end_daemon(host);
+    }
+
+    /// Saves a daemon's state, and takes it from its machine.
+    fn end_daemon(&mut self, host: usize) -> Option<Daemon> {
         for other in 0..self.hosts.len() {
             self.disconnect(other, host, CONNECTION_LOSS);
         }
+
+        let machine = &mut self.hosts[host];
+        machine.leaving = None;
+        let mut daemon = machine.daemon.take()?;
+        let now = machine.clock.at(self.now).instant;
+        machine.saved_peers = daemon.detector.as_mut().and_then(|it| it.saved_peers(now)).unwrap_or_default();
+        machine.saved = daemon.membership.snapshot();
+        Some(daemon)
     }
 
     /// Ends a machine, which then answers no packet.
@@ -255,13 +269,49 @@ impl Cluster {
         {
             self.store.perform(registry, withdrawal, access);
         }
-        for probe in daemon.leave(machine.clock.at(self.now)) {
-            self.send_probe(host, probe);
-        }
         for _copy in 0..3 {
             self.send_leave(host);
         }
-        self.crash(host);
+
+        if let Some(mut detector) = self.end_daemon(host).and_then(|daemon| daemon.detector) {
+            detector.leave(self.hosts[host].clock.at(self.now).instant);
+            self.hosts[host].leaving = Some(detector);
+            self.continue_goodbye(host, Input::Timeout);
+        }
+    }
+
+    /// Passes an input to a failure detector that is saying goodbye.
+    fn continue_goodbye(&mut self, host: usize, input: Input) {
+        let machine = &mut self.hosts[host];
+        let Some(mut detector) = machine.leaving.take() else { return };
+        let now = machine.clock.at(self.now).instant;
+        if let Input::Probe(transport, datagram) = input {
+            detector.handle_datagram(source(&datagram, transport), &datagram.content, now);
+        }
+        detector.handle_timeout(now);
+        detector.advance(now);
+
+        for probe in take_probes(&mut detector, now) {
+            self.send_probe(host, probe);
+        }
+        if detector.is_saying_goodbye() {
+            let due = self.hosts[host].clock.true_time(detector.poll_timeout());
+            self.plan(due.saturating_sub(self.now), host, Input::Timeout);
+            self.hosts[host].leaving = Some(detector);
+        }
+    }
+
+    /// Removes a dead member at one daemon, as `cluster-host forget` does.
+    pub fn forget(&mut self, at: usize, host: usize) {
+        let name = self.hosts[host].name.clone();
+        let now = self.hosts[at].clock.at(self.now);
+        let Some(daemon) = &mut self.hosts[at].daemon else { return };
+        daemon.rules.handle_exclusion();
+        daemon.membership.forget(&name, now);
+        if let Some(detector) = &mut daemon.detector {
+            detector.announce_forget(&name);
+        }
+        self.follow(at);
     }
 
     /// Sends one leave message for a daemon.
@@ -376,6 +426,13 @@ impl Cluster {
         {
             return;
         }
+        if let Probe::Datagram(_, content) = &probe
+            && self.drops_next_over.is_some_and(|bytes| content.len() > bytes)
+        {
+            self.drops_next_over = None;
+            return;
+        }
+
         let (from, delay) = (self.hosts[host].address, self.delay());
         match probe {
             Probe::Datagram(Endpoint { transport: Transport::Tcp, .. }, _) | Probe::Connect(..)
@@ -480,7 +537,7 @@ impl Cluster {
         if machine.start != start {
             return;
         }
-        let Some(daemon) = &mut machine.daemon else { return };
+        let Some(daemon) = &mut machine.daemon else { return self.continue_goodbye(host, input) };
         if let Some((_, inputs)) = &mut machine.frozen {
             if inputs.len() < SOCKET_DATAGRAMS_MAX || !matches!(input, Input::Datagram(_) | Input::Probe(..))
             {
@@ -495,27 +552,19 @@ impl Cluster {
                     gossip.handle_datagram(now, datagram.from, &datagram.content);
                 }
             }
-            Input::Probe(transport, Datagram { from, content }) => {
+            Input::Probe(transport, datagram) => {
                 machine.received += 1;
-                if let Some((detector, sessions)) = &mut daemon.detector
-                    && let Ok(Some((from, message))) = sessions.receive(
-                        Endpoint { address: (from, DETECTOR_PORT).into(), transport },
-                        &content,
-                        now.instant,
-                    )
-                    && let Some(message) = Message::decode(&message)
-                {
-                    daemon.discovery.handle_message(detector, from, &message, now.instant);
-                    detector.handle_message(from, message, now.instant);
+                if let Some(detector) = &mut daemon.detector {
+                    detector.handle_datagram(source(&datagram, transport), &datagram.content, now.instant);
                 }
             }
             Input::Port(id, port) => {
-                if let Some((detector, _)) = &mut daemon.detector {
+                if let Some(detector) = &mut daemon.detector {
                     detector.handle_port(id, port, now.instant);
                 }
             }
             Input::Timeout => {
-                if let Some((detector, _)) = &mut daemon.detector {
+                if let Some(detector) = &mut daemon.detector {
                     detector.handle_timeout(now.instant);
                 }
                 daemon.due.take_if(|due| *due <= true_time);
@@ -685,15 +734,23 @@ impl Cluster {
     /// Returns the names that a daemon knows to be used twice.
     #[must_use]
     pub fn name_conflicts(&self, host: usize) -> Vec<NameConflict> {
-        let detectors = self.hosts[host].daemon.iter().flat_map(|daemon| &daemon.detector);
-        detectors.flat_map(|(detector, _)| detector.name_conflicts()).cloned().collect()
+        self.detector(host).into_iter().flat_map(Detector::name_conflicts).cloned().collect()
     }
 
     /// Returns the members that only answer a host through others.
     #[must_use]
     pub fn relayed(&self, host: usize) -> Vec<NodeName> {
-        let detectors = self.hosts[host].daemon.iter().flat_map(|daemon| &daemon.detector);
-        detectors.flat_map(|(detector, _)| detector.relayed(self.wall().instant)).cloned().collect()
+        self.detector(host).into_iter().flat_map(|it| it.relayed(self.wall().instant)).cloned().collect()
+    }
+
+    fn detector(&self, host: usize) -> Option<&Detector> {
+        self.hosts[host].daemon.as_ref()?.detector.as_ref()?.detector()
+    }
+
+    /// Lists the members that have left, although a running daemon knows of their goodbye.
+    #[must_use]
+    pub fn ghosts(&self) -> Vec<String> {
+        oracle::ghosts(&self.hosts, self.now)
     }
 
     /// Returns the state of a host's node at another host.
@@ -713,4 +770,9 @@ impl Cluster {
     pub fn describe(&self) -> String {
         Vec::from_iter(oracle::errors(&self.hosts, self.options.connects).take(10)).join("\n")
     }
+}
+
+/// Returns where a datagram of the failure detector comes from.
+fn source(datagram: &Datagram, transport: Transport) -> Endpoint {
+    Endpoint { address: (datagram.from, DETECTOR_PORT).into(), transport }
 }

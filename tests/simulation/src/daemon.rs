@@ -1,14 +1,14 @@
 //! A running daemon: its strategies and its failure detector report to the membership.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     iter,
     net::SocketAddr,
     time::{Duration, Instant},
 };
 
 use cluster_core::{
-    Backoff, Event, EventKind, Health, Member, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
+    Backoff, Event, EventKind, Health, Membership, Node, NodeName, Now, Reason, Report, Snapshot,
     TopologyName, View,
     membership::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, MembershipOptions, OperationId, SeedEvent,
@@ -16,11 +16,10 @@ use cluster_core::{
     },
 };
 use cluster_detector::{
-    Description, Detector, Discovery, DiscoveryOptions, Endpoint, Location, NodeId, Output, SavedPeers, Seed,
-    Sessions,
+    Action, Description, DiscoveryOptions, Endpoint, Finding, NodeId, Protocol, Seed, Sessions,
 };
 use cluster_sdk::{LocalNode, RegistryProtocol};
-use strategy_gossip::protocol::Protocol;
+use strategy_gossip::protocol::Protocol as GossipProtocol;
 
 use crate::{
     options::Options,
@@ -29,19 +28,15 @@ use crate::{
 
 const TCP: ConnectorId = ConnectorId(1);
 pub(crate) const DETECTOR_PORT: u16 = 7950;
-const RETAIN_INTERVAL: Duration = Duration::from_secs(5);
 const REGISTRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A daemon from its start to its end.
 #[derive(Debug)]
 pub(crate) struct Daemon {
-    pub(crate) gossip: Option<Protocol>,
+    pub(crate) gossip: Option<GossipProtocol>,
     pub(crate) registry: Option<RegistryProtocol>,
     pub(crate) membership: Membership,
-    pub(crate) detector: Option<(Detector, Sessions)>,
-    pub(crate) discovery: Discovery,
-    /// Next time at which idle sessions are dropped.
-    retain_at: Instant,
+    pub(crate) detector: Option<Protocol>,
     local: LocalNode,
     pub(crate) rules: Rules,
     /// Hosts with a connection.
@@ -88,16 +83,10 @@ impl Daemon {
         };
         let mut daemon = Self {
             gossip: (!options.omits_gossip && !options.has_seeds())
-                .then(|| Protocol::new(GOSSIP, &options.config, seed, now)),
+                .then(|| GossipProtocol::new(GOSSIP, &options.config, seed, now)),
             registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
             membership: Membership::new(membership, now),
-            detector: if options.detects {
-                node(&local).map(|node| detector(node, &saved, seed, now))
-            } else {
-                None
-            },
-            discovery: Discovery::default(),
-            retain_at: now.instant,
+            detector: options.detects.then(|| detector(seed, now.instant)),
             local,
             rules: Rules::new(saved, now.instant),
             connections: BTreeSet::new(),
@@ -136,8 +125,8 @@ impl Daemon {
         }
         daemon.membership.set_missing_is_leaving(&topology(LIST), options.missing_is_leaving, now);
         daemon.membership.restore([], false, now);
-        for member in daemon.membership.snapshot().members.values() {
-            daemon.discovery.set_member(&member.name, Some(member));
+        if let Some(detector) = &mut daemon.detector {
+            detector.follow_all(&daemon.membership, now.instant);
         }
         daemon.membership.handle_connector(TCP, ConnectorInput::Started, now);
         for name in [LIST, REGISTRY] {
@@ -154,23 +143,20 @@ impl Daemon {
             self.membership.replace_source(&name, now);
             self.membership.strategy_stopped(&name, now);
         }
-        self.gossip = self.gossip.take().map(|_| Protocol::new(GOSSIP, &options.config, seed, now));
+        self.gossip = self.gossip.take().map(|_| GossipProtocol::new(GOSSIP, &options.config, seed, now));
         self.registry = self.registry.take().map(|_| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant));
         self.membership.strategy_started(&topology(REGISTRY), now);
         self.configure_discovery(options, now.instant);
         self.start_gossip(options, now);
         self.publish_local(now);
-
-        // A new strategy never reports the members that were learned from seeds, so their next answers have to.
-        if let (Some((detector, _)), true) = (&mut self.detector, options.has_seeds()) {
-            for name in self.membership.snapshot().members.keys() {
-                detector.confirm_member(name, now.instant);
-            }
+        if let Some(detector) = &mut self.detector {
+            detector.follow_all(&self.membership, now.instant);
         }
     }
 
     /// Applies the seeds and `allow`.
     pub(crate) fn configure_discovery(&mut self, options: &Options, now: Instant) {
+        let Some(detector) = &mut self.detector else { return };
         if options.omits_gossip {
             return;
         }
@@ -181,25 +167,12 @@ impl Daemon {
             allow: cluster_core::Allow::try_new(options.allow.as_deref()).unwrap_or_default(),
             ..DiscoveryOptions::default()
         };
-        self.discovery.configure([(topology(GOSSIP), gossip)].into(), now);
+        detector.configure([(topology(GOSSIP), gossip)].into(), now);
         let is_ready = |seed| options.unready_seeds.iter().flatten().all(|unready| unready != seed);
         let seed =
             |text| Seed { ip: String::as_str(text).parse().ok(), port: None, is_ready: is_ready(text) };
         let seeds = options.seeds.iter().map(seed).collect();
-        self.discovery.set_seeds(&topology(GOSSIP), seeds, options.unready_seeds.is_some(), now);
-    }
-
-    /// Returns the recent peers, as the state directory would hold them.
-    pub(crate) fn saved_peers(&mut self, now: Instant) -> BTreeMap<TopologyName, SavedPeers> {
-        let Some((detector, _)) = &self.detector else { return BTreeMap::new() };
-        self.discovery.saved_peers(detector, now)
-    }
-
-    /// Restores the recent peers.
-    pub(crate) fn restore_peers(&mut self, saved: BTreeMap<TopologyName, SavedPeers>, now: Now) {
-        for (name, peers) in saved {
-            self.discovery.restore(&name, peers, now.instant);
-        }
+        detector.set_seeds(&topology(GOSSIP), seeds, options.unready_seeds.is_some(), now);
     }
 
     fn start_gossip(&mut self, options: &Options, now: Now) {
@@ -248,29 +221,19 @@ impl Daemon {
         }
         self.membership.set_presence(node.failure().map_or(Ok(()), |failure| Err(failure.into())), now);
         self.membership.set_local(node.clone(), now);
-        if let Some((detector, _)) = &mut self.detector
-            && !is_watcher(&node)
-        {
-            detector.set_local(Description::new(node, true), now.instant);
+        if let Some(detector) = &mut self.detector {
+            let local =
+                if is_watcher(&node) { Description::of_watcher() } else { Description::new(node, true) };
+            detector.set_local(local, now.instant);
         }
-    }
-
-    /// Sends the leave message of the failure detector.
-    pub(crate) fn leave(&mut self, now: Now) -> Vec<Probe> {
-        if let (Some((detector, _)), Some(node)) = (&mut self.detector, node(&self.local)) {
-            detector.set_local(Description::new(node.with_left(), true), now.instant);
-        }
-        self.follow_detector(now)
     }
 
     fn report(&mut self, name: &'static str, report: Report, now: Now) {
         if let Report::Apply(changes) = &report {
             self.rules.handle_heartbeats(name, changes, now.instant);
-            if let Some((detector, _)) = &mut self.detector {
-                for node in changes.upserts.iter().flat_map(|record| record.to_node()) {
-                    self.discovery.handle_heartbeat(detector, &topology(name), &node, now.instant);
-                }
-            }
+        }
+        if let Some(detector) = &mut self.detector {
+            detector.handle_report(&topology(name), &report, now.instant);
         }
         let refused = self.membership.handle_report(&topology(name), report, now);
         assert_eq!(refused, Ok(0), "the membership accepts every report");
@@ -297,76 +260,40 @@ impl Daemon {
         let datagrams = self.gossip.as_mut().map(|gossip| gossip.poll_transmit(now)).unwrap_or_default();
         let events = self.membership.take_events();
         self.rules.check(&events, now.instant);
-        if let Some((detector, _)) = &mut self.detector {
+        if let Some(detector) = &mut self.detector {
+            detector.follow(&events, &self.membership.snapshot(), &self.membership, now.instant);
             for name in self.membership.take_confirmations() {
-                detector.confirm_member(&name, now.instant);
-            }
-            for (name, event) in events.iter().filter_map(|event| Some((event.node.as_ref()?, event))) {
-                self.discovery.set_member(name, event.member.as_deref());
-                match &event.member {
-                    Some(member) if self.membership.is_watched(member) => {
-                        detector.set_member(name, location(member), member.is_up(), now.instant);
-                    }
-                    _ => detector.remove_member(name, now.instant),
-                }
+                detector.confirm(&name, now.instant);
             }
         }
         (datagrams, self.membership.take_effects(), events)
     }
 
-    /// Passes the results of the failure detector to the membership. Returns its packets.
+    /// Passes the findings of the failure detector to the membership. Returns its packets.
     pub(crate) fn follow_detector(&mut self, now: Now) -> Vec<Probe> {
-        let mut probes = self.take_outputs(now);
-        if let Some((detector, _)) = &mut self.detector {
-            for (name, event) in self.discovery.advance(detector, now.instant) {
-                if matches!(event, SeedEvent::Excluded(..)) {
+        let Some(detector) = &mut self.detector else { return Vec::new() };
+        detector.advance(now.instant);
+
+        while let Some(finding) = detector.poll_finding() {
+            match &finding {
+                Finding::Observed(name, observation, _) => {
+                    self.rules.handle_observation(name, observation, now.instant);
+                }
+                Finding::Seeds(_, SeedEvent::Excluded(..)) | Finding::Forgotten(_) => {
                     self.rules.handle_exclusion();
                 }
-                self.membership.handle_seed_event(&name, event, now);
+                Finding::Seeds(..) => {}
             }
+            detector.apply(finding, &mut self.membership, now);
         }
-        probes.extend(self.take_outputs(now));
-        probes
-    }
-
-    fn take_outputs(&mut self, now: Now) -> Vec<Probe> {
-        let mut probes = Vec::new();
-        while let Some((detector, sessions)) = &mut self.detector
-            && let Some(output) = detector.poll_output()
-        {
-            match output {
-                Output::Send(destinations, message) => {
-                    let message = message.encode();
-                    for to in destinations {
-                        sessions.send(to, &message, now.instant);
-                    }
-                }
-                Output::Connect(id, to) => probes.push(Probe::Connect(to, id)),
-                Output::Suspicion(..) | Output::Forget(_) => {}
-                Output::Observed(name, observation) => {
-                    self.rules.handle_observation(&name, &observation, now.instant);
-                    let topologies =
-                        self.discovery.handle_observation(detector, &name, &observation, now.instant);
-                    self.membership.handle_candidate(&name, observation, &topologies, now);
-                }
-            }
-        }
-        if let Some((detector, sessions)) = &mut self.detector {
-            probes.extend(iter::from_fn(|| sessions.poll_transmit()).map(|(to, it)| Probe::Datagram(to, it)));
-            if now.instant >= self.retain_at {
-                self.retain_at = now.instant + RETAIN_INTERVAL;
-                sessions.retain(detector.addresses().map(Endpoint::udp), now.instant);
-            }
-        }
-        probes
+        take_probes(detector, now.instant)
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let detector = self.detector.as_ref().map(|(detector, _)| detector.poll_timeout());
-        let discovery = self.detector.as_ref().and_then(|_| self.discovery.poll_timeout());
-        let gossip = self.gossip.as_ref().map(Protocol::poll_timeout);
+        let detector = self.detector.as_ref().map(Protocol::poll_timeout);
+        let gossip = self.gossip.as_ref().map(GossipProtocol::poll_timeout);
         let registry = self.registry.as_ref().map(RegistryProtocol::poll_timeout);
-        [gossip, registry, self.membership.poll_timeout(), detector, discovery].into_iter().flatten().min()
+        [gossip, registry, self.membership.poll_timeout(), detector].into_iter().flatten().min()
     }
 
     /// Checks that the events lead to the members.
@@ -375,36 +302,36 @@ impl Daemon {
     }
 }
 
-fn detector(node: Node, saved: &Snapshot, seed: u64, now: Now) -> (Detector, Sessions) {
+fn detector(seed: u64, now: Instant) -> Protocol {
     let options =
         cluster_detector::Options { timeout: Duration::from_millis(800), port: DETECTOR_PORT, seed };
-    let mut detector = Detector::new(
-        options,
-        if is_watcher(&node) { Description::of_watcher() } else { Description::new(node, true) },
-        now.instant,
-    );
-    for member in saved.members.values() {
-        let name = &member.name;
-        detector.set_member(name, location(member), member.is_up(), now.instant);
-        if member.is_up() && member.evidence.answered {
-            detector.restore_member(name, member.incarnation);
+    let mut detector = Protocol::new(options, Sessions::new("shop", DETECTOR_PORT, seed), None, now);
+    detector.set_secrets(&["secret"]);
+    detector
+}
+
+/// Returns the packets that a failure detector has to send.
+pub(crate) fn take_probes(detector: &mut Protocol, now: Instant) -> Vec<Probe> {
+    // There is no name server, so only IP addresses resolve.
+    while let Some(lookup) = detector.poll_lookup() {
+        let addresses = lookup.hosts.iter().filter_map(|host| host.parse().ok()).collect();
+        detector.handle_lookup(&lookup, addresses, now);
+    }
+
+    let mut probes = Vec::new();
+    while let Some(action) = detector.poll_action() {
+        if let Action::TestPort(id, to) = action {
+            probes.push(Probe::Connect(to, id));
         }
     }
-    let mut sessions = Sessions::new("shop", DETECTOR_PORT, seed);
-    sessions.set_secrets(&["secret"]);
-    (detector, sessions)
+    let transmits = iter::from_fn(|| detector.poll_transmit(now));
+    probes.extend(transmits.map(|transmit| Probe::Datagram(transmit.to, transmit.datagram)));
+    probes
 }
 
 /// Whether a host stands for a daemon without a node. Only the simulation knows its name.
 fn is_watcher(node: &Node) -> bool {
     node.name().host() == "nohost"
-}
-
-fn location(member: &Member) -> Location {
-    Location {
-        hosts: member.addresses.iter().filter_map(|address| address.parse().ok()).collect(),
-        advertised: None,
-    }
 }
 
 fn node(local: &LocalNode) -> Option<Node> {

@@ -9,8 +9,8 @@ use std::{
 
 use cluster_core::{Liveness, Node, NodeName, PortState};
 use cluster_detector::{
-    ConnectionTest, Description, Detector, Endpoint, Guard, GuardOutput, Location, Message, NodeId, Options,
-    Output, Participation, Transport,
+    Action, ConnectionTest, Description, Detector, Endpoint, GuardOutput, Message, NodeId, Options,
+    Participation, Protocol, Sessions, Transport, WatchedMember,
 };
 
 use crate::{Erlang, later_version};
@@ -88,10 +88,13 @@ pub struct Detectors {
 #[derive(Debug)]
 struct Simulated {
     name: NodeName,
-    detector: Detector,
-    guard: Option<Guard>,
-    /// Nodes that [`Detectors::remove`] has taken from its list.
-    removed: BTreeSet<usize>,
+    protocol: Protocol,
+    /// Its `disconnect_after`, if it has a guard.
+    disconnect_after: Option<Duration>,
+    /// Nodes that [`Detectors::remove`] has taken from its list, or [`Detectors::introduce`] has added to it.
+    list_changes: BTreeMap<usize, bool>,
+    /// Nodes to which its connector holds a connection.
+    connected: BTreeSet<usize>,
     machine: Machine,
     /// Inputs that wait while the daemon is frozen.
     waiting: Vec<Input>,
@@ -113,11 +116,8 @@ enum Input {
 }
 
 impl Simulated {
-    fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
-        if let Some(guard) = &mut self.guard {
-            guard.handle_message(&self.detector, from, &message, now);
-        }
-        self.detector.handle_message(from, message, now);
+    fn detector(&self) -> &Detector {
+        self.protocol.detector().unwrap_or_else(|| panic!("{} has not been described", self.name))
     }
 }
 
@@ -158,12 +158,13 @@ impl Detectors {
         // Each node joins the earlier ones. The delays spread the pings over their interval.
         for new in 0..count {
             let name = NodeName::try_new(&format!("s{seed}@{new}")).unwrap_or_else(|error| panic!("{error}"));
-            let detector = cluster.detector(&name);
+            let protocol = cluster.protocol(Description::new(Node::new(name.clone()), false), None);
             cluster.nodes.push(Simulated {
                 name,
-                detector,
-                guard: None,
-                removed: BTreeSet::new(),
+                protocol,
+                disconnect_after: None,
+                list_changes: BTreeMap::new(),
+                connected: BTreeSet::new(),
                 machine: Machine::Running,
                 waiting: Vec::new(),
                 buffer: None,
@@ -184,22 +185,44 @@ impl Detectors {
         cluster
     }
 
-    fn detector(&mut self, name: &NodeName) -> Detector {
+    fn protocol(&mut self, local: Description, disconnect_after: Option<Duration>) -> Protocol {
         let options = Options { timeout: self.timeout, port: PORT, seed: self.random.u64(..) };
-        Detector::new(options, Description::new(Node::new(name.clone()), false), self.origin + self.now)
+        let mut protocol =
+            Protocol::new(options, Sessions::new("shop", PORT, 0), disconnect_after, self.instant());
+        protocol.set_local(local, self.instant());
+        protocol
+    }
+
+    fn instant(&self) -> Instant {
+        self.origin + self.now
     }
 
     /// Gives a daemon a member that is up, as a heartbeat does.
     pub fn introduce(&mut self, node: usize, member: usize) {
-        let name = self.nodes[member].name.clone();
-        self.nodes[node].removed.remove(&member);
-        self.nodes[node].detector.set_member(
-            &name,
-            Location::at(address(member).ip()),
-            true,
-            self.origin + self.now,
-        );
+        self.set_listed(node, member, true);
+        self.watch(node, member, WatchedMember { is_up: true, ..WatchedMember::default() });
         self.follow(node);
+    }
+
+    /// Passes a member to a daemon, along with its address and its connection.
+    fn watch(&mut self, node: usize, member: usize, mut watched: WatchedMember) {
+        let name = self.nodes[member].name.clone();
+        watched.hosts = vec![address(member).ip().to_string()];
+        watched.is_connected = self.nodes[node].connected.contains(&member);
+        self.nodes[node].protocol.watch(&name, watched, self.origin + self.now);
+    }
+
+    fn set_listed(&mut self, node: usize, member: usize, is_listed: bool) {
+        if is_listed == (self.knows)(node, member) {
+            self.nodes[node].list_changes.remove(&member);
+        } else {
+            self.nodes[node].list_changes.insert(member, is_listed);
+        }
+    }
+
+    fn is_listed(&self, node: usize, member: usize) -> bool {
+        let change = self.nodes[node].list_changes.get(&member).copied();
+        member < self.nodes.len() && change.unwrap_or_else(|| (self.knows)(node, member))
     }
 
     /// Gives each running node members at whose addresses no machine exists.
@@ -209,8 +232,9 @@ impl Detectors {
         {
             let name =
                 NodeName::try_new(&format!("absent@{absent}")).unwrap_or_else(|error| panic!("{error}"));
-            let location = Location::at(address(absent).ip());
-            self.nodes[node].detector.set_member(&name, location, false, self.origin + self.now);
+            let member =
+                WatchedMember { hosts: vec![address(absent).ip().to_string()], ..WatchedMember::default() };
+            self.nodes[node].protocol.watch(&name, member, self.origin + self.now);
             self.follow(node);
         }
     }
@@ -218,7 +242,7 @@ impl Detectors {
     /// Returns the nodes that answer a detector only by TCP.
     #[must_use]
     pub fn only_tcp(&self, observer: usize) -> Vec<usize> {
-        self.nodes[observer].detector.without_udp().filter_map(|name| name.host().parse().ok()).collect()
+        self.nodes[observer].detector().without_udp().filter_map(|name| name.host().parse().ok()).collect()
     }
 
     /// Changes the state of a machine. A daemon that had ended starts again, with its first list.
@@ -229,14 +253,23 @@ impl Detectors {
             return;
         }
         if before != Machine::Frozen {
-            self.nodes[node].detector = self.detector(&self.nodes[node].name.clone());
-            let knows = self.knows;
-            (0..self.nodes.len())
-                .filter(|member| knows(node, *member))
-                .for_each(|member| self.introduce(node, member));
+            self.restart(node, &WatchedMember { is_up: true, ..WatchedMember::default() });
         }
         for input in waiting.into_iter().chain([Input::Timeout]) {
             self.plan(Duration::ZERO, node, input);
+        }
+    }
+
+    /// Replaces a daemon with a new one, whose first list has these members.
+    fn restart(&mut self, node: usize, member: &WatchedMember) {
+        let local = Description::new(Node::new(self.nodes[node].name.clone()), false);
+        self.nodes[node].protocol = self.protocol(local, self.nodes[node].disconnect_after);
+        self.nodes[node].list_changes.clear();
+
+        let knows = self.knows;
+        for other in (0..self.nodes.len()).filter(|other| *other != node && knows(node, *other)) {
+            self.watch(node, other, member.clone());
+            self.follow(node);
         }
     }
 
@@ -250,23 +283,20 @@ impl Detectors {
     pub fn start_as(&mut self, node: usize, incarnation: u64) {
         self.set(node, Machine::Running);
         let started = Node::new(self.nodes[node].name.clone()).with_incarnation(incarnation);
-        self.nodes[node].detector.set_local(Description::new(started, false), self.origin + self.now);
+        self.nodes[node].protocol.set_local(Description::new(started, false), self.origin + self.now);
         self.follow(node);
     }
 
     /// Restarts a daemon with its saved state, in which all nodes are up.
     pub fn restore(&mut self, node: usize) {
         self.set(node, Machine::Killed);
-        self.set(node, Machine::Running);
-        for name in Vec::from_iter(self.nodes.iter().map(|member| member.name.clone())) {
-            self.nodes[node].detector.restore_member(&name, None);
-        }
+        self.nodes[node].machine = Machine::Running;
+        self.restart(node, &WatchedMember { is_up: true, has_answered: true, ..WatchedMember::default() });
     }
 
     /// Restarts a daemon as a watcher, which knows all nodes. No other daemon knows it.
     pub fn make_watcher(&mut self, node: usize) {
-        let options = Options { timeout: self.timeout, port: PORT, seed: self.random.u64(..) };
-        self.nodes[node].detector = Detector::new(options, Description::of_watcher(), self.origin + self.now);
+        self.nodes[node].protocol = self.protocol(Description::of_watcher(), None);
         for member in (0..self.nodes.len()).filter(|member| *member != node) {
             self.remove(member, node);
             self.introduce(node, member);
@@ -279,7 +309,7 @@ impl Detectors {
     pub fn describe(&mut self, node: usize, value: &str, outlives_daemon: bool) {
         let described = Node::new(self.nodes[node].name.clone()).attribute("key", value);
         self.nodes[node]
-            .detector
+            .protocol
             .set_local(Description::new(described, outlives_daemon), self.origin + self.now);
         self.follow(node);
     }
@@ -293,53 +323,41 @@ impl Detectors {
         self.run_for(Duration::from_secs(1));
     }
 
-    /// Gives a node a new guard.
+    /// Restarts a daemon with a guard.
     pub fn set_guard(&mut self, node: usize, disconnect_after: Duration) {
-        let mut description = Description::new(Node::new(self.nodes[node].name.clone()), false);
-        description.is_guarded = true;
-        self.nodes[node].detector.set_local(description, self.origin + self.now);
-        self.nodes[node].guard = Some(Guard::new(disconnect_after));
-        self.follow(node);
+        self.nodes[node].disconnect_after = Some(disconnect_after);
+        self.set(node, Machine::Running);
     }
 
-    /// Ends a daemon after its leave message.
+    /// Ends a daemon after its goodbye.
     pub fn leave(&mut self, node: usize) {
-        let mut description = Description::new(Node::new(self.nodes[node].name.clone()).with_left(), false);
-        description.is_guarded = self.nodes[node].guard.is_some();
-        self.nodes[node].detector.set_local(description, self.origin + self.now);
+        self.nodes[node].protocol.leave(self.origin + self.now);
         self.follow(node);
+        while self.nodes[node].protocol.is_saying_goodbye() {
+            self.run_for(Duration::from_millis(1));
+        }
         self.set(node, Machine::Killed);
     }
 
     /// Removes a member from the list of one daemon.
     pub fn remove(&mut self, node: usize, member: usize) {
-        self.nodes[node].removed.insert(member);
-        self.set_unlisted(node, member);
+        let name = self.nodes[member].name.clone();
+        self.set_listed(node, member, false);
+        self.nodes[node].protocol.unwatch(&name, self.origin + self.now);
         self.follow(node);
-    }
-
-    /// Lets a daemon watch a node that is no member as long as its guard needs it.
-    fn set_unlisted(&mut self, node: usize, other: usize) {
-        let (name, now) = (self.nodes[other].name.clone(), self.origin + self.now);
-        let Some(participation) = self.participation(node, other) else {
-            return self.nodes[node].detector.remove_member(&name, now);
-        };
-        let is_connected = participation == Participation::Connected;
-        self.nodes[node].detector.set_member(&name, Location::at(address(other).ip()), is_connected, now);
-        self.nodes[node].detector.set_connected(&name, is_connected);
     }
 
     /// Returns why the guard of a node needs another node.
     #[must_use]
     pub fn participation(&self, node: usize, other: usize) -> Option<Participation> {
-        self.nodes[node].guard.as_ref()?.participation(&self.nodes[other].name)
+        self.nodes[node].protocol.guard()?.participation(&self.nodes[other].name)
     }
 
     /// Returns the obstacles that the guard of a node reports, each as `NUMBER CODE`.
     #[must_use]
     pub fn obstacles(&self, node: usize) -> Vec<String> {
-        let Simulated { detector, guard, .. } = &self.nodes[node];
-        let obstacles = guard.iter().flat_map(|guard| guard.obstacles(detector));
+        let node = &self.nodes[node];
+        let obstacles = node.protocol.guard().into_iter().flat_map(|guard| guard.obstacles(node.detector()));
         obstacles.map(|it| format!("{} {}", it.node.host(), it.reason_code)).collect()
     }
 
@@ -354,13 +372,13 @@ impl Detectors {
     /// Lets the connector of a node report whether it has a connection.
     pub fn set_connected(&mut self, node: usize, other: usize, is_connected: bool) {
         let name = self.nodes[other].name.clone();
-        let Simulated { detector, guard, .. } = &mut self.nodes[node];
-        detector.set_connected(&name, is_connected);
-        if let Some(guard) = guard
-            && is_connected
-        {
-            guard.end_wait(&name);
+        if is_connected {
+            self.nodes[node].connected.insert(other);
+            self.nodes[node].protocol.end_wait(&name);
+        } else {
+            self.nodes[node].connected.remove(&other);
         }
+        self.watch(node, other, WatchedMember { is_up: self.sees(node, other), ..WatchedMember::default() });
         self.follow(node);
     }
 
@@ -369,9 +387,7 @@ impl Detectors {
         let (name, deadline) =
             (self.nodes[other].name.clone(), self.origin + self.now + Duration::from_secs(2));
         if self.nodes[node].machine == Machine::Running {
-            if let Some(guard) = &mut self.nodes[node].guard {
-                guard.request_dial(&name, is_new, deadline);
-            }
+            self.nodes[node].protocol.request_dial(&name, is_new, deadline);
             self.follow(node);
         }
     }
@@ -403,7 +419,7 @@ impl Detectors {
     /// Whether one detector has another node as alive.
     #[must_use]
     pub fn sees(&self, observer: usize, subject: usize) -> bool {
-        self.nodes[observer].detector.is_alive(&self.nodes[subject].name)
+        self.nodes[observer].detector().is_alive(&self.nodes[subject].name)
     }
 
     /// Whether each running detector has exactly the other running nodes as alive.
@@ -442,12 +458,12 @@ impl Detectors {
                 (Machine::Running, Input::Message(from, message)) => match &mut node.buffer {
                     Some(buffer) if buffer.len() < BUFFER_DATAGRAMS => buffer.push((from, message)),
                     Some(_) => {}
-                    None => node.handle_message(from, message, now),
+                    None => node.protocol.handle_message(from, message, now),
                 },
                 (_, Input::Batch(datagram_time)) => self.run_batch(number, datagram_time),
                 (Machine::Running, Input::Tested(silent)) => self.finish_test(number, silent),
-                (Machine::Running, Input::Port(id, port)) => node.detector.handle_port(id, port, now),
-                (Machine::Running, Input::Timeout) => node.detector.handle_timeout(now),
+                (Machine::Running, Input::Port(id, port)) => node.protocol.handle_port(id, port, now),
+                (Machine::Running, Input::Timeout) => node.protocol.handle_timeout(now),
                 (Machine::Frozen, input @ (Input::Message(..) | Input::Tested(_))) => {
                     node.waiting.push(input);
                 }
@@ -467,12 +483,12 @@ impl Detectors {
         if let (Machine::Running, Some(buffer)) = (node.machine, &mut node.buffer) {
             received = buffer.len().min(BATCH_DATAGRAMS);
             for (from, message) in Vec::from_iter(buffer.drain(..received)) {
-                node.handle_message(from, message, now);
+                node.protocol.handle_message(from, message, now);
             }
             if received < BATCH_DATAGRAMS {
-                node.detector.handle_timeout(now);
+                node.protocol.handle_timeout(now);
             } else {
-                node.detector.handle_backlog(received, now);
+                node.protocol.handle_backlog(received, now);
             }
             self.follow(number);
         }
@@ -480,32 +496,19 @@ impl Detectors {
         self.plan(datagram_time * datagrams.max(1), number, Input::Batch(datagram_time));
     }
 
-    /// Carries out the outputs of the guard of a node.
-    fn follow_guard(&mut self, node: usize) {
-        let connected = self.erlang.nodes(node).into_iter().map(|it| self.nodes[it].name.clone()).collect();
-        let Simulated { detector, guard: Some(guard), .. } = &mut self.nodes[node] else { return };
-        guard.set_connections(detector, connected, self.origin + self.now);
-        guard.advance(detector, self.origin + self.now);
-        let changed = guard.take_changed_participants();
-        let number = |name: &NodeName| name.host().parse().unwrap_or_default();
-        for output in Vec::from_iter(std::iter::from_fn(|| guard.poll_output())) {
-            match &output {
-                GuardOutput::Test(limit) => self.start_test(node, *limit),
-                GuardOutput::Close(names) => {
-                    self.erlang.close(node, &Vec::from_iter(names.iter().map(number)));
-                }
-                GuardOutput::Dial(name, Ok(())) if self.can_talk(node, number(name)) => {
-                    self.erlang.connect(node, number(name));
-                }
-                GuardOutput::Dial(..) | GuardOutput::Kept(..) => {}
+    /// Carries out a decision of a node's guard.
+    fn execute(&mut self, node: usize, output: GuardOutput) {
+        match &output {
+            GuardOutput::Test(limit) => self.start_test(node, *limit),
+            GuardOutput::Close(names) => {
+                self.erlang.close(node, &Vec::from_iter(names.iter().map(number_of)));
             }
-            self.decisions.push((self.now, node, output));
-        }
-        for other in changed.iter().map(number) {
-            if !(self.knows)(node, other) || self.nodes[node].removed.contains(&other) {
-                self.set_unlisted(node, other);
+            GuardOutput::Dial(name, Ok(())) if self.can_talk(node, number_of(name)) => {
+                self.erlang.connect(node, number_of(name));
             }
+            GuardOutput::Dial(..) | GuardOutput::Kept(..) => {}
         }
+        self.decisions.push((self.now, node, output));
     }
 
     /// Pings the connections of a node, and those that only its peers have.
@@ -527,80 +530,88 @@ impl Detectors {
         }
         let names = |nodes: Vec<usize>| nodes.into_iter().map(|it| self.nodes[it].name.clone()).collect();
         let test = ConnectionTest { connected: names(self.erlang.nodes(node)), silent: names(silent) };
-        let Simulated { detector, guard, .. } = &mut self.nodes[node];
-        if let Some(guard) = guard {
-            guard.handle_test(detector, Some(test), self.origin + self.now);
-        }
+        self.nodes[node].protocol.handle_connection_test(Some(test), self.origin + self.now);
     }
 
+    /// Does what follows from a daemon's inputs.
     fn follow(&mut self, node: usize) {
-        self.follow_guard(node);
+        let now = self.instant();
+        if self.nodes[node].disconnect_after.is_some() {
+            let connected =
+                self.erlang.nodes(node).into_iter().map(|it| self.nodes[it].name.clone()).collect();
+            self.nodes[node].protocol.set_visible_nodes(connected);
+        }
+
+        let protocol = &mut self.nodes[node].protocol;
+        protocol.advance(now);
+        // A node's host name is its number.
+        while let Some(lookup) = protocol.poll_lookup() {
+            protocol.handle_lookup(&lookup, vec![address(number_of(&lookup.node)).ip()], now);
+            protocol.advance(now);
+        }
+
         let sent_before = self.sent;
-        while let Some(output) = self.nodes[node].detector.poll_output() {
-            match output {
-                Output::Send(destinations, message) => {
-                    for to in destinations {
-                        self.sent += 1;
-                        self.burst_max = self.burst_max.max(self.sent - sent_before);
-                        let (other, from) = (number(to.address), Endpoint { address: address(node), ..to });
-                        let is_dropped = to.address.port() != PORT
-                            || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))
-                            || (to.transport == Transport::Tcp && self.blocked.contains(&(other, node)));
-                        if let Some(delay) = self.transmit(node, other)
-                            && !is_dropped
-                        {
-                            self.deliver(delay, other, from, &message);
-                        }
-                    }
-                }
-                Output::Connect(_, to) if number(to) >= self.nodes.len() => {}
-                Output::Connect(id, to) => {
-                    let port = match self.nodes[number(to)].machine {
-                        Machine::Running | Machine::Frozen => PortState::Open,
-                        Machine::Killed => PortState::Closed,
-                        Machine::Off => continue,
-                    };
-                    if let Some((there, back)) =
-                        self.transmit(node, number(to)).zip(self.transmit(number(to), node))
-                    {
-                        self.plan(there + back, node, Input::Port(id, port));
-                    }
-                }
-                Output::Observed(name, observation) if self.is_formed => {
-                    let Simulated { detector, guard, .. } = &mut self.nodes[node];
-                    if let Some(it) = guard {
-                        it.handle_liveness(detector, observation.liveness());
-                    }
-                    let subject = name.host().parse().unwrap_or_default();
-                    // As in a daemon, a dead member is not expected to answer.
-                    if observation.liveness().is_dead() {
-                        detector.set_member(
-                            &name,
-                            Location::at(address(subject).ip()),
-                            false,
-                            self.origin + self.now,
-                        );
-                    }
-                    self.findings.push(Finding {
-                        at: self.now,
-                        observer: node,
-                        subject,
-                        liveness: observation.liveness(),
-                    });
-                }
-                Output::Observed(..) | Output::Suspicion(..) | Output::Forget(_) => {}
+        while let Some((destinations, message)) = self.nodes[node].protocol.poll_message() {
+            for to in destinations {
+                self.send(node, to, &message);
             }
         }
-        let Simulated { detector, guard, .. } = &self.nodes[node];
-        let of_guard = guard.as_ref().and_then(|guard| guard.poll_timeout(detector));
-        let due = match of_guard {
-            Some(due) => due.min(detector.poll_timeout()),
-            None => detector.poll_timeout(),
-        };
-        let due = due.saturating_duration_since(self.origin).max(self.now);
+        self.burst_max = self.burst_max.max(self.sent - sent_before);
+
+        while let Some(action) = self.nodes[node].protocol.poll_action() {
+            match action {
+                Action::TestPort(id, to) => self.test_port(node, id, number(to)),
+                Action::Guard(output) => self.execute(node, output),
+                Action::Suspicion(..) => {}
+            }
+        }
+
+        while let Some(finding) = self.nodes[node].protocol.poll_finding() {
+            if let cluster_detector::Finding::Observed(name, observation, _) = finding
+                && self.is_formed
+            {
+                self.note(node, number_of(&name), observation.liveness());
+            }
+        }
+
+        let due =
+            self.nodes[node].protocol.poll_timeout().saturating_duration_since(self.origin).max(self.now);
         if self.nodes[node].buffer.is_none() && self.nodes[node].due.is_none_or(|planned| due < planned) {
             self.nodes[node].due = Some(due);
             self.plan(due - self.now, node, Input::Timeout);
+        }
+    }
+
+    fn send(&mut self, node: usize, to: Endpoint, message: &Message) {
+        self.sent += 1;
+        let other = number(to.address);
+        let is_dropped = to.address.port() != PORT
+            || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))
+            || (to.transport == Transport::Tcp && self.blocked.contains(&(other, node)));
+        if let Some(delay) = self.transmit(node, other)
+            && !is_dropped
+        {
+            self.deliver(delay, other, Endpoint { address: address(node), ..to }, message);
+        }
+    }
+
+    fn test_port(&mut self, node: usize, id: NodeId, other: usize) {
+        let port = match self.nodes.get(other).map(|it| it.machine) {
+            Some(Machine::Running | Machine::Frozen) => PortState::Open,
+            Some(Machine::Killed) => PortState::Closed,
+            Some(Machine::Off) | None => return,
+        };
+        if let Some((there, back)) = self.transmit(node, other).zip(self.transmit(other, node)) {
+            self.plan(there + back, node, Input::Port(id, port));
+        }
+    }
+
+    /// Records a finding, and takes the member up or down as a membership would.
+    fn note(&mut self, observer: usize, subject: usize, liveness: Liveness) {
+        self.findings.push(Finding { at: self.now, observer, subject, liveness });
+        if liveness != Liveness::Unanswered && self.is_listed(observer, subject) {
+            let is_up = liveness == Liveness::Alive;
+            self.watch(observer, subject, WatchedMember { is_up, ..WatchedMember::default() });
         }
     }
 
@@ -628,6 +639,10 @@ impl Detectors {
 
 fn address(node: usize) -> SocketAddr {
     (Ipv4Addr::from(FIRST_ADDRESS + u32::try_from(node).unwrap_or_default()), PORT).into()
+}
+
+fn number_of(name: &NodeName) -> usize {
+    name.host().parse().unwrap_or_default()
 }
 
 fn number(address: SocketAddr) -> usize {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, net::Ipv4Addr, time::Duration};
 
 use cluster_core::{Node, NodeName, PortState, Snapshot, TopologyName, membership::OperationId};
-use cluster_detector::{NodeId, SavedPeers, Transport};
+use cluster_detector::{NodeId, Protocol, SavedPeers, Transport};
 
 use crate::{clock::Clock, daemon::Daemon};
 
@@ -14,6 +14,8 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     pub(crate) has_power: bool,
     pub(crate) daemon: Option<Daemon>,
+    /// The failure detector of a daemon that has stopped, while it is still saying goodbye.
+    pub(crate) leaving: Option<Protocol>,
     /// Members in the state directory when the last daemon ended.
     pub(crate) saved: Snapshot,
     /// Recent peers in the state directory.
@@ -70,6 +72,7 @@ impl Host {
             clock,
             has_power: true,
             daemon: None,
+            leaving: None,
             saved: Snapshot::default(),
             saved_peers: BTreeMap::new(),
             is_replaced: false,

@@ -1,8 +1,13 @@
 //! Compares the members of each daemon with the simulated truth. It uses no rule of the membership.
 
-use cluster_core::{Member, MemberState};
+use std::time::Duration;
 
-use crate::host::Host;
+use cluster_core::{Member, MemberState, NodeName};
+
+use crate::{
+    host::Host,
+    rules::{GOSSIP, is_in},
+};
 
 /// Returns the errors of all daemons. Without one, exactly the living and healthy nodes are up, with their
 /// current incarnations and addresses, each living node is a member, and its own daemon agrees with
@@ -25,6 +30,31 @@ pub(crate) fn errors(hosts: &[Host], connects: bool) -> impl Iterator<Item = Str
         let errors = disagreements.chain(dead_but_up).chain(of_living);
         Vec::from_iter(errors.map(|error| format!("at {}: {error}", observer.name)))
     })
+}
+
+/// Returns the *ghosts*: members that a daemon still has by gossip or seeds, although another one remembers their
+/// goodbye. Lists and registries keep their own rules.
+pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
+    let running = || hosts.iter().filter_map(|host| Some((host, host.daemon.as_ref()?)));
+    let runs = |name: &NodeName| running().any(|(host, _)| host.name == *name);
+
+    let mut ghosts = Vec::new();
+    for (witness, daemon) in running() {
+        let departures = daemon.rules.departures(witness.clock.at(now).instant);
+        for (name, incarnation) in departures.filter(|(name, _)| !runs(name)) {
+            for (host, other) in running() {
+                let snapshot = other.membership.snapshot();
+                let member = snapshot.members.get(name).filter(|member| member.incarnation <= incarnation);
+                if is_in(GOSSIP, member.map(AsRef::as_ref)) {
+                    ghosts.push(format!(
+                        "{} knows that {name} has left, but {} has {member:?}",
+                        witness.name, host.name
+                    ));
+                }
+            }
+        }
+    }
+    ghosts
 }
 
 /// Compares a member with what its own daemon says about it.

@@ -29,6 +29,8 @@ pub(crate) struct Rules {
     answers: BTreeMap<NodeName, (Node, bool)>,
     /// When each member became unreachable, until the connection that it had then is closed.
     unreachable: BTreeMap<NodeName, Instant>,
+    /// The incarnation of each node that has said goodbye and not answered since, and when we heard of that.
+    departures: BTreeMap<NodeName, (Option<u64>, Instant)>,
     started_at: Instant,
     /// Time since which the daemon has not been frozen.
     resumed_at: Instant,
@@ -62,6 +64,7 @@ impl Rules {
             missing: BTreeMap::new(),
             answers: BTreeMap::new(),
             unreachable: BTreeMap::new(),
+            departures: BTreeMap::new(),
             started_at: now,
             resumed_at: now,
             step: Step::default(),
@@ -100,6 +103,19 @@ impl Rules {
             self.unreachable.insert(name.clone(), now);
         }
 
+        match observation {
+            Observation::Alive(node) if node.has_left() => {
+                self.departures.insert(name.clone(), (node.incarnation(), now));
+            }
+            Observation::Left { incarnation } => {
+                self.departures.insert(name.clone(), (*incarnation, now));
+            }
+            Observation::Alive(_) => {
+                self.departures.remove(name);
+            }
+            Observation::Dead { .. } | Observation::Unanswered => {}
+        }
+
         if let Observation::Alive(node) = observation {
             self.answers.insert(name.clone(), (node.clone(), true));
             self.step.answered.push(name.clone());
@@ -108,10 +124,17 @@ impl Rules {
         }
     }
 
+    /// Returns the departures that the daemon has to remember, with their incarnations.
+    pub(crate) fn departures(&self, now: Instant) -> impl Iterator<Item = (&NodeName, Option<u64>)> {
+        let recent = self.departures.iter().filter(move |(_, (_, at))| now < *at + Duration::from_hours(1));
+        recent.map(|(name, (incarnation, _))| (name, *incarnation))
+    }
+
     pub(crate) fn handle_connector(&mut self) {
         self.step.has_connector_input = true;
     }
 
+    /// Notes that an option or an operator removes a member.
     pub(crate) fn handle_exclusion(&mut self) {
         self.step.has_exclusion = true;
     }
@@ -193,8 +216,8 @@ impl Rules {
     fn check_change(&mut self, before: &Member, now: Instant) {
         let (name, after) = (&before.name, self.member(&before.name));
         let answer = self.answers.get(name);
-        let has_left =
-            answer.map_or(before.evidence.readiness == Readiness::Left, |(node, _)| node.has_left());
+        let has_left = self.departures.contains_key(name)
+            || answer.map_or(before.evidence.readiness == Readiness::Left, |(node, _)| node.has_left());
         if let Some(after) = after.filter(|member| !member.is_self) {
             assert!(!after.topologies.is_empty(), "rule 6: no topology reports {name}");
             let is_connected = matches!(connection(after), ConnectionState::None | ConnectionState::Up);
@@ -256,7 +279,7 @@ fn nodes(nodes: &NodeList) -> impl Iterator<Item = Node> {
     nodes.iter().filter_map(|node| node.to_node().ok())
 }
 
-fn is_in(topology: &str, member: Option<&Member>) -> bool {
+pub(crate) fn is_in(topology: &str, member: Option<&Member>) -> bool {
     member.is_some_and(|member| member.topologies.iter().any(|report| report.name.as_str() == topology))
 }
 

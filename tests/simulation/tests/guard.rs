@@ -436,6 +436,7 @@ fn a_daemon_that_starts_after_a_death_takes_part_in_the_vote() {
 #[test]
 fn a_machine_that_returns_without_its_daemon_is_dialled() {
     let mut cluster = guarded(1, 3, ms(0));
+    cluster.set_connected(1, 0, true);
     cluster.set(0, Machine::Off);
     cluster.run_until(CLOSING_MAX, |cluster| has_closed(cluster, 1..3, 0..1));
     cluster.set(0, Machine::Killed);

@@ -3,10 +3,12 @@
 
 mod deployments;
 mod detector;
+mod goodbyes;
 mod gossip;
 mod guard;
 mod overload;
 mod random;
+mod search;
 mod seed_edits;
 mod seeds;
 mod watcher;

@@ -3,7 +3,7 @@
 //!
 //! 1. Random faults. Each daemon checks the rules of the membership after each input.
 //! 2. The faults end. Then the members of each daemon must agree with the simulated truth, and each daemon
-//!    with the others about its own node.
+//!    with the others about its own node. None may keep a member whose goodbye another one remembers.
 //! 3. Something happens that harms no node, in some clusters for two hours. No member may go down or leave.
 //!
 //! If a check fails, proptest shrinks the faults and prints them. `PROPTEST_RNG_SEED` sets the seed,
@@ -240,6 +240,7 @@ fn run(script: Script, nodes: usize, duration: Duration) -> Duration {
     let recovery = cluster.run_until(RECOVERY_MAX, Cluster::agrees);
     cluster.run_for(RECOVERY_MAX.saturating_sub(recovery));
     assert!(cluster.agrees(), "{}", cluster.describe());
+    assert_eq!(cluster.ghosts(), [""; 0]);
 
     let earlier = begin(&mut cluster, harmless, setup);
     cluster.run_for(last_phase);

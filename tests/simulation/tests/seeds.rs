@@ -598,3 +598,50 @@ fn sim_a_join_after_200_replacements_is_as_quick_and_nearly_as_cheap_as_the_firs
     let [first, last] = [&packets[..20], &packets[180..]].map(|joins| joins.iter().sum::<usize>());
     assert!(last < 2 * first, "{first} datagrams at first, then {last}");
 }
+
+#[test]
+fn a_list_that_loses_a_page_is_fetched_again_before_it_counts_as_complete() {
+    let mut cluster = Cluster::new(1, 30, seeded(1));
+    cluster.run_until(seconds(10), Cluster::agrees);
+    cluster.run_for(seconds(2));
+
+    // Nothing but a full page is this large.
+    cluster.drops_next_over = Some(400);
+    let newcomer = start_with(&mut cluster, "new@h", &["10.0.0.1"]);
+    cluster.run_until(Duration::from_millis(300), |cluster| {
+        cluster.members(newcomer).topologies["lan"].answered
+    });
+    assert_eq!((cluster.drops_next_over, cluster.members(newcomer).up().count()), (None, 31));
+}
+
+/// Restarts the only seed without its state, after a crash or a goodbye, and after pauses of these lengths.
+fn check_seed_restarts(size: usize, pauses: impl Iterator<Item = Duration>) {
+    let mut cluster = Cluster::new(1, size, seeded(1));
+    for pause in pauses {
+        for end in [Cluster::crash, Cluster::stop] {
+            cluster.run_until(seconds(10), Cluster::agrees);
+            cluster.run_for(seconds(4));
+            end(&mut cluster, 0);
+            cluster.run_for(pause);
+
+            cluster.start(0);
+            cluster.run_until(seconds(4), |cluster| cluster.members(0).topologies["lan"].answered);
+            assert_eq!(cluster.members(0).up().count(), size, "after a pause of {pause:?}");
+        }
+    }
+}
+
+#[test]
+fn the_only_seed_hears_from_the_cluster_after_a_restart_before_it_takes_itself_for_all_of_it() {
+    for size in [2, 4] {
+        check_seed_restarts(size, [0, 5].into_iter().map(seconds));
+    }
+}
+
+#[test]
+#[ignore = "make sim-small"]
+fn sim_the_only_seed_hears_from_a_cluster_of_any_size_after_any_pause() {
+    for size in [2, 3, 6, 12, 25, 60] {
+        check_seed_restarts(size, (0..12).map(|step| Duration::from_millis(700 * step * step)));
+    }
+}

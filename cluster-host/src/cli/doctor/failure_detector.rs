@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, net::SocketAddr};
 
 use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
-use cluster_detector::{Paths, Transport};
+use cluster_detector::{Paths, Transport, advertised_address};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
-use libcluster::engine::{UNSUPPORTED_HELP, advertised_address, test_paths};
+use libcluster::engine::{UNSUPPORTED_HELP, test_paths};
 
 use super::{
     report::{Phase, Report},

@@ -10,15 +10,19 @@
 //! The four kinds of datagram are the initiation, the response, the message and the reset:
 //!
 //! ```text
-//! "CHFD" 03 | 01 | handshake id | Noise message 1 with the port and the version
+//! "CHFD" 03 | 01 | handshake id | Noise message 1 with the port and the version | MAC
 //! "CHFD" 03 | 02 | handshake id | Noise message 2 with the port, the version and the session id
 //! "CHFD" 03 | 03 | session id   | counter | encrypted message
 //! "CHFD" 03 | 04 | session id
 //! ```
 //!
 //! Answers go to the source of a datagram, so that they pass NAT. The exception is a *spare* socket, a send-only one
-//! that a daemon uses while its main socket's buffer is full. Datagrams from it have the highest bit of the kind set,
-//! and their answers go to the port in the handshake.
+//! that a daemon uses while its main socket's buffer is full. An initiation or a message from it has the highest bit of
+//! the kind set, and its answers go to the port in the handshake.
+//!
+//! Every header but a reset's is authenticated. A handshake's id is in the Noise prologue, and a session's id selects
+//! its key. The spare flag is only known when the datagram is sent, so an initiation ends with a MAC like WireGuard's
+//! `mac1`, and a message has the flag in its nonce.
 //!
 //! [WireGuard]: https://www.wireguard.com/papers/wireguard.pdf
 //! [Noise]: https://noiseprotocol.org/noise.html
@@ -32,6 +36,7 @@ use std::{
 };
 
 use minicbor::{Decode, Encode};
+use ring::hmac;
 use sha2::{Digest, Sha256};
 use snow::{
     Builder, HandshakeState, StatelessTransportState,
@@ -54,6 +59,8 @@ const RESET: u8 = 4;
 const FROM_SPARE: u8 = 0x80;
 const PROTOCOL: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 const TAG_BYTES: usize = 16;
+/// The size of an HMAC-SHA-256.
+const MAC_BYTES: usize = 32;
 
 /// Shortest interval between retransmissions of an initiation. It's shorter than any probe round.
 const RETRY_AFTER: Duration = Duration::from_millis(10);
@@ -86,6 +93,43 @@ pub enum Rejection {
     UnsupportedVersion,
 }
 
+/// What an accepted datagram has brought.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Received {
+    /// A message, with the address for answers.
+    Message(Endpoint, Vec<u8>),
+    /// The daemon at this address says that it couldn't read our last message, which usually means that it has
+    /// restarted. The next message will get through. Each session reports this only once.
+    Reset(Endpoint),
+    /// Only a step of a handshake.
+    Handshake,
+}
+
+/// A datagram to send.
+#[derive(Debug)]
+pub struct Transmit {
+    /// Its destination.
+    pub to: Endpoint,
+    /// Its bytes, as the main socket or a TCP connection sends them. For a spare socket, use [`Sessions::for_spare`].
+    pub datagram: Vec<u8>,
+    content: Content,
+}
+
+/// What it takes to write a datagram again, with the spare flag.
+#[derive(Debug)]
+enum Content {
+    Initiation {
+        handshake: u64,
+    },
+    Message {
+        session: u64,
+        counter: u64,
+        plaintext: Vec<u8>,
+    },
+    /// A response or a reset. Neither is answered at its source, so neither needs the flag.
+    Reply,
+}
+
 /// One daemon's sessions with all the others. After each input, drain [`Sessions::poll_transmit`]. The only randomness
 /// taken from the system is for the handshake keys.
 pub struct Sessions {
@@ -106,7 +150,7 @@ pub struct Sessions {
     responses: BTreeMap<u64, Response>,
     established: BTreeMap<u64, Session>,
     routes: BTreeMap<Endpoint, Route>,
-    transmits: VecDeque<(Endpoint, Vec<u8>)>,
+    transmits: VecDeque<Transmit>,
     /// Replaces the random key of each handshake, so that a recording can be repeated.
     #[cfg(test)]
     ephemeral_key: Option<Key>,
@@ -130,6 +174,7 @@ struct Handshake {
     to: Endpoint,
     key: Key,
     state: HandshakeState,
+    /// The first Noise message.
     initiation: Vec<u8>,
     retry_at: Instant,
     waiting: VecDeque<Vec<u8>>,
@@ -249,7 +294,7 @@ impl Sessions {
             && let Some(session) = self.established.get_mut(&route.current)
         {
             route.used_at = now;
-            self.transmits.extend(session.seal(route.current, message).map(|datagram| (to, datagram)));
+            self.transmits.extend(session.transmit(route.current, to, message.to_vec()));
             // Anyone can forge a reset, so we keep sending in the old session while the new handshake runs.
             if !session.is_reset {
                 return;
@@ -264,16 +309,11 @@ impl Sessions {
         }
     }
 
-    /// Handles a datagram. If it has a message, returns the address for answers, and the message.
+    /// Handles a datagram.
     ///
     /// # Errors
     /// [`Rejection`], in which case no session has changed.
-    pub fn receive(
-        &mut self,
-        from: Endpoint,
-        datagram: &[u8],
-        now: Instant,
-    ) -> Result<Option<(Endpoint, Vec<u8>)>, Rejection> {
+    pub fn receive(&mut self, from: Endpoint, datagram: &[u8], now: Instant) -> Result<Received, Rejection> {
         let mut from = from;
         // A dual-stack socket shows IPv4 senders as `::ffff:a.b.c.d`.
         from.address.set_ip(from.address.ip().to_canonical());
@@ -293,38 +333,48 @@ impl Sessions {
 
         let (kind, id, body) = split(datagram).ok_or(Rejection::Unreadable)?;
         let from = Source { endpoint: from, is_spare: kind & FROM_SPARE != 0 };
-        match kind & !FROM_SPARE {
-            // A daemon dials its own port if it is one of its seeds, or shares its machine with a member. It gets
-            // its message back, and so finds out.
-            INITIATION if self.initiated.contains_key(&id) => {
-                return Ok(self
-                    .initiated
-                    .get_mut(&id)
-                    .and_then(|own| Some((own.to, own.waiting.pop_back()?))));
-            }
-            INITIATION => self.handle_initiation(from, id, body, now)?,
-            RESPONSE => self.handle_response(from.endpoint.address.ip(), id, body, now)?,
-            MESSAGE => return self.handle_message(from, id, body, now).map(Some),
-            RESET => {
-                let session = self.established.get_mut(&id).ok_or(Rejection::Duplicate)?;
-                if !std::mem::replace(&mut session.is_reset, true) {
-                    debug!(from = %from.endpoint.address, "session reset");
+        match (kind & !FROM_SPARE, from.is_spare) {
+            (INITIATION, _) => {
+                let key = self.initiation_key(datagram).ok_or(Rejection::Unreadable)?;
+
+                // A daemon dials its own port if it is one of its seeds, or shares its machine with a member. It gets
+                // its message back, and so finds out.
+                if let Some(own) = self.initiated.get_mut(&id) {
+                    let message = own.waiting.pop_back();
+                    return Ok(message.map_or(Received::Handshake, |it| Received::Message(own.to, it)));
                 }
+
+                let (body, _mac) = body.split_last_chunk::<MAC_BYTES>().ok_or(Rejection::Unreadable)?;
+                self.handle_initiation(from, id, key, body, now)?;
+                Ok(Received::Handshake)
             }
-            _ => return Err(Rejection::Unreadable),
+            (RESPONSE, false) => {
+                self.handle_response(from.endpoint.address.ip(), id, body, now)?;
+                Ok(Received::Handshake)
+            }
+            (MESSAGE, _) => self.handle_message(from, id, body, now),
+            (RESET, false) => self.handle_reset(id),
+            _ => Err(Rejection::Unreadable),
         }
-        Ok(None)
     }
 
-    /// Returns the next datagram with its destination, and removes it.
-    pub fn poll_transmit(&mut self) -> Option<(Endpoint, Vec<u8>)> {
+    /// Takes the next datagram to send.
+    pub fn poll_transmit(&mut self) -> Option<Transmit> {
         self.transmits.pop_front()
     }
 
-    /// Marks a datagram that is sent from a spare, send-only socket, so that the answers still go to the main port.
-    pub fn mark_as_spare(datagram: &mut [u8]) {
-        if let Some(kind) = datagram.get_mut(MAGIC.len()) {
-            *kind |= FROM_SPARE;
+    /// Returns a datagram as a spare, send-only socket has to send it, so that the answers still go to the main port.
+    /// Returns `None` if its handshake or session has ended in the meantime.
+    #[must_use]
+    pub fn for_spare(&self, transmit: Transmit) -> Option<Vec<u8>> {
+        match transmit.content {
+            Content::Initiation { handshake } => {
+                Some(self.initiated.get(&handshake)?.datagram(handshake, true))
+            }
+            Content::Message { session, counter, plaintext } => {
+                self.established.get(&session)?.seal(session, counter, &plaintext, true)
+            }
+            Content::Reply => Some(transmit.datagram),
         }
     }
 
@@ -357,7 +407,12 @@ impl Sessions {
         let handshake = self.initiated.get_mut(&id)?;
         if handshake.retry_at <= now {
             handshake.retry_at = now + RETRY_AFTER;
-            self.transmits.push_back((to, handshake.initiation.clone()));
+            let datagram = handshake.datagram(id, false);
+            self.transmits.push_back(Transmit {
+                to,
+                datagram,
+                content: Content::Initiation { handshake: id },
+            });
         }
         Some(handshake)
     }
@@ -366,7 +421,7 @@ impl Sessions {
         let id = self.take_id();
         let key = *self.keys.first()?;
         let mut state = self.handshake(id, &key, true)?;
-        let initiation = handshake_datagram(INITIATION, id, &mut state, &self.hello(None))?;
+        let initiation = write_handshake(&mut state, &self.hello(None))?;
         if self.initiated.len() >= HANDSHAKES_MAX {
             self.initiated_to.remove(&self.initiated.pop_first()?.1.to);
         }
@@ -378,10 +433,18 @@ impl Sessions {
         Some(id)
     }
 
+    /// Returns the key that an initiation's MAC was made with. The sender may use any of our secrets, as it does during
+    /// a rotation.
+    fn initiation_key(&self, datagram: &[u8]) -> Option<Key> {
+        let (signed, mac) = datagram.split_last_chunk::<MAC_BYTES>()?;
+        self.keys.iter().find(|key| hmac::verify(&mac_key(key), signed, mac).is_ok()).copied()
+    }
+
     fn handle_initiation(
         &mut self,
         from: Source,
         id: u64,
+        key: Key,
         body: &[u8],
         now: Instant,
     ) -> Result<(), Rejection> {
@@ -402,24 +465,19 @@ impl Sessions {
             self.responses.get(&id).filter(|it| it.initiation == body)
             && (self.responded.contains_key(session) || self.established.contains_key(session))
         {
-            self.transmits.push_back((from.reply_to(*port), datagram.clone()));
+            self.transmits.push_back(Transmit::reply(from.reply_to(*port), datagram.clone()));
             return Ok(());
         }
 
-        // The sender may use any of our secrets, as it does during a rotation.
-        let opened = self.keys.iter().find_map(|key| {
-            let mut state = self.handshake(id, key, false)?;
-            let hello = read_handshake(&mut state, body)?;
-            Some((*key, state, hello))
-        });
-        let (key, mut state, hello) = opened.ok_or(Rejection::Unreadable)?;
+        let mut state = self.handshake(id, &key, false).ok_or(Rejection::Unreadable)?;
+        let hello = read_handshake(&mut state, body).ok_or(Rejection::Unreadable)?;
 
         // An incompatible daemon still gets a response, so that it can tell its operator why.
         let port = hello.port;
         let session = self.version.supports(&hello.version).then(|| self.take_id());
-        let response = handshake_datagram(RESPONSE, id, &mut state, &self.hello(session))
-            .ok_or(Rejection::Unreadable)?;
-        self.transmits.push_back((from.reply_to(port), response.clone()));
+        let response = write_handshake(&mut state, &self.hello(session)).ok_or(Rejection::Unreadable)?;
+        let response = [header(RESPONSE, id), response].concat();
+        self.transmits.push_back(Transmit::reply(from.reply_to(port), response.clone()));
         let Some(session) = session else {
             self.add_unsupported(SocketAddr::new(from.endpoint.address.ip(), port), hello.version, now);
             return Err(Rejection::UnsupportedVersion);
@@ -456,7 +514,7 @@ impl Sessions {
         };
 
         let mut session = Session::new(key, state, hello, Some((to, source))).ok_or(Rejection::Unreadable)?;
-        self.transmits.extend(waiting.iter().filter_map(|message| Some((to, session.seal(id, message)?))));
+        self.transmits.extend(waiting.into_iter().filter_map(|message| session.transmit(id, to, message)));
         self.establish(id, session);
         self.route(to, id, now);
         Ok(())
@@ -468,22 +526,22 @@ impl Sessions {
         id: u64,
         body: &[u8],
         now: Instant,
-    ) -> Result<(Endpoint, Vec<u8>), Rejection> {
+    ) -> Result<Received, Rejection> {
         let Some(session) = self.established.get_mut(&id).or_else(|| self.responded.get_mut(&id)) else {
             // We've probably restarted. The reset makes the sender begin a new handshake.
-            self.transmits.push_back((from.endpoint, header(RESET, id)));
+            self.transmits.push_back(Transmit::reply(from.endpoint, header(RESET, id)));
             return Err(Rejection::UnknownSession);
         };
 
+        let (counter, message) = session.open(body, from.is_spare).ok_or(Rejection::Unreadable)?;
         let dialled = session.dialled.filter(|(_, source)| *source == from.endpoint.address.ip());
         let from = dialled.map_or_else(|| from.reply_to(session.port), |(dialled, _)| dialled);
-        let (counter, message) = session.open(body).ok_or(Rejection::Unreadable)?;
 
         let Some(window) = session.window.with(counter) else {
             // The network usually repeats only the last datagram. A sender whose machine was restored from a
             // snapshot repeats older counters, and needs another session.
             if counter != session.window.highest() {
-                self.transmits.push_back((from, header(RESET, id)));
+                self.transmits.push_back(Transmit::reply(from, header(RESET, id)));
             }
             return Err(Rejection::Duplicate);
         };
@@ -510,7 +568,22 @@ impl Sessions {
                 }
             }
         }
-        Ok((from, message))
+        Ok(Received::Message(from, message))
+    }
+
+    fn handle_reset(&mut self, id: u64) -> Result<Received, Rejection> {
+        let session = self.established.get_mut(&id).ok_or(Rejection::Duplicate)?;
+        if session.is_reset {
+            return Ok(Received::Handshake);
+        }
+        session.is_reset = true;
+
+        // The reset may come from a spare socket, so its source doesn't tell whom we had sent to.
+        let Some((to, _)) = self.routes.iter().find(|(_, route)| route.current == id) else {
+            return Ok(Received::Handshake);
+        };
+        debug!(address = %to.address, "session reset");
+        Ok(Received::Reset(*to))
     }
 
     fn hello(&self, session: Option<u64>) -> Hello {
@@ -571,6 +644,22 @@ impl fmt::Debug for Sessions {
     }
 }
 
+impl Transmit {
+    fn reply(to: Endpoint, datagram: Vec<u8>) -> Self {
+        Self { to, datagram, content: Content::Reply }
+    }
+}
+
+impl Handshake {
+    fn datagram(&self, id: u64, is_spare: bool) -> Vec<u8> {
+        let mut datagram = header(flagged(INITIATION, is_spare), id);
+        datagram.extend(&self.initiation);
+        let mac = hmac::sign(&mac_key(&self.key), &datagram);
+        datagram.extend(mac.as_ref());
+        datagram
+    }
+}
+
 impl Source {
     /// Returns where to send replies. For a spare socket, that is the port from the handshake.
     fn reply_to(mut self, port: u16) -> Endpoint {
@@ -601,19 +690,25 @@ impl Session {
         })
     }
 
-    fn seal(&mut self, id: u64, message: &[u8]) -> Option<Vec<u8>> {
+    fn transmit(&mut self, id: u64, to: Endpoint, plaintext: Vec<u8>) -> Option<Transmit> {
         self.counter += 1;
+        let counter = self.counter;
+        let datagram = self.seal(id, counter, &plaintext, false)?;
+        Some(Transmit { to, datagram, content: Content::Message { session: id, counter, plaintext } })
+    }
+
+    fn seal(&self, id: u64, counter: u64, message: &[u8], is_spare: bool) -> Option<Vec<u8>> {
         let mut encrypted = vec![0; message.len() + TAG_BYTES];
-        self.transport.write_message(self.counter, message, &mut encrypted).ok()?;
-        Some([&header(MESSAGE, id)[..], &self.counter.to_le_bytes(), &encrypted].concat())
+        self.transport.write_message(nonce(counter, is_spare)?, message, &mut encrypted).ok()?;
+        Some([&header(flagged(MESSAGE, is_spare), id)[..], &counter.to_le_bytes(), &encrypted].concat())
     }
 
     /// Returns the counter and the message.
-    fn open(&self, body: &[u8]) -> Option<(u64, Vec<u8>)> {
+    fn open(&self, body: &[u8], is_spare: bool) -> Option<(u64, Vec<u8>)> {
         let (counter, encrypted) = body.split_first_chunk()?;
         let counter = u64::from_le_bytes(*counter);
         let mut message = vec![0; encrypted.len()];
-        let bytes = self.transport.read_message(counter, encrypted, &mut message).ok()?;
+        let bytes = self.transport.read_message(nonce(counter, is_spare)?, encrypted, &mut message).ok()?;
         message.truncate(bytes);
         Some((counter, message))
     }
@@ -623,6 +718,21 @@ fn header(kind: u8, id: u64) -> Vec<u8> {
     [MAGIC, &[kind], &id.to_le_bytes()].concat()
 }
 
+fn flagged(kind: u8, is_spare: bool) -> u8 {
+    if is_spare { kind | FROM_SPARE } else { kind }
+}
+
+/// Returns a message's nonce. Noise's transport messages take no associated data, so this is how the spare flag gets
+/// authenticated. Returns `None` for a counter that no session reaches.
+fn nonce(counter: u64, is_spare: bool) -> Option<u64> {
+    Some(counter.checked_mul(2)? + u64::from(is_spare))
+}
+
+/// Derives the key for an initiation's MAC, so that the pre-shared key has no second use.
+fn mac_key(key: &Key) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, &Sha256::new().chain_update("mac").chain_update(key).finalize())
+}
+
 /// Returns the kind of a datagram, its id, and the rest.
 fn split(datagram: &[u8]) -> Option<(u8, u64, &[u8])> {
     let (kind, rest) = datagram.strip_prefix(MAGIC)?.split_first()?;
@@ -630,10 +740,11 @@ fn split(datagram: &[u8]) -> Option<(u8, u64, &[u8])> {
     (datagram.len() <= DATAGRAM_BYTES_MAX).then_some((*kind, u64::from_le_bytes(*id), body))
 }
 
-fn handshake_datagram(kind: u8, id: u64, state: &mut HandshakeState, hello: &Hello) -> Option<Vec<u8>> {
+/// Returns the next handshake message.
+fn write_handshake(state: &mut HandshakeState, hello: &Hello) -> Option<Vec<u8>> {
     let mut message = [0; DATAGRAM_BYTES_MAX];
     let bytes = state.write_message(&minicbor::to_vec(hello).ok()?, &mut message).ok()?;
-    Some([&header(kind, id), message.get(..bytes)?].concat())
+    Some(message.get(..bytes)?.to_vec())
 }
 
 /// Reads the next handshake message and returns its payload. A failure leaves the handshake usable.

@@ -26,7 +26,7 @@ const MACHINES_MAX: usize = 48;
 
 impl Detector {
     /// Sets whether a connector of the local node holds a connection to a member.
-    pub fn set_connected(&mut self, name: &NodeName, is_connected: bool) {
+    pub(crate) fn set_connected(&mut self, name: &NodeName, is_connected: bool) {
         let id = NodeId::of(name);
         if let Some(peer) = self.peers.get_mut(id) {
             peer.set_connected(is_connected);
@@ -36,7 +36,7 @@ impl Detector {
     }
 
     /// Handles the result of [`Output::Connect`].
-    pub fn handle_port(&mut self, id: NodeId, port: PortState, now: Instant) {
+    pub(crate) fn handle_port(&mut self, id: NodeId, port: PortState, now: Instant) {
         if let Some(probe) = self.probes.get_mut(&id) {
             probe.handle_port(port);
             // The machine has answered, which is all that this probe wanted to know.
@@ -65,9 +65,15 @@ impl Detector {
 
     /// Tests the machines that are due in this interval.
     pub(super) fn follow_machines(&mut self, now: Instant) {
-        let is_frequent = |peer: &Peer| {
-            let matters = peer.connection != ConnectionAge::None || now < peer.declared_at + RECENT;
-            peer.connection == ConnectionAge::New || (peer.daemon_state.is_some() && matters)
+        // A connection depends on the verdict, so its daemon has to keep that current by itself. Without one, the tests
+        // are part of the search, which a large cluster thins out.
+        let is_searching = self.takes_part_in_search();
+        let is_frequent = |peer: &Peer| match peer.connection {
+            ConnectionAge::New => true,
+            ConnectionAge::Old => peer.daemon_state.is_some(),
+            ConnectionAge::None => {
+                is_searching && peer.daemon_state.is_some() && now < peer.declared_at + RECENT
+            }
         };
 
         let mut due = Vec::new();
@@ -75,7 +81,7 @@ impl Detector {
             let is_due = |id| self.peers.get(id).is_some_and(is_frequent);
             due = self.turns.frequent_machine.take_if(self.peers.dead(), MACHINES_MAX, is_due);
         }
-        if self.intervals.is_multiple_of(RARE_INTERVALS) {
+        if self.intervals.is_multiple_of(RARE_INTERVALS) && is_searching {
             due.extend(self.turns.machine.take(self.peers.dead(), 1));
         }
 

@@ -15,7 +15,7 @@ use crate::{
     datagram::Endpoint,
     message::{Alert, NodeId, ProbeResult, Target},
     output::{Output, SuspicionEvent},
-    peer::GRACE_PERIOD,
+    peer::{BACKLOG_TIME, GRACE_PERIOD},
     peers::{WITNESSES, around},
     probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS, Round},
 };
@@ -33,7 +33,7 @@ impl Detector {
         match self.peers.get(id) {
             _ if self.probes.contains_key(&id) => {}
             Some(peer) if peer.is_alive() => self.start_probe(id, Probe::new(Purpose::Check, now), now),
-            Some(peer) if peer.has_backlog(now) => {}
+            Some(peer) if peer.has_backlog(now) => self.ping_once(&[id], false, now),
             Some(_) => {
                 self.budget.enqueue(id);
                 self.budget.expect(id);
@@ -100,8 +100,12 @@ impl Detector {
         self.send_broadcasts();
     }
 
-    fn end_probe(&mut self, id: NodeId, result: ProbeResult, now: Instant) {
+    fn end_probe(&mut self, id: NodeId, mut result: ProbeResult, now: Instant) {
         let (Some(probe), Some(peer)) = (self.probes.remove(&id), self.peers.get_mut(id)) else { return };
+        if peer.is_dead() && probe.is_port_open() {
+            // Our pings are probably waiting in its receive buffer, and another probe would only add to them.
+            peer.backlog_until = Some(now + BACKLOG_TIME);
+        }
         if probe.has_port() && !peer.is_alive() {
             // The machine is up, so its daemon may be listening on another port.
             peer.route.begin_port_search();
@@ -110,15 +114,29 @@ impl Detector {
         // Without witnesses, the fault could be ours. A result that we only verified isn't passed on, unless we're the
         // peer's observer, whose alert its subscribers rely on.
         let is_ours_to_report = !probe.is_reported() || peer.observer == Some(self.id);
-        if peer.is_alive() && probe.is_witnessed() && is_ours_to_report {
-            self.broadcasts.add_alert(Alert { target: id, result });
+        let sends_alert = peer.is_alive() && probe.is_witnessed() && is_ours_to_report;
+        if sends_alert {
+            self.broadcasts.alerts.add(Alert { target: id, result });
         }
 
+        let was_silent = peer.is_silent();
         if result.liveness.is_dead() && peer.result() != Some(result) {
             let name = peer.name.clone();
             let suspicion = probe.suspicion.clone();
             self.outputs.push_back(Output::Suspicion(name, SuspicionEvent::Confirmed, suspicion));
             peer.suspicion = Some(Box::new(probe.suspicion));
+        }
+
+        // The membership hears of a departure first, so that the member is never down for another reason.
+        if peer.has_left && !was_silent {
+            self.report_departure(id);
+        } else if let Some(departure) = probe.departure.filter(|it| peer.accepts_departure(*it)) {
+            self.depart(id, departure, now);
+            result.incarnation = result.incarnation.max(departure.incarnation);
+            // Whoever needs our alert has missed the goodbye too.
+            if sends_alert {
+                self.broadcasts.departures.add((id, departure));
+            }
         }
         self.declare(id, result, now);
     }
@@ -210,6 +228,9 @@ impl Detector {
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let mut destinations = peer.route.destinations(self.options.port, round.search);
         let Some(&address) = destinations.first() else { return };
+        if round.only_searches {
+            destinations.remove(0);
+        }
 
         probe.suspicion.pings += 1;
         probe.sent_at = now;

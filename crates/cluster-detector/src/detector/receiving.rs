@@ -13,7 +13,7 @@ use crate::{
     datagram::{Endpoint, Transport},
     message::{Ack, Alert, Body, Description, Message, Nack, NodeId, Opinion, Ping, PingRequest, Target},
     output::{Output, SuspicionEvent},
-    peer::{GRACE_PERIOD, Peer, Subscription},
+    peer::{BACKLOG_TIME, GRACE_PERIOD, Peer, Subscription},
     probe::{Probe, Purpose, ROUNDS},
 };
 
@@ -22,7 +22,7 @@ const TCP_PERIOD: Duration = Duration::from_secs(10);
 
 impl Detector {
     /// Handles a message. Replies go to `from` even if the sender isn't a member, because member lists can differ.
-    pub fn handle_message(&mut self, from: Endpoint, mut message: Message, now: Instant) {
+    pub(crate) fn handle_message(&mut self, from: Endpoint, mut message: Message, now: Instant) {
         let sender = message.sender;
         let Some(body) = message.body.take() else { return };
         self.notice_namesake(from, &message, now);
@@ -42,6 +42,9 @@ impl Detector {
             Body::IndirectAck { ack, from } => self.handle_ack(ack, from, Some(sender), now),
             Body::PingRequest(request) => self.handle_request(from, request),
             Body::Nack(nack) => self.handle_nack(sender, nack, now),
+            Body::Description(description) if description.node.has_left() => {
+                self.handle_goodbye(description, now);
+            }
             Body::Description(description) => {
                 if self.peers.get(description.id()).is_some_and(|peer| peer.accepts_news(&description)) {
                     self.describe(description);
@@ -59,6 +62,8 @@ impl Detector {
             Body::Started(id)
                 if self.peers.get(id).is_some_and(|it| it.subscription != Subscription::None) => {}
             Body::Started(id) | Body::Unobserved(id) => self.probe(id, now),
+            Body::Departures(departures) => self.handle_departures(departures, now),
+            Body::Found(ids) => self.handle_found(ids, now),
             Body::Unsubscribe => {
                 self.subscribers.remove(from);
                 self.peers.set_subscription(sender, Subscription::None);
@@ -235,6 +240,7 @@ impl Detector {
         // In a first contact, the peer may list us a moment after sending its ack, and its ping may overtake that ack.
         // The ack must not cancel the subscription that the ping has made.
         let may_be_overtaken = !ack.is_subscribed && !peer.is_described();
+        let was_silent = peer.is_silent();
         let was_unreachable = peer.is_unreachable();
         let ends_probe = probe.is_some();
         peer.record_ack(sent_at, witness);
@@ -259,10 +265,17 @@ impl Detector {
             self.newcomer_at = now;
         }
 
+        self.departures.handle_ack(id, sent_at);
+        if was_silent {
+            self.announce_return(&ack.description, sent_at);
+            // It may have been on the other side of a partition, and have heard goodbyes there.
+            self.begin_inquiry(id);
+        }
+
         self.describe(ack.description);
         self.compare_digest(id, ack.digest, now);
         if was_unreachable {
-            self.handle_return(now);
+            self.search_further(now);
         }
     }
 
@@ -271,9 +284,10 @@ impl Detector {
     fn handle_late_ack(&mut self, id: NodeId, from: Endpoint, sent_at: Instant, now: Instant) {
         let Some(peer) = self.peers.get_mut(id).filter(|peer| peer.is_dead()) else { return };
         let has_ping_in_flight = peer.has_backlog(now) && sent_at < peer.pinged_at;
-        peer.backlog_until = Some(now + 2 * self.options.timeout);
+        peer.backlog_until = Some(now + BACKLOG_TIME);
         if !has_ping_in_flight {
             peer.pinged_at = now;
+            peer.is_searched = false;
             self.ping(id, vec![from], now);
         }
 
@@ -298,7 +312,7 @@ impl Detector {
     }
 
     /// Takes in a living peer's description, and tells our subscribers if they may have to subscribe to it again.
-    fn describe(&mut self, description: Description) {
+    pub(super) fn describe(&mut self, description: Description) {
         let id = description.id();
         let Some(peer) = self.peers.get(id) else { return };
 
@@ -327,7 +341,11 @@ impl Detector {
         let mut addresses = Vec::new();
         for Target { id, address } in targets {
             let peer = self.peers.get(id);
-            opinions.push(Opinion { target: id, result: peer.and_then(Peer::result) });
+            opinions.push(Opinion {
+                target: id,
+                result: peer.and_then(Peer::result),
+                departure: self.departure(id),
+            });
             let may_answer =
                 peer.is_some_and(Peer::is_alive) && !self.probes.get(&id).is_some_and(Probe::verifies_alert);
             if may_answer || address.is_some() {
@@ -349,7 +367,9 @@ impl Detector {
         self.budget.add_round_trip(round_trip);
         self.last_witness = Some(witness);
 
-        for Opinion { target, result } in nack.opinions {
+        self.handle_witnessed_departures(witness, &nack, sent_at, now);
+
+        for Opinion { target, result, .. } in nack.opinions {
             let news = result.filter(|result| self.peers.applies(target, *result, now));
             match (self.probes.get_mut(&target), self.peers.get(witness)) {
                 (Some(probe), Some(witness)) if probe.began <= sent_at => {

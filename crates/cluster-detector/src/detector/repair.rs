@@ -1,53 +1,32 @@
-//! Finds what the regular pings and the news miss: peers that have come back, and news that got lost.
+//! Finds the news that got lost.
 //!
-//! The regular pings only go to living peers, and news isn't acknowledged. So in every interval we ping a few peers
-//! that don't answer, and compare our [digest](crate::digest) with one peer's. Each step takes a fixed number of
-//! messages, whatever the size of the cluster. The [crate documentation](crate#terms) defines the terms.
+//! News isn't acknowledged, so in every interval we compare our [digest](crate::digest) with one peer's. Each step
+//! takes a fixed number of messages, whatever the size of the cluster. The [crate documentation](crate#terms) defines
+//! the terms.
 
 use std::time::Instant;
 
-use cluster_core::Liveness;
-
-use super::{Detector, PROBE_INTERVAL};
+use super::Detector;
 use crate::{
     datagram::Endpoint,
     digest::Digest,
     message::{Body, ITEMS_MAX, NodeId, Target},
-    peer::{Peer, Subscription},
     peers::around,
 };
 
 /// Maximum number of probes started by another daemon's list of dead peers. In a partial partition, neighbors never
 /// agree, and would otherwise keep probing all the peers that they disagree on.
 const DISPUTED_PROBES_MAX: usize = 8;
-/// How many peers one search step covers if they wouldn't contact us by themselves. Otherwise it covers one.
-const FOREIGN_PINGS_MAX: usize = 8;
-/// How many dead peers are pinged for each one that returns, so that a partition heals in a few round trips.
-const PINGS_PER_RETURN: usize = 4;
-/// One in this many pings to silent peers also uses TCP, so that a partition heals even without UDP.
-const SILENT_PINGS_PER_TCP_PING: u8 = 8;
 
 impl Detector {
     pub(super) fn repair(&mut self, now: Instant) {
-        // With an empty ring nobody lists us, as with a watcher, so nobody will come looking for us either.
-        let count = if self.peers.ring().is_empty() { FOREIGN_PINGS_MAX } else { 1 };
-
         // The digests may have converged since the ack arrived.
         if let Some((partner, digest)) = self.disagreement.take()
             && !self.is_forming()
             && !self.digests().contains(&digest)
         {
-            self.find_differences(partner, count, now);
+            self.find_differences(partner, now);
         }
-
-        // A dead peer that doesn't list us won't ping us when it returns, so those get more of our pings.
-        let is_foreign = |id| {
-            self.peers.get(id).is_some_and(|it| it.is_described() && it.subscription == Subscription::None)
-        };
-        let mut silent = self.turns.foreign_dead.take_if(self.peers.dead(), FOREIGN_PINGS_MAX, is_foreign);
-        silent.extend(self.turns.dead.take_if(self.peers.dead(), count, |id| !is_foreign(id)));
-        silent.extend(self.turns.unanswered.take(self.peers.unanswered(), count));
-        self.ping_once(&silent, now);
 
         // A peer that is up but doesn't answer us is in no digest, so only a witness can reveal that we missed an alert
         // about it.
@@ -86,8 +65,8 @@ impl Detector {
     }
 
     /// Handles digests that differ in several peers. All peers take turns, as in SWIM.
-    fn find_differences(&mut self, partner: NodeId, count: usize, now: Instant) {
-        for id in self.turns.alive.take(self.peers.alive(), count) {
+    fn find_differences(&mut self, partner: NodeId, now: Instant) {
+        for id in self.turns.alive.take(self.peers.alive(), self.search_step()) {
             self.probe(id, now);
         }
         self.send(self.endpoints([&partner]), Body::DeadPeersRequest);
@@ -108,39 +87,6 @@ impl Detector {
         ids.retain(is_alive);
         for id in ids.into_iter().take(DISPUTED_PROBES_MAX.saturating_sub(running)) {
             self.probe(id, now);
-        }
-    }
-
-    /// Handles an unreachable peer coming back. A partition may have healed, so try some of the others.
-    pub(super) fn handle_return(&mut self, now: Instant) {
-        let is_due = |peer: &Peer| peer.is_unreachable() && peer.pinged_at + PROBE_INTERVAL / 2 <= now;
-        let is_due = |id| self.peers.get(id).is_some_and(is_due);
-        let further = self.turns.dead.take_if(self.peers.dead(), PINGS_PER_RETURN, is_due);
-        self.ping_once(&further, now);
-    }
-
-    /// Pings silent peers once, without starting a probe.
-    fn ping_once(&mut self, ids: &[NodeId], now: Instant) {
-        let has_udp_failed = self.uses_tcp();
-        let is_chosen = self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
-        for id in ids {
-            let shares_machine = self.peers.shares_machine(*id, self.name());
-            let Some(peer) = self.peers.get_mut(*id).filter(|peer| !peer.has_backlog(now)) else { continue };
-            peer.pinged_at = now;
-            // Every connection stays in a frozen daemon's listen queue. Once that is full, its machine looks dead.
-            let uses_tcp = if peer.liveness() == Some(Liveness::Frozen) {
-                is_chosen && (has_udp_failed || peer.route.lacks_udp())
-            } else {
-                is_chosen || has_udp_failed
-            };
-
-            let search = peer.route.next_search(shares_machine);
-            let addresses = peer.route.destinations(self.options.port, search);
-            let mut destinations = Vec::from_iter(addresses.iter().copied().map(Endpoint::udp));
-            if uses_tcp {
-                destinations.extend(addresses.first().copied().map(Endpoint::tcp));
-            }
-            self.ping(*id, destinations, now);
         }
     }
 }

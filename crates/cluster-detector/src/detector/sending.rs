@@ -66,13 +66,18 @@ impl Detector {
             }
         }
 
-        let number = self.clock.number(now);
         for (witness, targets) in requests {
-            for to in self.endpoints([&witness]) {
-                for targets in targets.chunks(ITEMS_MAX) {
-                    let request = PingRequest { number, targets: targets.to_vec(), transport: to.transport };
-                    self.send(vec![to], Body::PingRequest(request));
-                }
+            self.send_request(witness, &targets, now);
+        }
+    }
+
+    /// Asks a witness what it knows about these targets, and to ping them.
+    pub(super) fn send_request(&mut self, witness: NodeId, targets: &[Target], now: Instant) {
+        let number = self.clock.number(now);
+        for to in self.endpoints([&witness]) {
+            for targets in targets.chunks(ITEMS_MAX) {
+                let request = PingRequest { number, targets: targets.to_vec(), transport: to.transport };
+                self.send(vec![to], Body::PingRequest(request));
             }
         }
     }
@@ -81,8 +86,14 @@ impl Detector {
     /// members would keep a slow daemon from answering.
     pub(super) fn send_broadcasts(&mut self) {
         self.send_description_copy();
-        for alerts in self.broadcasts.take_alerts().chunks(ITEMS_MAX) {
+        for alerts in self.broadcasts.alerts.take().chunks(ITEMS_MAX) {
             self.send_news(Body::Alerts(alerts.to_vec()));
+        }
+        for departures in self.broadcasts.departures.take().chunks(ITEMS_MAX) {
+            self.send_news(Body::Departures(departures.to_vec()));
+        }
+        for ids in self.broadcasts.found.take().chunks(ITEMS_MAX) {
+            self.send_news(Body::Found(ids.to_vec()));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr};
 
-use cluster_core::{Liveness, Node};
+use cluster_core::{Liveness, Node, PortState};
 
 use super::*;
 use crate::{
@@ -184,4 +184,33 @@ fn unanswered_pings_do_not_grow_with_the_cluster_and_become_fewer_if_all_acks_ar
     let usual = unanswered_pings(200, Duration::ZERO);
     assert!(unanswered_pings(1_000, Duration::ZERO) <= usual);
     assert!(unanswered_pings(200, Duration::from_secs(2)) <= usual / 4);
+}
+
+/// With 1 % of a core, a daemon reads about 300 datagrams per second. Among 50 members, that leaves 6 for each.
+#[test]
+fn a_dead_daemon_that_sends_but_is_slow_to_answer_gets_few_pings_even_on_a_shared_machine() {
+    let (mut detector, began) = cluster(2);
+    let slow = Endpoint::udp(address(1));
+    detector.set_member(describe(2).node.name(), Location::at(slow.address.ip()), false, began);
+    detector.probes.clear();
+    detector.declare(id(1), ProbeResult { liveness: Liveness::Stopped, incarnation: None }, began);
+    detector.outputs.clear();
+
+    let mut pings = 0;
+    for step in 0..200 {
+        let now = began + step * Duration::from_millis(50);
+        receive(&mut detector, 1, Body::DeadPeersRequest, now);
+        detector.handle_timeout(now);
+
+        while let Some(output) = detector.poll_output() {
+            match output {
+                Output::Connect(id, _) => detector.handle_port(id, PortState::Open, now),
+                Output::Send(to, Message { body: Some(Body::Ping(_)), .. }) => {
+                    pings += usize::from(to.contains(&slow));
+                }
+                _ => {}
+            }
+        }
+    }
+    assert!((1..=20).contains(&pings), "{pings} pings in 10 s");
 }

@@ -20,6 +20,9 @@ pub(super) struct Turns {
     pub(super) unwatched: Turn,
     pub(super) frequent_machine: Turn,
     pub(super) machine: Turn,
+    pub(super) inquiry_witness: Turn,
+    pub(super) inquired_dead: Turn,
+    pub(super) inquired_unanswered: Turn,
 }
 
 impl Turns {
@@ -36,6 +39,9 @@ impl Turns {
             unwatched: turn,
             frequent_machine: turn,
             machine: turn,
+            inquiry_witness: turn,
+            inquired_dead: turn,
+            inquired_unanswered: turn,
         }
     }
 }

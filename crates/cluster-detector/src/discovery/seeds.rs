@@ -30,7 +30,7 @@ pub struct Seed {
 #[derive(Debug, Default)]
 pub(super) struct Seeds {
     pub(super) all: Vec<Seed>,
-    /// See [`Discovery::set_seeds`](super::Discovery::set_seeds).
+    /// See [`Protocol::set_seeds`](crate::Protocol::set_seeds).
     pub(super) is_reported: bool,
     /// The address and daemon of the seed that answered last. It's part of every round.
     pub(super) last: Option<(SocketAddr, NodeId)>,

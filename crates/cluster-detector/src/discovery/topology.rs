@@ -18,13 +18,14 @@ use tracing::debug;
 use super::{
     exchange::{paginate, send_request},
     listed::Listed,
+    pages::PartialList,
     saved::{Recent, SavedPeers},
     seeds::{Rank, Seed, Seeds, take_turn},
 };
 use crate::{
     Detector,
     datagram::{Endpoint, Transport},
-    message::{Body, Group, Members, MembersRequest, Message, NodeId, TopologyTag},
+    message::{Body, Group, Members, MembersRequest, Message, NodeId, Page, TopologyTag},
     peer::{Peer, Subscription},
     peers::around,
     route::as_seen_from,
@@ -35,6 +36,8 @@ const RETRY_FIRST: Duration = Duration::from_millis(100);
 /// Time without an answer after which the seeds count as dead. A daemon that is a seed itself waits this long for the
 /// others to find it.
 const JOIN_TIME: Duration = Duration::from_secs(2);
+/// Average time between a small cluster's requests to a lost seed. Even with its jitter, it's shorter than [`JOIN_TIME`].
+const LOST_SEED_INTERVAL: Duration = Duration::from_secs(1);
 /// Shortest time between two requests to a seed that answers.
 const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// The interval grows by this much with each member, so that a seed gets at most five requests per second.
@@ -51,7 +54,7 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of watchers that are told about newcomers. Further ones find them with their next request.
 const WATCHERS_MAX: usize = 1_024;
 
-/// Settings of one topology in a [`Discovery`](super::Discovery).
+/// How one topology exchanges members with other daemons.
 #[derive(Debug, Clone, Default)]
 pub struct DiscoveryOptions {
     /// Whether the topology has seeds. If so, its name has to be the same on all daemons.
@@ -90,6 +93,7 @@ pub(super) struct Topology {
     watchers: BTreeMap<Endpoint, (String, Instant)>,
     pub(super) candidates: BTreeMap<NodeId, Candidate>,
     pub(super) saved: Recent,
+    prune_at: Instant,
     seeds: Seeds,
     /// Sender of the last heartbeat, and its name for the topology.
     heard: Option<(SocketAddr, String)>,
@@ -101,6 +105,8 @@ pub(super) struct Topology {
     silent_since: Option<Instant>,
     /// Whether any daemon has sent its list.
     has_list: bool,
+    /// The list that we are receiving. If several arrive at once, this is the first.
+    partial_list: Option<PartialList>,
     listed: Listed,
     /// Last reported status, and whether there were members then.
     reported: Option<(SeedStatus, bool)>,
@@ -117,6 +123,7 @@ impl Topology {
             watchers: BTreeMap::new(),
             candidates: BTreeMap::new(),
             saved: Recent::default(),
+            prune_at: now,
             seeds: Seeds::default(),
             heard: None,
             round_at: now,
@@ -124,6 +131,7 @@ impl Topology {
             misses: 0,
             silent_since: None,
             has_list: false,
+            partial_list: None,
             listed: Listed::default(),
             reported: None,
         }
@@ -149,6 +157,10 @@ impl Topology {
         if has_changed && !has_working_seed {
             self.round_at = now;
         }
+    }
+
+    pub(super) fn has_seed(&self, address: SocketAddr) -> bool {
+        self.seeds.contains(address)
     }
 
     pub(super) fn handle_heartbeat(&mut self, detector: &mut Detector, node: &Node, now: Instant) {
@@ -207,9 +219,16 @@ impl Topology {
         let listed = if differs { &living } else { &BTreeSet::new() };
         // Each newcomer gets a different order, so that it isn't always the same members that get lost with the last
         // datagrams.
-        for members in paginate(detector, around(listed, header.sender)) {
+        let pages = paginate(detector, around(listed, header.sender));
+        let count = u16::try_from(pages.len()).unwrap_or(u16::MAX);
+        for (index, members) in (0..count).zip(pages) {
             let topology = request.reply_topology.clone();
-            let page = Members { topology: topology.clone(), source: Some(self.name.clone()), members };
+            let page = Members {
+                topology: topology.clone(),
+                source: Some(self.name.clone()),
+                members,
+                page: Some(Page { index, count }),
+            };
             detector.send_with_join(vec![from], Body::Members(page), vec![topology]);
         }
 
@@ -224,11 +243,12 @@ impl Topology {
     pub(super) fn handle_members(
         &mut self,
         detector: &mut Detector,
-        from: SocketAddr,
+        sender: Endpoint,
         header: &Message,
         page: &Members,
         now: Instant,
     ) {
+        let from = sender.address;
         let Some(source) = &page.source else {
             if self.seeds.contains(from) {
                 self.seeds.stranger = Some(from);
@@ -240,6 +260,9 @@ impl Topology {
             return;
         }
         self.has_list = true;
+        if let Some(page) = page.page {
+            self.count_page(sender, source, page, now);
+        }
 
         // Only the reply to a request postpones the next one. Otherwise, steady news would let a watcher's lease expire.
         if self.misses > 0 && self.ends_search(detector, from) {
@@ -263,6 +286,18 @@ impl Topology {
                 let is_allowed = self.allows(&name, address);
                 self.listed.insert(name, address.ip(), is_allowed);
             }
+        }
+    }
+
+    fn count_page(&mut self, from: Endpoint, topology: &str, page: Page, now: Instant) {
+        let list = self.partial_list.get_or_insert_with(|| PartialList::new(from, topology, now));
+        if list.from != from {
+            return;
+        }
+
+        let is_complete = list.add(page, now);
+        if is_complete {
+            self.partial_list = None;
         }
     }
 
@@ -332,7 +367,7 @@ impl Topology {
             self.listed.remove(&peer.name);
         }
         // This also saves that a member has left.
-        if self.options.has_seeds && peer.is_alive() && (is_candidate || is_member) {
+        if self.options.has_seeds && (peer.is_alive() || peer.has_left) && (is_candidate || is_member) {
             self.saved.remember(peer, now);
         }
 
@@ -350,19 +385,53 @@ impl Topology {
             let members = vec![(peer.name.to_string(), address)];
             for (watcher, (topology, _)) in &self.watchers {
                 let source = Some(self.name.clone());
-                let page = Members { topology: topology.clone(), source, members: members.clone() };
+                let page =
+                    Members { topology: topology.clone(), source, members: members.clone(), page: None };
                 detector.send(vec![*watcher], Body::Members(page));
             }
         }
         is_candidate
     }
 
+    /// Handles the deadlines that have passed.
+    pub(super) fn handle_timeout(&mut self, detector: &mut Detector, now: Instant) {
+        if self.round_at <= now {
+            self.run_round(detector, now);
+        }
+
+        if let Some(list) = self.partial_list.take_if(|list| list.due <= now) {
+            self.fetch_again(detector, list, now);
+        }
+
+        // Saving the peers prunes them too, but a library node may have nowhere to save them.
+        if self.options.has_seeds && self.prune_at <= now {
+            self.prune_at = now + self.interval(SYNC_INTERVAL_MIN);
+            self.saved_peers(detector, now);
+        }
+    }
+
+    /// Returns when to call [`Topology::handle_timeout`] next. The pruning can wait for another deadline.
+    pub(super) fn poll_timeout(&self) -> Instant {
+        self.partial_list.as_ref().map_or(self.round_at, |list| list.due.min(self.round_at))
+    }
+
+    /// Asks for a list that has lost a page.
+    fn fetch_again(&mut self, detector: &mut Detector, mut list: PartialList, now: Instant) {
+        let may_retry = list.retry(now);
+        if may_retry {
+            debug!(from = %list.from.address, topology = self.name, "member list is incomplete");
+            let request = MembersRequest { count: 0, ..self.request(detector, &list.topology) };
+            send_request(detector, vec![list.from], request);
+            self.partial_list = Some(list);
+        }
+    }
+
     /// Asks the seeds for their members. If they don't answer, it widens the search.
-    pub(super) fn run_round(&mut self, detector: &mut Detector, now: Instant) {
+    fn run_round(&mut self, detector: &mut Detector, now: Instant) {
         let is_retry = self.misses > 0;
         let is_searching = self.misses >= MISSES_BEFORE_SEARCH;
         let is_alone = !self.reaches_member(detector);
-        self.round_at = now + self.retry_time(is_alone);
+        self.round_at = now + self.retry_time(detector, is_alone);
         self.misses = self.misses.saturating_add(1);
         self.rounds = self.rounds.wrapping_add(1);
         self.silent_since.get_or_insert(now);
@@ -379,8 +448,11 @@ impl Topology {
 
         let request = self.request(detector, &self.name);
         let mut to = self.seeds.destinations(detector.options.port, self.rounds, is_retry);
-        if is_searching {
-            to.extend(self.seeds.search(detector.options.port, self.rounds, is_alone));
+        if is_searching && is_alone {
+            to.extend(self.seeds.search(detector.options.port, self.rounds, true));
+        } else if is_searching && self.rounds.is_multiple_of(2) {
+            // The search takes many datagrams, and a daemon with members is in no hurry.
+            to.extend(self.seeds.search(detector.options.port, self.rounds / 2, false));
         }
         send_request(detector, Vec::from_iter(to), request.clone());
 
@@ -417,11 +489,20 @@ impl Topology {
     ///
     /// The backoff only grows once every seed has been tried. While the daemon `is_alone`, its limit is for a whole
     /// pass too, so dead entries never hold up a join.
-    fn retry_time(&self, is_alone: bool) -> Duration {
+    fn retry_time(&self, detector: &mut Detector, is_alone: bool) -> Duration {
         let rounds_per_pass = self.seeds.rounds_per_pass();
         let passes = self.misses / rounds_per_pass;
-        let limit = self.interval(JOIN_TIME) / if is_alone { rounds_per_pass } else { 1 };
-        (RETRY_FIRST * (1 << passes.min(16))).min(limit).max(RETRY_FIRST)
+        let backoff = RETRY_FIRST * (1 << passes.min(16));
+
+        // A restarted seed has to hear from some member within `JOIN_TIME`. Only the living ones share that work, and
+        // they all lost the seed at the same moment, so the jitter spreads their requests.
+        let living = u32::try_from(self.answering_members(detector).count()).unwrap_or(u32::MAX);
+        let limit = LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * living);
+        let jitter = 0.5 + detector.random.f64();
+
+        let time =
+            if is_alone { backoff.min(limit / rounds_per_pass) } else { backoff.min(limit).mul_f64(jitter) };
+        time.max(RETRY_FIRST)
     }
 
     /// Returns a request for the members of another daemon's `topology`.
@@ -519,12 +600,12 @@ impl Topology {
 
     /// Returns the seeds' status if it has changed.
     ///
-    /// It returns `None` while candidates are on their first probe, because the first status tells the membership that
-    /// its list is complete.
+    /// It returns `None` while pages are missing or candidates are on their first probe, because the first status tells
+    /// the membership that its list is complete.
     pub(super) fn take_status(&mut self, detector: &Detector, now: Instant) -> Option<SeedStatus> {
         let is_retried =
             |id: &NodeId| detector.peers.get(*id).is_some_and(|it| self.listed.is_silent(&it.name));
-        if !self.options.has_seeds || !self.candidates.keys().all(is_retried) {
+        if !self.options.has_seeds || self.partial_list.is_some() || !self.candidates.keys().all(is_retried) {
             return None;
         }
 
@@ -608,4 +689,31 @@ impl Topology {
 /// Whether a peer lists the local node, or has no reason to.
 fn is_mutual(detector: &Detector, peer: &Peer) -> bool {
     detector.is_watcher || peer.subscription != Subscription::None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Description, Options};
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
+    fn departed_peers_are_pruned_even_if_nobody_saves_them() {
+        let now = Instant::now();
+        let options = Options { timeout: Duration::from_secs(1), port: 7950, seed: 1 };
+        let mut detector = Detector::new(options, Description::of_watcher(), now);
+        let options = DiscoveryOptions { has_seeds: true, ..DiscoveryOptions::default() };
+        let mut topology = Topology::new("lan".to_owned(), options, now);
+
+        for number in 0..3_000 {
+            let mut peer = Peer::new(format!("n@{number}").parse().unwrap(), now);
+            peer.route.suggest("10.0.0.1:7950".parse().unwrap());
+            topology.saved.remember(&peer, now);
+        }
+
+        for (hours, kept) in [(0, 1_024), (25, 0)] {
+            topology.handle_timeout(&mut detector, now + Duration::from_hours(hours));
+            assert_eq!(topology.saved.addresses(true).count(), kept);
+        }
+    }
 }

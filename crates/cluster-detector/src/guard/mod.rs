@@ -48,8 +48,7 @@ const REQUESTS_MAX: usize = 4_096;
 /// Decides when the local node closes and opens connections. It uses the results and the messages of a
 /// [`Detector`] whose description [`is_guarded`](crate::Description::is_guarded).
 ///
-/// After each input of either machine, call [`Guard::advance`], and take the outputs of both. Keep each node that has a
-/// [`Guard::participation`] in the detector, even if it is no member.
+/// A [`Protocol`](crate::Protocol) drives it. Other crates can only look at it.
 #[derive(Debug)]
 pub struct Guard {
     vote: Vote,
@@ -79,8 +78,7 @@ struct Request {
 
 impl Guard {
     /// Creates a guard that closes a connection when its node has been unreachable for this time.
-    #[must_use]
-    pub fn new(disconnect_after: Duration) -> Self {
+    pub(crate) fn new(disconnect_after: Duration) -> Self {
         Self {
             vote: Vote::new(disconnect_after),
             gate: Gate::default(),
@@ -96,7 +94,7 @@ impl Guard {
 
     /// Asks for permission to connect a node. [`GuardOutput::Dial`] follows by the `deadline`. A member that `is_new`
     /// is let through at the deadline, unless there is a sign of an earlier connection.
-    pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
+    pub(crate) fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
         self.gate.request(name, is_new && self.participation(name) != Some(Participation::Lost), deadline);
     }
 
@@ -104,7 +102,7 @@ impl Guard {
     ///
     /// If another machine has taken a member's address, its daemon shows as `stopped`, and an idle connection would
     /// keep the member up. So that verdict triggers a connection test, whose ping ends the dead connection.
-    pub fn handle_liveness(&mut self, detector: &Detector, liveness: Liveness) {
+    pub(crate) fn handle_liveness(&mut self, detector: &Detector, liveness: Liveness) {
         if liveness == Liveness::Stopped {
             self.waiting.entry(detector.id).or_insert(Request {
                 from: None,
@@ -115,7 +113,12 @@ impl Guard {
     }
 
     /// Sets the visible connections of the local node, which are the result of `erlang:nodes()`. Call it for each change.
-    pub fn set_connections(&mut self, detector: &mut Detector, names: BTreeSet<NodeName>, now: Instant) {
+    pub(crate) fn set_connections(
+        &mut self,
+        detector: &mut Detector,
+        names: BTreeSet<NodeName>,
+        now: Instant,
+    ) {
         if names == *self.participants.connected() {
             return;
         }
@@ -142,7 +145,7 @@ impl Guard {
     }
 
     /// Returns the nodes whose [`Guard::participation`] has changed since the last call.
-    pub fn take_changed_participants(&mut self) -> BTreeSet<NodeName> {
+    pub(crate) fn take_changed_participants(&mut self) -> BTreeSet<NodeName> {
         self.participants.take_changed()
     }
 
@@ -157,7 +160,7 @@ impl Guard {
     }
 
     /// Ends the wait for a node, because it is connected or no longer a member.
-    pub fn end_wait(&mut self, name: &NodeName) {
+    pub(crate) fn end_wait(&mut self, name: &NodeName) {
         self.outputs.extend(self.gate.end_wait(name));
     }
 
@@ -169,7 +172,13 @@ impl Guard {
     }
 
     /// Handles a message. Pass it to the detector too.
-    pub fn handle_message(&mut self, detector: &Detector, from: Endpoint, message: &Message, now: Instant) {
+    pub(crate) fn handle_message(
+        &mut self,
+        detector: &Detector,
+        from: Endpoint,
+        message: &Message,
+        now: Instant,
+    ) {
         let (sender, Some(Body::Guard(body))) = (message.sender, &message.body) else { return };
         match *body {
             _ if sender == detector.id => {}
@@ -195,7 +204,12 @@ impl Guard {
     }
 
     /// Handles the result of [`GuardOutput::Test`]. `None` means that the test has failed.
-    pub fn handle_test(&mut self, detector: &mut Detector, test: Option<ConnectionTest>, now: Instant) {
+    pub(crate) fn handle_test(
+        &mut self,
+        detector: &mut Detector,
+        test: Option<ConnectionTest>,
+        now: Instant,
+    ) {
         let Some((began, requests)) = self.test.take() else { return };
         // If the node was paused, the result describes the time before the pause.
         if now > began + poll_time(detector) {
@@ -225,7 +239,7 @@ impl Guard {
     }
 
     /// Catches up with the detector and the clock.
-    pub fn advance(&mut self, detector: &mut Detector, now: Instant) {
+    pub(crate) fn advance(&mut self, detector: &mut Detector, now: Instant) {
         self.vote.follow(detector, is_cut_off(detector, now), now);
         self.participants.expire(&detector.peers, now);
         for name in self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs) {
@@ -255,8 +269,7 @@ impl Guard {
     }
 
     /// Returns when to call [`Guard::advance`] next.
-    #[must_use]
-    pub fn poll_timeout(&self, detector: &Detector) -> Option<Instant> {
+    pub(crate) fn poll_timeout(&self, detector: &Detector) -> Option<Instant> {
         let is_voting = self.poll.as_ref().is_some_and(|poll| poll.is_vote);
         let vote_at = if is_voting { None } else { self.vote_at(detector) };
         let deadline = self.poll.as_ref().map(|poll| poll.deadline);
@@ -264,7 +277,7 @@ impl Guard {
     }
 
     /// Takes the next output.
-    pub fn poll_output(&mut self) -> Option<GuardOutput> {
+    pub(crate) fn poll_output(&mut self) -> Option<GuardOutput> {
         self.outputs.pop_front()
     }
 

@@ -57,7 +57,17 @@ fn the_largest_messages_fit_in_a_datagram() {
         Body::IndirectAck { ack, from },
         Body::Alerts(vec![Alert { target: id, result }; ITEMS_MAX]),
         Body::PingRequest(PingRequest { number, targets, transport: from.transport }),
-        Body::Nack(Nack { number, opinions: vec![Opinion { target: id, result: Some(result) }; ITEMS_MAX] }),
+        Body::Nack(Nack {
+            number,
+            opinions: vec![
+                Opinion {
+                    target: id,
+                    result: Some(result),
+                    departure: Some(Departure { incarnation })
+                };
+                ITEMS_MAX
+            ],
+        }),
     ] {
         let ping = matches!(body, Body::Ack(_)).then_some(Ping { number, relay_to: None });
         let message = Message { ping, ..Message::new(id, incarnation, revision, body) };
@@ -86,7 +96,8 @@ fn messages_have_the_bytes_of_the_last_release() {
     let alerts = [Liveness::Unreachable, Liveness::Stopped, Liveness::Frozen]
         .map(|liveness| Alert { target: id, result: ProbeResult { liveness, incarnation } });
     let targets = vec![Target { id, address: Some(from.address) }];
-    let opinions = vec![Opinion { target: id, result: Some(alerts[0].result) }];
+    let opinions = vec![Opinion { target: id, result: Some(alerts[0].result), departure: None }];
+    let departures = vec![Opinion { target: id, result: None, departure: Some(Departure { incarnation }) }];
     let group = Group::of([sender, id].into_iter());
     let answer =
         |clearance| Body::Guard(GuardMessage::Answer { poll: 5, summary: Summary { group, clearance } });
@@ -98,12 +109,16 @@ fn messages_have_the_bytes_of_the_last_release() {
         saved_peer: Some(id),
     };
     let members = vec![("b@h".to_owned(), from.address)];
-    let members = Members { topology: "app".into(), source: Some("lan".into()), members };
+    let members = Members { topology: "app".into(), source: Some("lan".into()), members, page: None };
+    let page = Members { page: Some(Page { index: 1, count: 2 }), ..members.clone() };
     let bodies = [
         ("ping", Body::Ping(ping)),
         ("ack", Body::Ack(ack.clone())),
         ("ping_request", Body::PingRequest(PingRequest { number, targets, transport: Transport::Tcp })),
         ("nack", Body::Nack(Nack { number, opinions })),
+        ("nack.departure", Body::Nack(Nack { number, opinions: departures })),
+        ("departures", Body::Departures(vec![(id, Departure { incarnation })])),
+        ("found", Body::Found(vec![id])),
         ("indirect_ack", Body::IndirectAck { ack: ack.clone(), from }),
         ("description", Body::Description(frozen)),
         ("description.topologies", Body::Description(tagged)),
@@ -123,6 +138,7 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("guard.close", Body::Guard(GuardMessage::Close { group })),
         ("members_request", Body::MembersRequest(request)),
         ("members", Body::Members(members)),
+        ("members.page", Body::Members(page)),
     ];
     let message = |body| Message::new(sender, incarnation, revision, body);
     let join = Join { name: "a@h".into(), topologies: vec!["lan".into()], advertised: Some(from.address) };

@@ -75,25 +75,10 @@ impl Controller {
 
         // A removal that isn't waiting for any added topology is due right away.
         self.remove_due();
-        self.watch_members();
-        self.publish_local_node();
-    }
-
-    /// Passes every member to the failure detector again, because a topology may have started or stopped
-    /// using it.
-    fn watch_members(&mut self) {
-        let Some(detector) = &mut self.detector else { return };
-        let snapshot = self.membership.snapshot();
-        for member in snapshot.members.values() {
-            let name = &member.name;
-            detector.set_member(name, Some(member), &self.membership);
-            // A restarted strategy never reports the members that were learned from seeds, so ping them and
-            // let their answers bring them back.
-            let has_seeds = |name| snapshot.topologies.get(name).is_some_and(|it| it.seeds_answer.is_some());
-            if member.topologies.iter().any(|it| has_seeds(&it.name)) {
-                detector.confirm(std::slice::from_ref(name));
-            }
+        if let Some(detector) = &mut self.detector {
+            detector.follow_all(&self.membership);
         }
+        self.publish_local_node();
     }
 
     /// Starts, replaces or stops the health and role checks. The last result stands until a new check has

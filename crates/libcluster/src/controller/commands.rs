@@ -120,9 +120,9 @@ impl Controller {
 
         let topologies = self.membership.forget(name, now);
         if !topologies.is_empty()
-            && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
+            && let Some(detector) = &mut self.detector
         {
-            detector.announce_forget(name);
+            detector.protocol.announce_forget(name);
         }
 
         // A source that still lists the node keeps it around, and the operator needs to know which.

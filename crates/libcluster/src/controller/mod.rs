@@ -49,8 +49,7 @@ pub(crate) use self::{
 };
 pub use self::{
     failure_detector::{
-        NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, advertised_address,
-        seed_addresses, test_paths,
+        NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, seed_addresses, test_paths,
     },
     local_node::UpdateError,
 };
@@ -163,10 +162,8 @@ impl Controller {
 
         if reason == StopReason::Leave {
             // Strategies that only list nodes have no leave message, so the detector sends one.
-            if let (Some(mut detector), Some(mut local)) = (detector, self.ctx.local_node.description()) {
-                local.node = local.node.with_left();
-                detector.set_local(local);
-                detector.close().await;
+            if let Some(detector) = detector {
+                detector.leave().await;
             }
             self.ctx.local_node.leave();
             self.publish_local_node();
@@ -416,7 +413,7 @@ impl Controller {
                     (&mut self.detector, &input)
                 {
                     // The node has connected, so cancel any dial that `disconnect_after` is holding back.
-                    detector.end_wait(node);
+                    detector.protocol.end_wait(node);
                 }
                 self.membership.handle_connector(*connector, input, now);
             }
@@ -559,7 +556,9 @@ impl Controller {
         let confirmations = self.membership.take_confirmations();
         if let Some(detector) = &mut self.detector {
             detector.follow(&events, &snapshot, &self.membership);
-            detector.confirm(&confirmations);
+            for name in &confirmations {
+                detector.protocol.confirm(name, clock::now().instant);
+            }
         }
 
         if self.is_isolated != snapshot.is_isolated {

@@ -23,20 +23,9 @@ impl Controller {
         for (effect, permission) in results.dials {
             self.submit(effect, permission);
         }
-        for (name, observation, topologies) in results.observations {
-            self.membership.handle_candidate(&name, observation, &topologies, clock::now());
-        }
-        for (topology, event) in results.seeds {
-            self.membership.handle_seed_event(&topology, event, clock::now());
-        }
-
-        // An operator has removed these members at another daemon. Only relay that if it changed something
-        // here, or the message would circulate forever.
-        for name in results.forgotten {
-            if !self.membership.forget(&name, clock::now()).is_empty()
-                && let Some(detector) = self.detector.as_mut().and_then(FailureDetector::protocol)
-            {
-                detector.relay_forget(&name);
+        if let Some(detector) = &mut self.detector {
+            for finding in results.findings {
+                detector.protocol.apply(finding, &mut self.membership, clock::now());
             }
         }
 
@@ -54,18 +43,20 @@ impl Controller {
     /// Carries out one of the membership's requests to a connector. With `disconnect_after`, dialing an
     /// Erlang node first needs permission from the [guard](cluster_detector::Guard).
     pub(super) fn execute(&mut self, effect: Effect) {
-        let guard = self.detector.as_mut().and_then(FailureDetector::guard);
+        let detector = self.detector.as_mut().filter(|detector| detector.guards_dials());
         let is_guarded = |id| self.active.connectors.get(&id).is_some_and(|it| it.is_guarded);
-        match (guard, &effect) {
-            (Some(guard), Effect::Connect { connector, node, .. }) if is_guarded(*connector) => {
+        match (detector, &effect) {
+            (Some(detector), Effect::Connect { connector, node, .. }) if is_guarded(*connector) => {
                 let snapshot = self.membership.snapshot();
                 let is_new =
                     snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
-                return guard.hold(effect, is_new, clock::now().instant);
+                return detector.hold_dial(effect, is_new);
             }
             // The dial may still be held here, or may have reached the connector, so cancel it in both
             // places.
-            (Some(guard), Effect::Cancel { .. }) => guard.cancel(|held| identity(held) == identity(&effect)),
+            (Some(detector), Effect::Cancel { .. }) => {
+                detector.cancel_dials(|held| identity(held) == identity(&effect));
+            }
             _ => {}
         }
         self.submit(effect, Ok(()));

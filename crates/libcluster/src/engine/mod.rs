@@ -32,7 +32,7 @@ pub use crate::{
     check::{Application, CheckEvent, CheckResult, Draining, HealthCheck},
     controller::{
         ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP, UNWATCHED_HELP,
-        advertised_address, seed_addresses, test_paths,
+        seed_addresses, test_paths,
     },
     counters::{Counters, Tally},
     desired::{

@@ -40,24 +40,29 @@ impl Pair {
     /// Returns the datagram of a message, which the network has not delivered.
     fn seal(&mut self, text: &str) -> Vec<u8> {
         self.send(0, text);
-        self.daemons[0].poll_transmit().unwrap().1
+        self.poll(0).unwrap()
+    }
+
+    /// Returns a daemon's next datagram, as its spare socket sends it.
+    fn poll(&mut self, from: usize) -> Option<Vec<u8>> {
+        let transmit = self.daemons[from].poll_transmit()?;
+        self.daemons[from].for_spare(transmit)
     }
 
     /// Passes a datagram to a daemon. It comes from a spare socket.
     fn receive(&mut self, to: usize, datagram: &[u8]) -> Result<Option<String>, Rejection> {
-        let (from, mut datagram) = ((address(1 - to).address.ip(), 40_000).into(), datagram.to_vec());
-        Sessions::mark_as_spare(&mut datagram);
-        let received = self.daemons[to].receive(Endpoint::udp(from), &datagram, self.now)?;
-        assert!(received.as_ref().is_none_or(|(from, _)| *from == address(1 - to)));
-        Ok(received.map(|(_, message)| String::from_utf8(message).unwrap()))
+        let from = Endpoint::udp((address(1 - to).address.ip(), 40_000).into());
+        let Received::Message(source, message) = self.daemons[to].receive(from, datagram, self.now)? else {
+            return Ok(None);
+        };
+        assert_eq!(source, address(1 - to));
+        Ok(Some(String::from_utf8(message).unwrap()))
     }
 
     /// Delivers all datagrams, and returns their messages.
     fn deliver(&mut self) -> Vec<String> {
         let mut messages = Vec::new();
-        while let Some((to, (_, datagram))) =
-            (0..2).find_map(|from| Some((1 - from, self.daemons[from].poll_transmit()?)))
-        {
+        while let Some((to, datagram)) = (0..2).find_map(|from| Some((1 - from, self.poll(from)?))) {
             messages.extend(self.receive(to, &datagram).ok().flatten());
             self.recorded.push((to, datagram));
         }
@@ -95,12 +100,12 @@ fn two_daemons_that_begin_at_the_same_time_complete_one_handshake() {
 
     // Unlike `Pair::deliver`, this uses the daemons' own ports, by which they recognize each other's initiations.
     let mut results = Vec::new();
-    while let Some((from, (_, datagram))) =
+    while let Some((from, Transmit { datagram, .. })) =
         (0..2).find_map(|from| Some((from, pair.daemons[from].poll_transmit()?)))
     {
         results.push(pair.daemons[1 - from].receive(address(from), &datagram, pair.now).unwrap());
     }
-    assert_eq!(results.iter().flatten().count(), 2);
+    assert_eq!(results.iter().filter(|it| matches!(it, Received::Message(..))).count(), 2);
     assert_eq!(results.len(), 5, "two initiations, one response, and the two messages");
 }
 
@@ -174,14 +179,15 @@ fn damaged_datagrams_have_no_effect_and_do_not_block_the_original() {
     pair.send(0, "m");
     // The initiation, the response and the message.
     for (from, expected) in [(0, None), (1, None), (0, Some("m".to_owned()))] {
-        let (_, datagram) = pair.daemons[from].poll_transmit().unwrap();
+        let datagram = pair.poll(from).unwrap();
         for index in 0..datagram.len() {
-            let mut changed = datagram.clone();
-            changed[index] ^= 0x40;
-            assert!(
-                pair.receive(1 - from, &changed).is_err()
-                    && pair.receive(1 - from, &datagram[..index]).is_err()
-            );
+            assert!(pair.receive(1 - from, &datagram[..index]).is_err());
+            // The highest bit is where the kind has its spare flag.
+            for bit in [0x40, 0x80] {
+                let mut changed = datagram.clone();
+                changed[index] ^= bit;
+                assert!(pair.receive(1 - from, &changed).is_err(), "byte {index} of {datagram:02x?}");
+            }
         }
         pair.daemons[1 - from].transmits.clear();
         assert_eq!(pair.receive(1 - from, &datagram), Ok(expected));
@@ -223,7 +229,7 @@ fn a_secret_can_be_replaced_and_a_removed_one_ends_its_sessions() {
 fn idle_sessions_stay_only_for_the_given_addresses_also_if_both_sides_began_one() {
     let mut pair = Pair::new();
     (0..2).for_each(|from| pair.send(from, "ping"));
-    let initiations = [0, 1].map(|from| pair.daemons[from].poll_transmit().unwrap().1);
+    let initiations = [0, 1].map(|from| pair.poll(from).unwrap());
     (0..2).for_each(|from| assert_eq!(pair.receive(1 - from, &initiations[from]), Ok(None)));
     assert_eq!(pair.deliver(), ["ping", "ping"]);
     pair.now += Duration::from_hours(1);
@@ -246,7 +252,7 @@ fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session
         for daemon in &mut pair.daemons {
             daemon.send(absent, b"ping", pair.now);
         }
-        let (_, initiation) = pair.daemons[0].poll_transmit().unwrap();
+        let initiation = pair.poll(0).unwrap();
         assert_eq!(pair.receive(1, &initiation), Ok(None));
     }
     let Sessions { initiated, initiated_to, responded, responses, transmits, .. } = &mut pair.daemons[1];
@@ -263,12 +269,11 @@ fn answers_go_to_the_source_and_count_for_the_address_that_was_dialled() {
     let translated = Endpoint::udp((Ipv4Addr::new(192, 0, 2, 1), 40_000).into());
     pair.send(0, "ping");
     let mut pass = |from: usize| {
-        let (to, datagram) = pair.daemons[from].poll_transmit().unwrap();
+        let Transmit { to, datagram, .. } = pair.daemons[from].poll_transmit().unwrap();
         let received = pair.daemons[1 - from].receive(translated, &datagram, pair.now).unwrap();
-        if let Some((source, _)) = &received {
-            pair.daemons[1 - from].send(*source, b"ack", pair.now);
-        }
-        (to, received.map(|(source, message)| (source, datagram.len() - message.len())))
+        let Received::Message(source, message) = received else { return (to, None) };
+        pair.daemons[1 - from].send(source, b"ack", pair.now);
+        (to, Some((source, datagram.len() - message.len())))
     };
     assert_eq!([pass(0), pass(1)], [(address(1), None), (translated, None)]);
     assert_eq!(pass(0), (address(1), Some((translated, Sessions::OVERHEAD_BYTES))));
@@ -280,12 +285,12 @@ fn answers_follow_a_daemon_that_moves_and_its_old_address_gets_a_new_handshake()
     let mut pair = Pair::new();
     assert!(pair.is_connected());
     pair.send(1, "moved");
-    let (_, datagram) = pair.daemons[1].poll_transmit().unwrap();
+    let datagram = pair.poll(1).unwrap();
     let received = pair.daemons[0].receive(address(9), &datagram, pair.now);
-    assert_eq!(received, Ok(Some((address(9), b"moved".to_vec()))));
+    assert_eq!(received, Ok(Received::Message(address(9), b"moved".to_vec())));
     pair.send(0, "ping");
     let mut sent = std::iter::from_fn(|| pair.daemons[0].poll_transmit());
-    assert!(sent.any(|(to, datagram)| to == address(1) && split(&datagram).unwrap().0 == INITIATION));
+    assert!(sent.any(|it| it.to == address(1) && split(&it.datagram).unwrap().0 == INITIATION));
 }
 
 #[test]
@@ -294,7 +299,7 @@ fn a_copy_of_an_initiation_receives_the_same_response() {
     let initiation = pair.seal("m");
     let [first, second] = [(); 2].map(|()| {
         assert_eq!(pair.receive(1, &initiation), Ok(None));
-        pair.daemons[1].poll_transmit().unwrap()
+        pair.poll(1).unwrap()
     });
     assert_eq!(first, second);
 }
@@ -321,7 +326,9 @@ fn a_handshake_may_have_further_fields() {
     let (mut pair, mut message) = (Pair::new(), [0; 100]);
     let mut state = pair.daemons[0].handshake(1, &pair.daemons[0].keys[0], true).unwrap();
     let bytes = state.write_message(&payload, &mut message).unwrap();
-    assert_eq!(pair.receive(1, &[&header(INITIATION, 1), &message[..bytes]].concat()), Ok(None));
+    let signed = [&header(INITIATION, 1), &message[..bytes]].concat();
+    let mac = hmac::sign(&mac_key(&pair.daemons[0].keys[0]), &signed);
+    assert_eq!(pair.receive(1, &[&signed, mac.as_ref()].concat()), Ok(None));
 }
 
 #[test]
@@ -333,16 +340,21 @@ fn a_session_has_the_bytes_of_the_last_release() {
         (daemon.ephemeral_key, daemon.next_id) = (Some([number; 32]), number.into());
         daemon.version = released.clone();
     }
-    for (from, text) in [(0, "request"), (1, "answer")] {
-        pair.send(from, text);
-        assert_eq!(pair.deliver(), [text]);
+
+    pair.send(0, "request");
+    for (from, name) in [(0, "initiation"), (1, "response"), (0, "request"), (1, "answer")] {
+        if name == "answer" {
+            pair.send(1, "answer");
+        }
+        let datagram = pair.daemons[from].poll_transmit().unwrap().datagram;
+        test_support::check_released_bytes(&format!("session.{name}"), &datagram);
+        pair.daemons[1 - from].receive(address(from), &datagram, pair.now).unwrap();
     }
+
     pair.restart(1);
     pair.send(0, "lost");
     pair.deliver();
-    Sessions::mark_as_spare(&mut pair.recorded[4].1);
-    for (index, name) in ["initiation", "response", "request", "answer", "spare", "reset"].iter().enumerate()
-    {
-        test_support::check_released_bytes(&format!("session.{name}"), &pair.recorded[index].1);
+    for ((_, datagram), name) in pair.recorded.iter().zip(["spare", "reset"]) {
+        test_support::check_released_bytes(&format!("session.{name}"), datagram);
     }
 }

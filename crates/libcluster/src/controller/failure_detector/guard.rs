@@ -1,4 +1,4 @@
-//! Drives the [`Guard`], which implements `disconnect_after`.
+//! Drives the [`Guard`](cluster_detector::Guard), which implements `disconnect_after`.
 //!
 //! Erlang keeps its connections to a dead machine open for about a minute. The guard closes them sooner, once
 //! the remaining nodes agree, and holds back each *dial* (connection attempt) until it's safe. See
@@ -8,13 +8,13 @@
 //! closes them for the guard, as an [`ErlangNode`].
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use cluster_core::{NodeName, Obstacle, Reason, membership::Effect};
-use cluster_detector::{ConnectionTest, Detector, Guard, GuardOutput};
+use cluster_detector::{ConnectionTest, GuardOutput, Protocol};
 use tokio::task::JoinSet;
 use tracing::{debug, info, warn};
 
@@ -27,11 +27,8 @@ const WAIT_SHARE: f64 = 0.4;
 const OBSTACLE_TIME_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
-pub(in crate::controller) struct GuardRuntime {
-    pub(super) guard: Guard,
+pub(super) struct GuardRuntime {
     node: Arc<dyn ErlangNode>,
-    /// Connections that the guard hasn't seen yet. It needs the detector for that, which may start later.
-    pub(super) visible_nodes: Option<BTreeSet<NodeName>>,
     /// The connection test that the parent process is running.
     tests: JoinSet<Option<ConnectionTest>>,
     /// Dials that are waiting for permission, and when each was requested.
@@ -48,9 +45,7 @@ pub(in crate::controller) struct GuardRuntime {
 impl GuardRuntime {
     pub(super) fn new(options: &DisconnectAfter) -> Self {
         Self {
-            guard: Guard::new(options.delay),
             node: Arc::clone(&options.node),
-            visible_nodes: None,
             tests: JoinSet::new(),
             held: BTreeMap::new(),
             decided: Vec::new(),
@@ -60,15 +55,15 @@ impl GuardRuntime {
     }
 
     /// Holds a dial back until the guard has ruled on it. It then appears in `decided`.
-    pub(in crate::controller) fn hold(&mut self, effect: Effect, is_new: bool, now: Instant) {
+    pub(super) fn hold(&mut self, protocol: &mut Protocol, effect: Effect, is_new: bool, now: Instant) {
         if let Effect::Connect { node, deadline, .. } = &effect {
-            self.guard.request_dial(node.name(), is_new, now + deadline.mul_f64(WAIT_SHARE));
+            protocol.request_dial(node.name(), is_new, now + deadline.mul_f64(WAIT_SHARE));
             self.held.entry(node.name().clone()).or_default().push((effect, now));
         }
     }
 
     /// Drops the dials that match, whether or not they have been ruled on.
-    pub(in crate::controller) fn cancel(&mut self, is_cancelled: impl Fn(&Effect) -> bool) {
+    pub(super) fn cancel(&mut self, is_cancelled: impl Fn(&Effect) -> bool) {
         self.held.values_mut().for_each(|held| held.retain(|(effect, _)| !is_cancelled(effect)));
         self.decided.retain(|(effect, _)| !is_cancelled(effect));
     }
@@ -79,10 +74,11 @@ impl GuardRuntime {
     }
 
     /// Logs each lasting obstacle once. Nodes with the same cause share a line.
-    pub(super) fn log_obstacles(&mut self, detector: &Detector, now: Instant) {
+    pub(super) fn log_obstacles(&mut self, protocol: &Protocol, now: Instant) {
+        let (Some(guard), Some(detector)) = (protocol.guard(), protocol.detector()) else { return };
         let earlier = std::mem::take(&mut self.obstacles);
         let mut lines = BTreeMap::<_, Vec<String>>::new();
-        for Obstacle { node, reason, help, .. } in self.guard.obstacles(detector) {
+        for Obstacle { node, reason, help, .. } in guard.obstacles(detector) {
             let mut warn_at = earlier.get(&node).copied().unwrap_or(Some(now + OBSTACLE_TIME_MIN));
             if warn_at.take_if(|at| *at <= now).is_some() {
                 lines.entry((reason, help)).or_default().push(node.to_string());
@@ -101,35 +97,28 @@ impl GuardRuntime {
         }
     }
 
-    /// Advances the guard, and carries out its outputs.
-    pub(super) fn advance(&mut self, detector: &mut Detector, now: Instant) {
-        if let Some(names) = self.visible_nodes.take() {
-            self.guard.set_connections(detector, names, now);
-        }
-        self.guard.advance(detector, now);
-
-        while let Some(output) = self.guard.poll_output() {
-            match output {
-                GuardOutput::Test(limit) => drop(self.tests.spawn(test(Arc::clone(&self.node), limit))),
-                GuardOutput::Close(nodes) => {
-                    self.node.close_connections(&nodes);
-                    for node in nodes {
-                        warn!(%node, reason = "no connected node reaches its machine", "connection closed");
-                    }
+    /// Carries out what the guard has decided.
+    pub(super) fn execute(&mut self, output: GuardOutput, now: Instant) {
+        match output {
+            GuardOutput::Test(limit) => drop(self.tests.spawn(test(Arc::clone(&self.node), limit))),
+            GuardOutput::Close(nodes) => {
+                self.node.close_connections(&nodes);
+                for node in nodes {
+                    warn!(%node, reason = "no connected node reaches its machine", "connection closed");
                 }
-                GuardOutput::Kept(node, reason) => {
-                    let help = reason.help();
-                    let reason = reason.message();
-                    warn!(%node, reason, help, "connection to an unreachable node kept");
-                }
-                GuardOutput::Dial(node, result) => {
-                    for (mut effect, since) in self.held.remove(&node).unwrap_or_default() {
-                        // The time spent waiting comes out of the dial's deadline.
-                        if let Effect::Connect { deadline, .. } = &mut effect {
-                            *deadline = deadline.saturating_sub(now - since);
-                        }
-                        self.decided.push((effect, result.clone()));
+            }
+            GuardOutput::Kept(node, reason) => {
+                let help = reason.help();
+                let reason = reason.message();
+                warn!(%node, reason, help, "connection to an unreachable node kept");
+            }
+            GuardOutput::Dial(node, result) => {
+                for (mut effect, since) in self.held.remove(&node).unwrap_or_default() {
+                    // The time spent waiting comes out of the dial's deadline.
+                    if let Effect::Connect { deadline, .. } = &mut effect {
+                        *deadline = deadline.saturating_sub(now - since);
                     }
+                    self.decided.push((effect, result.clone()));
                 }
             }
         }

@@ -5,19 +5,19 @@ use std::collections::BTreeMap;
 use cluster_core::{Explanation, NodeName, SecretHolder};
 use cluster_detector::Version;
 
-use super::{FailureDetector, guard::GuardRuntime};
+use super::FailureDetector;
 use crate::clock;
 
 impl FailureDetector {
     /// Adds what the detector knows about a member to its explanation.
     pub(crate) fn explain(&self, explanation: &mut Explanation) {
-        if let Some(detector) = &self.detector {
+        if let Some(detector) = self.protocol.detector() {
             explanation.failure_detector_address = detector.address(&explanation.name);
             explanation.answers_only_by_tcp = detector.without_udp().any(|name| *name == explanation.name);
             explanation.suspicion = detector.suspicion(&explanation.name).cloned();
 
             if let Some(address) = explanation.failure_detector_address {
-                let sessions = &self.network.sessions;
+                let sessions = self.protocol.sessions();
                 let version = if detector.is_alive(&explanation.name) {
                     sessions.version(address)
                 } else {
@@ -30,7 +30,7 @@ impl FailureDetector {
                     version.is_some_and(|it| !it.supports(&Version::current()));
             }
 
-            if let Some(GuardRuntime { guard, .. }) = &self.guard {
+            if let Some(guard) = self.protocol.guard() {
                 explanation.disconnect = guard.explain(detector, &explanation.name, clock::now().instant);
                 explanation.disconnect_obstacles =
                     (explanation.name == *detector.name()).then(|| guard.obstacles(detector));
@@ -40,9 +40,9 @@ impl FailureDetector {
 
     /// Returns the version of this daemon, and of each one that answers.
     pub(crate) fn versions(&self) -> BTreeMap<NodeName, String> {
-        let Some(detector) = &self.detector else { return BTreeMap::new() };
-        let version = |name| self.network.sessions.version(detector.address(name)?)?.program.clone();
-        let alive = self.hosts.names().filter(|name| detector.is_alive(name));
+        let Some(detector) = self.protocol.detector() else { return BTreeMap::new() };
+        let version = |name| self.protocol.sessions().version(detector.address(name)?)?.program.clone();
+        let alive = self.protocol.watched().filter(|name| detector.is_alive(name));
         let local = Version::current().program.map(|version| (detector.name().clone(), version));
         alive.filter_map(|name| Some((name.clone(), version(name)?))).chain(local).collect()
     }
@@ -50,11 +50,9 @@ impl FailureDetector {
     /// Carries out [`Command::Secrets`](crate::controller::Command::Secrets). Returns which secrets each
     /// daemon has and whether answers are still missing, or `None` if the detector hasn't started.
     pub(crate) fn survey_secrets(&mut self, is_new: bool) -> Option<(Vec<SecretHolder>, bool)> {
-        let detector = self.detector.as_mut()?;
-        if is_new {
-            self.survey.begin(detector);
-        }
-        let is_waiting = self.survey.ask(detector);
+        let survey = self.protocol.survey_secrets(is_new)?.clone();
+        let is_waiting = survey.is_waiting();
+        let detector = self.protocol.detector()?;
 
         // Fingerprints would let anyone who can read the API test guesses, so only their order is shown.
         let mut known = Vec::new();
@@ -70,9 +68,9 @@ impl FailureDetector {
         };
 
         let local = detector.name().as_str().trim_end_matches("@nohost");
-        let mut holders = vec![holder(local.to_owned(), Some(self.survey.own.clone()))];
-        let mut reports = self.survey.reports.clone();
-        for name in self.hosts.names() {
+        let mut holders = vec![holder(local.to_owned(), Some(survey.own))];
+        let mut reports = survey.reports;
+        for name in self.protocol.watched() {
             // A member that is down may have missed the rotation, so it is listed too.
             let address = if detector.is_alive(name) { detector.address(name) } else { None };
             let report = address.and_then(|address| reports.remove(&address));

@@ -1,14 +1,10 @@
-//! Carries the failure detector's messages in encrypted sessions over UDP and TCP.
+//! Carries the failure detector's datagrams over UDP and TCP.
 
-use std::{io, net::SocketAddr, sync::Arc, time::Instant};
+use std::{io, net::SocketAddr};
 
-use cluster_detector::{DATAGRAM_BYTES_MAX, Endpoint, Message, Rejection, Sessions, Transport};
+use cluster_detector::{DATAGRAM_BYTES_MAX, Endpoint, Transmit, Transport};
 
 use super::{socket::Sockets, streams::Streams};
-use crate::{
-    clock,
-    counters::{Counters, DatagramResult},
-};
 
 /// How many datagrams are read before their answers are sent.
 pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
@@ -17,36 +13,19 @@ pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
 pub(super) struct Network {
     sockets: Sockets,
     streams: Streams,
-    pub(super) sessions: Sessions,
     /// Datagrams that arrived over TCP.
     streamed: Vec<(SocketAddr, Vec<u8>)>,
-    /// Whether to accept connections. After an error such as too many open files, accepting pauses until the
-    /// next [`Network::retain`].
+    /// Whether to accept connections. After an error such as too many open files, accepting pauses until
+    /// [`Network::resume_accepting`].
     is_accepting: bool,
-    counters: Option<Arc<Counters>>,
 }
 
 impl Network {
-    /// Creates a network that has no secrets yet. `public_port` is the port at which others reach the
-    /// sockets.
-    pub(super) fn new(
-        sockets: Sockets,
-        cluster: &str,
-        public_port: u16,
-        counters: Option<Arc<Counters>>,
-    ) -> Self {
-        let sessions = Sessions::new(cluster, public_port, fastrand::u64(..));
-        Self {
-            sockets,
-            streams: Streams::new(),
-            sessions,
-            streamed: Vec::new(),
-            is_accepting: true,
-            counters,
-        }
+    pub(super) fn new(sockets: Sockets) -> Self {
+        Self { sockets, streams: Streams::new(), streamed: Vec::new(), is_accepting: true }
     }
 
-    /// Waits until [`Network::receive`] may have a message. Cancel safe.
+    /// Waits until [`Network::receive`] may have a datagram. Cancel safe.
     pub(super) async fn ready(&mut self) {
         tokio::select! {
             _ready = self.sockets.udp.readable() => {}
@@ -59,69 +38,42 @@ impl Network {
         }
     }
 
-    /// Passes the waiting messages to `handle`, and returns whether there may be more.
-    pub(super) fn receive(&mut self, mut handle: impl FnMut(Endpoint, Message)) -> bool {
+    /// Passes the waiting datagrams to `handle`, and returns whether there may be more.
+    pub(super) fn receive(&mut self, mut handle: impl FnMut(Endpoint, &[u8])) -> bool {
         for (from, datagram) in std::mem::take(&mut self.streamed) {
-            self.open(Endpoint::tcp(from), &datagram, &mut handle);
+            handle(Endpoint::tcp(from), &datagram);
         }
 
         // The extra byte makes an oversized datagram recognizable, instead of silently cutting it off.
         let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
         for _ in 0..BATCH_DATAGRAMS_MAX {
             let Ok((bytes, from)) = self.sockets.udp.try_recv_from(&mut buffer) else { return false };
-            self.open(Endpoint::udp(from), buffer.get(..bytes).unwrap_or_default(), &mut handle);
+            handle(Endpoint::udp(from), buffer.get(..bytes).unwrap_or_default());
         }
         true
     }
 
-    /// Decrypts and decodes a datagram, and counts the outcome.
-    fn open(&mut self, from: Endpoint, datagram: &[u8], handle: &mut impl FnMut(Endpoint, Message)) {
-        let result = match self.sessions.receive(from, datagram, clock::now().instant) {
-            Ok(Some((from, message))) => match Message::decode(&message) {
-                Some(message) if message.is_known() => {
-                    handle(from, message);
-                    DatagramResult::Accepted
-                }
-                Some(_) => DatagramResult::UnknownMessage,
-                None => DatagramResult::Unreadable,
-            },
-            Err(Rejection::UnsupportedVersion) => DatagramResult::UnsupportedVersion,
-            Ok(None) | Err(Rejection::LateResponse) => DatagramResult::Handshake,
-            Err(Rejection::Unreadable) => DatagramResult::Unreadable,
-            Err(Rejection::Duplicate) => DatagramResult::Duplicate,
-            Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,
-        };
-        if let Some(counters) = &self.counters {
-            counters.datagram(result);
+    /// Sends a datagram without blocking, and returns whether that worked. If the main socket's buffer is full,
+    /// `for_spare` has to rewrite it for the spare socket.
+    pub(super) fn send(
+        &mut self,
+        transmit: Transmit,
+        for_spare: impl FnOnce(Transmit) -> Option<Vec<u8>>,
+    ) -> bool {
+        let Endpoint { address, transport } = transmit.to;
+        if transport == Transport::Tcp {
+            return self.streams.send(transmit.datagram, address);
+        }
+
+        match self.sockets.send(&transmit.datagram, address) {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => for_spare(transmit)
+                .is_some_and(|datagram| self.sockets.send_from_spare(&datagram, address).is_ok()),
+            result => result.is_ok(),
         }
     }
 
-    /// Queues a message for the next [`Network::flush`].
-    pub(super) fn send(&mut self, destinations: &[Endpoint], message: &Message) {
-        let message = message.encode();
-        let now = clock::now().instant;
-        for to in destinations {
-            self.sessions.send(*to, &message, now);
-        }
-    }
-
-    /// Sends all queued datagrams without blocking.
-    pub(super) fn flush(&mut self) {
-        while let Some((to, datagram)) = self.sessions.poll_transmit() {
-            let is_sent = match to.transport {
-                Transport::Udp => self.sockets.send(datagram, to.address).is_ok(),
-                Transport::Tcp => self.streams.send(datagram, to.address),
-            };
-            let result = if is_sent { DatagramResult::Sent } else { DatagramResult::Unsent };
-            if let Some(counters) = &self.counters {
-                counters.datagram(result);
-            }
-        }
-    }
-
-    /// Keeps a session with each of these addresses. Call it every few seconds.
-    pub(super) fn retain(&mut self, addresses: impl Iterator<Item = SocketAddr>, now: Instant) {
+    /// Accepts connections again after an error. Call it every few seconds.
+    pub(super) fn resume_accepting(&mut self) {
         self.is_accepting = true;
-        self.sessions.retain(addresses.map(Endpoint::udp), now);
     }
 }

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use cluster_core::{NodeName, PortState, Reason};
-use cluster_detector::{PathTest, Paths};
+use cluster_detector::{Message, PathTest, Paths, Received, Sessions};
 use futures_util::future::join_all;
 use tokio::time::{interval, timeout};
 
 use super::{network::Network, socket::Sockets, streams::test_port};
-use crate::desired::DetectorOptions;
+use crate::{clock, desired::DetectorOptions};
 
 /// How long a path gets to prove itself. That's enough for ARP and TCP to retransmit a lost packet twice.
 const TEST_TIME: Duration = Duration::from_millis(3_500);
@@ -29,21 +29,21 @@ pub async fn test_paths(
     // The daemon may be running on the configured port, so let the kernel pick another.
     let sockets = Sockets::bind(config.bind, 0)
         .map_err(|error| Reason::new(format!("cannot open a socket: {error}")))?;
-    let port = sockets.address.port();
-    let mut network = Network::new(sockets, cluster, port, None);
-    network.sessions.set_secrets(&secrets);
+    let mut sessions = Sessions::new(cluster, sockets.address.port(), fastrand::u64(..));
+    sessions.set_secrets(&secrets);
 
     let named = local.and_then(|it| it.host().parse().ok()).map(|ip| SocketAddr::new(ip, config.port.get()));
     let own = config.advertise.or(named);
     let mut test = PathTest::new(local.cloned(), own, config.advertise.is_some(), peers.clone());
 
     let ports = join_all(peers.values().map(|address| test_port(*address, TEST_TIME)));
-    let (ports, _is_complete) = tokio::join!(ports, timeout(TEST_TIME, exchange(&mut network, &mut test)));
+    let (ports, _is_complete) =
+        tokio::join!(ports, timeout(TEST_TIME, exchange(Network::new(sockets), sessions, &mut test)));
     Ok(test.results().zip(ports).map(|((name, paths), port)| (name.clone(), (paths.clone(), port))).collect())
 }
 
 /// Resends the test's messages until every path has worked.
-async fn exchange(network: &mut Network, test: &mut PathTest) {
+async fn exchange(mut network: Network, mut sessions: Sessions, test: &mut PathTest) {
     let mut repetitions = interval(REPEAT_INTERVAL);
     loop {
         tokio::select! {
@@ -53,10 +53,21 @@ async fn exchange(network: &mut Network, test: &mut PathTest) {
                 if messages.is_empty() {
                     return;
                 }
-                for (to, message) in &messages { network.send(&[*to], message); }
+                for (to, message) in messages {
+                    sessions.send(to, &message.encode(), clock::now().instant);
+                }
             }
         }
-        network.receive(|from, message| test.handle_message(from, &message));
-        network.flush();
+
+        network.receive(|from, datagram| {
+            if let Ok(Received::Message(from, bytes)) = sessions.receive(from, datagram, clock::now().instant)
+                && let Some(message) = Message::decode(&bytes)
+            {
+                test.handle_message(from, &message);
+            }
+        });
+        while let Some(transmit) = sessions.poll_transmit() {
+            network.send(transmit, |transmit| sessions.for_spare(transmit));
+        }
     }
 }

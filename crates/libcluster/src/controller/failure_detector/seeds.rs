@@ -9,10 +9,10 @@ use std::{
 };
 
 use cluster_core::{Completeness, Node, NodeList, NodeName, Report, TopologyName, View};
-use cluster_detector::{ADVERTISE_ATTRIBUTE, Discovery, Seed};
+use cluster_detector::{ADVERTISE_ATTRIBUTE, Hosts, Protocol, Seed};
 use tracing::warn;
 
-use super::hosts::ResolvedHosts;
+use super::lookups::Lookups;
 use crate::{clock, desired::DesiredTopology, net::host_and_port};
 
 /// How many of a source's nodes are kept as seeds. A single running one is enough.
@@ -27,7 +27,8 @@ type Part = Option<Arc<str>>;
 #[derive(Debug, Default)]
 pub(super) struct Seeds {
     topologies: BTreeMap<TopologyName, Source>,
-    hosts: ResolvedHosts,
+    hosts: Hosts,
+    lookups: Lookups,
     /// Seeds whose failed lookup has been logged.
     unresolved: BTreeSet<NodeName>,
 }
@@ -78,13 +79,13 @@ impl Seeds {
     }
 
     /// Passes the current addresses of each topology's seeds on, and starts looking up any new host names.
-    pub(super) fn update(&mut self, discovery: &mut Discovery) {
+    pub(super) fn update(&mut self, protocol: &mut Protocol) {
         let mut unused = BTreeSet::from_iter(self.hosts.names().cloned());
         for (topology, source) in &self.topologies {
             let mut seeds = Vec::new();
             for (name, is_ready) in source.names() {
                 unused.remove(&name);
-                self.hosts.set_unlisted(&name);
+                self.hosts.add(&name);
                 let port = host_and_port(name.host()).1;
                 let ips = self.hosts.location(&name).unwrap_or_default().hosts;
                 if ips.is_empty() {
@@ -92,7 +93,7 @@ impl Seeds {
                 }
                 seeds.extend(ips.into_iter().map(|ip| Seed { ip: Some(ip), port, is_ready }));
             }
-            discovery.set_seeds(topology, seeds, source.reported.is_some(), clock::now().instant);
+            protocol.set_seeds(topology, seeds, source.reported.is_some(), clock::now().instant);
         }
 
         for name in &unused {
@@ -108,9 +109,19 @@ impl Seeds {
         }
     }
 
-    /// Waits for a lookup to finish. Cancel safe.
+    /// Waits for a lookup to bring a result. Cancel safe.
     pub(super) async fn next(&mut self) {
-        let name = self.hosts.next().await;
+        let name = loop {
+            self.lookups.start(|| self.hosts.poll_lookup());
+            let Some((lookup, addresses)) = self.lookups.next().await else {
+                return std::future::pending().await;
+            };
+            let is_current = self.hosts.handle_lookup(&lookup, addresses);
+            if is_current {
+                break lookup.node;
+            }
+        };
+
         let has_no_address = self.hosts.location(&name).unwrap_or_default().hosts.is_empty();
         if has_no_address && !self.unresolved.contains(&name) {
             warn!(seed = name.host(), help = "correct the name, or add it to DNS", "seed has no address");

@@ -5,7 +5,7 @@ use std::{
     net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-use cluster_detector::{PORTS, Sessions};
+use cluster_detector::PORTS;
 use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -57,23 +57,14 @@ impl Sockets {
         })
     }
 
-    /// Sends a datagram without blocking.
-    pub(super) fn send(&mut self, mut datagram: Vec<u8>, to: SocketAddr) -> io::Result<()> {
-        // A dual-stack socket needs IPv4 destinations in their mapped form.
-        let to = match (self.address, to) {
-            (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
-            _ => to,
-        };
-        match self.sender.send_to(&datagram, to) {
-            Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                Sessions::mark_as_spare(&mut datagram);
-                self.send_from_spare(&datagram, to).map(drop)
-            }
-            result => result.map(drop),
-        }
+    /// Sends a datagram from the main socket, without blocking.
+    pub(super) fn send(&self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+        self.sender.send_to(datagram, self.mapped(to))
     }
 
-    fn send_from_spare(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+    /// Sends a datagram from the spare socket, without blocking.
+    pub(super) fn send_from_spare(&mut self, datagram: &[u8], to: SocketAddr) -> io::Result<usize> {
+        let to = self.mapped(to);
         if let Some(spare) = &self.spare {
             match spare.send_to(datagram, &to.into()) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
@@ -83,5 +74,13 @@ impl Sockets {
 
         let spare = bind_socket(SocketAddr::new(self.address.ip(), 0), Type::DGRAM)?;
         self.spare.insert(spare).send_to(datagram, &to.into())
+    }
+
+    /// A dual-stack socket needs IPv4 destinations in their mapped form.
+    fn mapped(&self, to: SocketAddr) -> SocketAddr {
+        match (self.address, to) {
+            (SocketAddr::V6(_), SocketAddr::V4(to)) => (to.ip().to_ipv6_mapped(), to.port()).into(),
+            _ => to,
+        }
     }
 }

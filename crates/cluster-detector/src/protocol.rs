@@ -1,0 +1,626 @@
+//! Joins the detector, discovery, the guard and the sessions into one daemon's side of the protocol.
+//!
+//! The engine and the simulations both run this struct, so what is simulated is what ships. They only add sockets,
+//! host name lookups and a clock.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use cluster_core::{
+    Event, Member, Membership, NameSet, NodeName, Now, PortState, Report, Snapshot, TopologyName,
+};
+
+use self::watched::ADDRESSES_MAX;
+pub use self::{
+    outputs::{Action, DatagramResult, Finding},
+    watched::{WatchedMember, advertised_address},
+};
+use crate::{
+    datagram::{Endpoint, Received, Rejection, Sessions, Transmit},
+    detector::Detector,
+    discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
+    guard::{ConnectionTest, Guard, Participation},
+    hosts::{Hosts, Lookup},
+    message::{Description, Message, NodeId},
+    options::Options,
+    output::Output,
+    route::Location,
+    secret_survey::SecretSurvey,
+};
+
+mod outputs;
+mod watched;
+
+/// How often idle sessions are dropped, and the members that don't answer are looked up again.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Everything that one daemon says to the others, as a state machine without I/O.
+///
+/// 1. Describe the daemon with [`Protocol::set_secrets`], [`Protocol::configure`] and [`Protocol::set_local`].
+/// 2. Pass in the membership's events with [`Protocol::follow`], and the network's inputs with the `handle_` methods.
+/// 3. At the time of [`Protocol::poll_timeout`], call [`Protocol::handle_timeout`].
+/// 4. After any number of inputs, call [`Protocol::advance`], and drain the other `poll_` methods.
+#[derive(Debug)]
+pub struct Protocol {
+    options: Options,
+    /// `None` until the local node can be described.
+    detector: Option<Detector>,
+    discovery: Discovery,
+    /// `None` without `disconnect_after`.
+    guard: Option<Guard>,
+    survey: SecretSurvey,
+    sessions: Sessions,
+    /// Where the watched nodes are. They are the `members`, and any others that the guard needs.
+    hosts: Hosts,
+    members: BTreeMap<NodeName, MemberStatus>,
+    /// The incarnations of members that were up before the daemon restarted, until their first probe begins.
+    restored: BTreeMap<NodeName, Option<u64>>,
+    /// See [`Snapshot::unwatched`].
+    unwatched: NameSet,
+    /// See [`Protocol::set_local_hosts`].
+    local_hosts: BTreeSet<IpAddr>,
+    /// Erlang connections that the guard hasn't seen yet. It needs the detector for that, which may start later.
+    visible_nodes: Option<BTreeSet<NodeName>>,
+    refresh_at: Instant,
+    messages: VecDeque<(Vec<Endpoint>, Message)>,
+    actions: VecDeque<Action>,
+    findings: VecDeque<Finding>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct MemberStatus {
+    is_up: bool,
+    is_connected: bool,
+}
+
+impl Protocol {
+    /// Creates a daemon without members. With `disconnect_after`, it has a [`Guard`].
+    #[must_use]
+    pub fn new(
+        options: Options,
+        sessions: Sessions,
+        disconnect_after: Option<Duration>,
+        now: Instant,
+    ) -> Self {
+        Self {
+            options,
+            detector: None,
+            discovery: Discovery::default(),
+            guard: disconnect_after.map(Guard::new),
+            survey: SecretSurvey::default(),
+            sessions,
+            hosts: Hosts::default(),
+            members: BTreeMap::new(),
+            restored: BTreeMap::new(),
+            unwatched: NameSet::default(),
+            local_hosts: BTreeSet::new(),
+            visible_nodes: None,
+            refresh_at: now + REFRESH_INTERVAL,
+            messages: VecDeque::new(),
+            actions: VecDeque::new(),
+            findings: VecDeque::new(),
+        }
+    }
+
+    /// Returns the detector, once the local node has been described.
+    #[must_use]
+    pub fn detector(&self) -> Option<&Detector> {
+        self.detector.as_ref()
+    }
+
+    /// Returns the guard, if there is one.
+    #[must_use]
+    pub fn guard(&self) -> Option<&Guard> {
+        self.guard.as_ref()
+    }
+
+    /// Returns the sessions.
+    #[must_use]
+    pub fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    /// Returns the nodes that the detector watches.
+    pub fn watched(&self) -> impl Iterator<Item = &NodeName> {
+        self.hosts.names()
+    }
+
+    /// See [`Sessions::set_secrets`].
+    pub fn set_secrets(&mut self, secrets: &[impl AsRef<[u8]>]) {
+        self.sessions.set_secrets(secrets);
+        self.survey.own = self.sessions.fingerprints();
+    }
+
+    /// Changes [`Options::timeout`].
+    pub fn set_timeout(&mut self, timeout: Duration) {
+        self.options.timeout = timeout;
+        if let Some(detector) = &mut self.detector {
+            detector.set_timeout(timeout);
+        }
+    }
+
+    /// Sets this machine's IP addresses, which tell the daemons that share it from those on other machines.
+    pub fn set_local_hosts(&mut self, hosts: BTreeSet<IpAddr>) {
+        if let Some(detector) = &mut self.detector {
+            detector.set_local_hosts(hosts.clone());
+        }
+        self.local_hosts = hosts;
+    }
+
+    /// Replaces the topologies. Those that exist already keep their members and their saved peers.
+    pub fn configure(&mut self, topologies: BTreeMap<TopologyName, DiscoveryOptions>, now: Instant) {
+        self.discovery.configure(topologies, now);
+    }
+
+    /// Replaces the addresses of a topology's seeds.
+    ///
+    /// `is_reported` says that they are a strategy's answer, and not a fixed list. Only such an answer can show that
+    /// there is no cluster to join yet, so leave it `false` until the strategy has answered.
+    pub fn set_seeds(&mut self, topology: &TopologyName, seeds: Vec<Seed>, is_reported: bool, now: Instant) {
+        self.discovery.set_seeds(topology, seeds, is_reported, now);
+    }
+
+    /// Returns the recent peers of the topologies with seeds, or `None` until the local node has been described.
+    pub fn saved_peers(&mut self, now: Instant) -> Option<BTreeMap<TopologyName, SavedPeers>> {
+        Some(self.discovery.saved_peers(self.detector.as_ref()?, now))
+    }
+
+    /// Restores the recent peers after a restart. Call [`Protocol::configure`] first.
+    pub fn restore_peers(&mut self, saved: BTreeMap<TopologyName, SavedPeers>, now: Instant) {
+        for (topology, peers) in saved {
+            self.discovery.restore(&topology, peers, now);
+        }
+    }
+
+    /// Describes the local node, and sends any change to the other daemons. A daemon without a node uses
+    /// [`Description::of_watcher`].
+    pub fn set_local(&mut self, mut local: Description, now: Instant) {
+        local.is_guarded = self.guard.is_some();
+        if let Some(detector) = self.detector.as_mut().filter(|it| it.name() == local.node.name()) {
+            return detector.set_local(local, now);
+        }
+
+        // A connector can report a different name, and a detector is tied to the name it was created with. Each
+        // detector needs its own seed, because that also identifies its run.
+        self.options.seed = self.options.seed.wrapping_add(1);
+        let detector = self.detector.insert(Detector::new(self.options, local, now));
+        detector.set_local_hosts(self.local_hosts.clone());
+        for name in &Vec::from_iter(self.hosts.names().cloned()) {
+            self.locate(name, now);
+        }
+    }
+
+    /// Says goodbye, unless the daemon has no node. It answers nothing from now on, but has to keep running while it
+    /// [is saying goodbye](Protocol::is_saying_goodbye).
+    pub fn leave(&mut self, now: Instant) {
+        if let Some(detector) = self.detector.as_mut().filter(|detector| !detector.is_watcher) {
+            detector.leave(now);
+        }
+    }
+
+    /// Whether some copies of the goodbye have yet to go out, which takes 20 ms.
+    #[must_use]
+    pub fn is_saying_goodbye(&self) -> bool {
+        self.detector.as_ref().is_some_and(Detector::is_saying_goodbye)
+    }
+
+    /// Updates the watched members from the membership's events, which have led to this snapshot.
+    pub fn follow(&mut self, events: &[Event], snapshot: &Snapshot, membership: &Membership, now: Instant) {
+        for event in events {
+            if let Some(name) = &event.node {
+                self.follow_member(name, event.member.as_deref(), membership, now);
+            }
+        }
+
+        // After a daemon restart, the first heartbeat brings an address without causing an event.
+        if snapshot.unwatched != self.unwatched {
+            let earlier = std::mem::replace(&mut self.unwatched, snapshot.unwatched.clone());
+            for name in snapshot.unwatched.iter().filter(|name| !earlier.contains(name)) {
+                self.follow_member(name, snapshot.members.get(name).map(AsRef::as_ref), membership, now);
+            }
+        }
+    }
+
+    /// Goes through all members after a start or a reload, when a topology may have begun or ceased to use the detector.
+    pub fn follow_all(&mut self, membership: &Membership, now: Instant) {
+        let snapshot = membership.snapshot();
+        for member in snapshot.members.values() {
+            self.follow_member(&member.name, Some(member), membership, now);
+
+            // A restarted strategy never reports the members that were learned from seeds, so ping them and let their
+            // answers bring them back.
+            let has_seeds = |name| snapshot.topologies.get(name).is_some_and(|it| it.seeds_answer.is_some());
+            if member.topologies.iter().any(|topology| has_seeds(&topology.name)) {
+                self.confirm(&member.name, now);
+            }
+        }
+    }
+
+    fn follow_member(
+        &mut self,
+        name: &NodeName,
+        member: Option<&Member>,
+        membership: &Membership,
+        now: Instant,
+    ) {
+        self.discovery.set_member(name, member);
+        match member.filter(|member| !member.is_self && membership.is_watched(member)) {
+            Some(member) => {
+                self.watch(name, WatchedMember::new(member, membership.heartbeat_source(name)), now);
+            }
+            None => self.unwatch(name, now),
+        }
+    }
+
+    /// Adds or updates a member. [`Protocol::follow`] does this for a [`Membership`].
+    pub fn watch(&mut self, name: &NodeName, member: WatchedMember, now: Instant) {
+        let status = MemberStatus { is_up: member.is_up, is_connected: member.is_connected };
+        let is_new = self.members.insert(name.clone(), status).is_none();
+
+        // If the member was up before a restart, its first probe starts from what was saved.
+        if is_new && member.is_up && member.has_answered {
+            self.restored.insert(name.clone(), member.incarnation);
+        }
+
+        // The detector may have watched this node before it became a member, and wouldn't report the same result twice,
+        // so ask it to. A member that was learned from seeds already has its answer.
+        if is_new
+            && !member.has_answered
+            && let Some(detector) = &mut self.detector
+        {
+            detector.report_again(name, now);
+        }
+
+        self.hosts.set(name, member.hosts, member.advertised);
+        self.locate(name, now);
+    }
+
+    /// Removes a member. [`Protocol::follow`] does this for a [`Membership`].
+    pub fn unwatch(&mut self, name: &NodeName, now: Instant) {
+        self.members.remove(name);
+        self.restored.remove(name);
+        self.end_wait(name);
+        self.update_node(name, now);
+    }
+
+    /// Keeps watching a node if it's a member or the guard needs that, and otherwise forgets it.
+    fn update_node(&mut self, name: &NodeName, now: Instant) {
+        if self.members.contains_key(name) || self.participation(name).is_some() {
+            self.hosts.add(name);
+            return self.locate(name, now);
+        }
+
+        self.hosts.remove(name);
+        if let Some(detector) = &mut self.detector {
+            detector.remove_member(name, now);
+        }
+    }
+
+    /// Passes a node's location to the detector, once both exist.
+    fn locate(&mut self, name: &NodeName, now: Instant) {
+        let is_visible = self.participation(name) == Some(Participation::Connected);
+        let Some(detector) = &mut self.detector else { return };
+
+        // A learned member has answered at some address, so it doesn't have to wait for the lookup of its host name.
+        let answered_at = || detector.address(name).map(|address| Location::at(address.ip()));
+        let Some(mut location) = self.hosts.location(name).or_else(answered_at) else { return };
+        location.hosts.truncate(ADDRESSES_MAX);
+
+        let member = self.members.get(name).copied().unwrap_or_default();
+        detector.set_member(name, location, member.is_up || is_visible, now);
+        detector.set_connected(name, member.is_connected || is_visible);
+        if let Some(incarnation) = self.restored.remove(name) {
+            detector.restore_member(name, incarnation);
+        }
+    }
+
+    fn participation(&self, name: &NodeName) -> Option<Participation> {
+        self.guard.as_ref()?.participation(name)
+    }
+
+    /// Pings a member from [`Membership::take_confirmations`], and reports its answer even if nothing has changed.
+    pub fn confirm(&mut self, name: &NodeName, now: Instant) {
+        if let Some(detector) = &mut self.detector {
+            detector.confirm_member(name, now);
+        }
+    }
+
+    /// Tells all other daemons that an operator has removed a dead member.
+    pub fn announce_forget(&mut self, name: &NodeName) {
+        if let Some(detector) = &mut self.detector {
+            detector.announce_forget(name);
+        }
+    }
+
+    /// Sets the local node's visible Erlang connections, which are the result of `erlang:nodes()`.
+    pub fn set_visible_nodes(&mut self, names: BTreeSet<NodeName>) {
+        self.visible_nodes = Some(names);
+    }
+
+    /// Asks the guard for permission to connect a node. [`GuardOutput::Dial`](crate::GuardOutput::Dial) follows by the
+    /// `deadline`. A member that `is_new` is let through then, unless there is a sign of an earlier connection.
+    pub fn request_dial(&mut self, name: &NodeName, is_new: bool, deadline: Instant) {
+        if let Some(guard) = &mut self.guard {
+            guard.request_dial(name, is_new, deadline);
+        }
+    }
+
+    /// Ends the guard's wait for a node that no longer needs dialing.
+    pub fn end_wait(&mut self, name: &NodeName) {
+        if let Some(guard) = &mut self.guard {
+            guard.end_wait(name);
+        }
+    }
+
+    /// Asks the daemons that haven't answered yet for their secrets, or all of them if the survey `is_new`. Returns the
+    /// answers so far, or `None` until the local node has been described.
+    pub fn survey_secrets(&mut self, is_new: bool) -> Option<&SecretSurvey> {
+        let detector = self.detector.as_mut()?;
+        if is_new {
+            self.survey.begin(detector);
+        }
+        self.survey.ask(detector);
+        Some(&self.survey)
+    }
+
+    /// Looks for the addresses of other daemons in a strategy's heartbeats.
+    pub fn handle_report(&mut self, topology: &TopologyName, report: &Report, now: Instant) {
+        if let (Report::Apply(changes), Some(detector)) = (report, &mut self.detector) {
+            for node in changes.upserts.iter().flat_map(|record| record.to_node()) {
+                self.discovery.handle_heartbeat(detector, topology, &node, now);
+            }
+        }
+    }
+
+    /// Handles a datagram from any source.
+    pub fn handle_datagram(&mut self, from: Endpoint, datagram: &[u8], now: Instant) -> DatagramResult {
+        match self.sessions.receive(from, datagram, now) {
+            Ok(Received::Message(from, bytes)) => match Message::decode(&bytes) {
+                Some(message) if message.is_known() => {
+                    self.handle_message(from, message, now);
+                    DatagramResult::Accepted
+                }
+                Some(_) => DatagramResult::UnknownMessage,
+                None => DatagramResult::Unreadable,
+            },
+            Ok(Received::Reset(at)) => {
+                self.handle_reset(at, now);
+                DatagramResult::Handshake
+            }
+            Ok(Received::Handshake) | Err(Rejection::LateResponse) => DatagramResult::Handshake,
+            Err(Rejection::Unreadable) => DatagramResult::Unreadable,
+            Err(Rejection::Duplicate) => DatagramResult::Duplicate,
+            Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,
+            Err(Rejection::UnsupportedVersion) => DatagramResult::UnsupportedVersion,
+        }
+    }
+
+    /// Handles a message that has been decrypted. See [`Protocol::poll_message`].
+    pub fn handle_message(&mut self, from: Endpoint, message: Message, now: Instant) {
+        // After a goodbye, an ack would tell the other daemons that the node is back.
+        let Some(detector) = self.detector.as_mut().filter(|detector| !detector.has_left()) else { return };
+
+        if let Some(guard) = &mut self.guard {
+            guard.handle_message(detector, from, &message, now);
+        }
+        self.discovery.handle_message(detector, from, &message, now);
+        self.survey.handle_message(detector, from, &message);
+        detector.handle_message(from, message, now);
+    }
+
+    fn handle_reset(&mut self, at: Endpoint, now: Instant) {
+        if let Some(detector) = self.detector.as_mut().filter(|detector| !detector.has_left()) {
+            detector.handle_reset(at, now);
+            self.discovery.handle_reset(at, now);
+        }
+    }
+
+    /// Handles the result of [`Action::TestPort`].
+    pub fn handle_port(&mut self, id: NodeId, port: PortState, now: Instant) {
+        if let Some(detector) = &mut self.detector {
+            detector.handle_port(id, port, now);
+        }
+    }
+
+    /// Handles the result of [`GuardOutput::Test`](crate::GuardOutput::Test). `None` means that the test has failed.
+    pub fn handle_connection_test(&mut self, test: Option<ConnectionTest>, now: Instant) {
+        if let (Some(guard), Some(detector)) = (&mut self.guard, &mut self.detector) {
+            guard.handle_test(detector, test, now);
+        }
+    }
+
+    /// Handles the result of [`Protocol::poll_lookup`].
+    pub fn handle_lookup(&mut self, lookup: &Lookup, addresses: Vec<IpAddr>, now: Instant) {
+        let is_current = self.hosts.handle_lookup(lookup, addresses);
+        if is_current {
+            self.locate(&lookup.node, now);
+        }
+    }
+
+    /// Handles all deadlines that have passed. Pass in any queued datagrams first, or use [`Protocol::handle_backlog`].
+    pub fn handle_timeout(&mut self, now: Instant) {
+        if let Some(detector) = &mut self.detector {
+            detector.handle_timeout(now);
+        }
+        self.refresh(now);
+    }
+
+    /// Call this instead of [`Protocol::handle_timeout`] after a batch of `datagrams` that has more queued behind it.
+    /// A missing answer may be among them.
+    pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
+        if let Some(detector) = &mut self.detector {
+            detector.handle_backlog(datagrams, now);
+        }
+        self.refresh(now);
+    }
+
+    fn refresh(&mut self, now: Instant) {
+        if now < self.refresh_at {
+            return;
+        }
+        self.refresh_at = now + REFRESH_INTERVAL;
+        self.sessions.retain(self.detector.iter().flat_map(Detector::addresses).map(Endpoint::udp), now);
+
+        // A member that doesn't answer may have moved to another address.
+        let Some(detector) = &self.detector else { return };
+        let silent = Vec::from_iter(self.hosts.names().filter(|name| !detector.is_alive(name)).cloned());
+        for name in &silent {
+            self.hosts.resolve(name);
+        }
+    }
+
+    /// Lets the state machines react to the inputs so far, and to each other.
+    pub fn advance(&mut self, now: Instant) {
+        if self.detector.as_ref().is_some_and(Detector::has_left) {
+            return self.collect_outputs(now);
+        }
+
+        self.advance_guard(now);
+        self.collect_outputs(now);
+
+        if let Some(detector) = &mut self.detector {
+            let events = self.discovery.advance(detector, now);
+            self.findings.extend(events.into_iter().map(|(topology, event)| Finding::Seeds(topology, event)));
+        }
+
+        // The guard may have to act on one of the verdicts.
+        self.advance_guard(now);
+        self.collect_outputs(now);
+    }
+
+    fn advance_guard(&mut self, now: Instant) {
+        let (Some(guard), Some(detector)) = (&mut self.guard, &mut self.detector) else { return };
+        if let Some(names) = self.visible_nodes.take() {
+            guard.set_connections(detector, names, now);
+        }
+        guard.advance(detector, now);
+
+        self.actions.extend(std::iter::from_fn(|| guard.poll_output()).map(Action::Guard));
+        for name in guard.take_changed_participants() {
+            self.update_node(&name, now);
+        }
+    }
+
+    /// Sorts the detector's outputs into the queues, and shows its results to the guard and to discovery.
+    fn collect_outputs(&mut self, now: Instant) {
+        let Some(detector) = &mut self.detector else { return };
+        while let Some(output) = detector.poll_output() {
+            match output {
+                Output::Send(destinations, message) => self.messages.push_back((destinations, message)),
+                Output::Connect(id, address) => self.actions.push_back(Action::TestPort(id, address)),
+                Output::Suspicion(name, event, suspicion) => {
+                    self.actions.push_back(Action::Suspicion(name, event, suspicion));
+                }
+                Output::Forget(name) => self.findings.push_back(Finding::Forgotten(name)),
+                Output::Observed(name, observation) => {
+                    if let Some(guard) = &mut self.guard {
+                        guard.handle_liveness(detector, observation.liveness());
+                    }
+                    let topologies = self.discovery.handle_observation(detector, &name, &observation, now);
+                    self.findings.push_back(Finding::Observed(name, observation, topologies));
+                }
+            }
+        }
+    }
+
+    /// Returns when to call [`Protocol::handle_timeout`] next.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Instant {
+        let Some(detector) = &self.detector else { return self.refresh_at };
+        if detector.has_left() {
+            return detector.poll_timeout();
+        }
+
+        let of_guard = self.guard.as_ref().and_then(|guard| guard.poll_timeout(detector));
+        of_guard.into_iter().chain(self.discovery.poll_timeout()).fold(detector.poll_timeout(), Instant::min)
+    }
+
+    /// Takes the next datagram to send.
+    pub fn poll_transmit(&mut self, now: Instant) -> Option<Transmit> {
+        loop {
+            if let Some(transmit) = self.sessions.poll_transmit() {
+                return Some(transmit);
+            }
+
+            let (destinations, message) = self.poll_message()?;
+            let message = message.encode();
+            for to in destinations {
+                self.sessions.send(to, &message, now);
+            }
+        }
+    }
+
+    /// Takes the next message with its destinations, before it's encrypted. A simulation of thousands of daemons can't
+    /// afford their handshakes, so it uses this instead of [`Protocol::poll_transmit`].
+    pub fn poll_message(&mut self) -> Option<(Vec<Endpoint>, Message)> {
+        self.messages.pop_front()
+    }
+
+    /// Takes the next host name lookup. They can wait here until there is a thread for them.
+    pub fn poll_lookup(&mut self) -> Option<Lookup> {
+        self.hosts.poll_lookup()
+    }
+
+    /// Takes the next piece of work.
+    pub fn poll_action(&mut self) -> Option<Action> {
+        self.actions.pop_front()
+    }
+
+    /// Takes the next piece of news for the membership.
+    pub fn poll_finding(&mut self) -> Option<Finding> {
+        self.findings.pop_front()
+    }
+
+    /// Passes a finding to the membership.
+    pub fn apply(&mut self, finding: Finding, membership: &mut Membership, now: Now) {
+        match finding {
+            Finding::Observed(name, observation, topologies) => {
+                membership.handle_candidate(&name, observation, &topologies, now);
+            }
+            Finding::Seeds(topology, event) => membership.handle_seed_event(&topology, event, now),
+            Finding::Forgotten(name) => {
+                // Only relay the removal if it has changed something here, or the message would circulate forever.
+                let topologies = membership.forget(&name, now);
+                if !topologies.is_empty()
+                    && let Some(detector) = &mut self.detector
+                {
+                    detector.relay_forget(&name);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_core::Node;
+
+    use super::*;
+    use crate::{
+        message::{Body, Ping, Revision},
+        ping_number::PingNumber,
+    };
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
+    fn a_node_that_has_said_goodbye_acks_nothing() {
+        let now = Instant::now();
+        let options = Options { timeout: Duration::from_millis(800), port: 7950, seed: 1 };
+        let mut protocol = Protocol::new(options, Sessions::new("shop", 7950, 1), None, now);
+        protocol.set_local(Description::new(Node::try_new("a@h").unwrap(), false), now);
+
+        let acks_ping = |protocol: &mut Protocol| {
+            let ping = Body::Ping(Ping { number: PingNumber(1), relay_to: None });
+            let from = Endpoint::udp("10.0.0.2:7950".parse().unwrap());
+            protocol.handle_message(from, Message::new(NodeId(2), None, Revision::default(), ping), now);
+            protocol.advance(now);
+            protocol.messages.drain(..).any(|(_, message)| matches!(message.body, Some(Body::Ack(_))))
+        };
+        assert!(acks_ping(&mut protocol));
+        protocol.leave(now);
+        assert!(!acks_ping(&mut protocol));
+    }
+}
