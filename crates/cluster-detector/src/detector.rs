@@ -102,7 +102,7 @@ pub struct Detector {
     interval_at: Instant,
     round_at: Option<Instant>,
     pub(crate) random: fastrand::Rng,
-    outputs: VecDeque<Output>,
+    pub(crate) outputs: VecDeque<Output>,
 }
 
 impl Detector {

@@ -464,8 +464,14 @@ impl Protocol {
         self.refresh_at = now + REFRESH_INTERVAL;
         self.sessions.retain(self.detector.iter().flat_map(Detector::addresses).map(Endpoint::udp), now);
 
+        // A join or a partition queues something for every member, and that memory shouldn't stay in use.
+        self.messages.shrink_to_fit();
+        self.actions.shrink_to_fit();
+        self.findings.shrink_to_fit();
+        let Some(detector) = &mut self.detector else { return };
+        detector.outputs.shrink_to_fit();
+
         // A member that doesn't answer may have moved to another address.
-        let Some(detector) = &self.detector else { return };
         let silent = Vec::from_iter(self.hosts.names().filter(|name| !detector.is_alive(name)).cloned());
         for name in &silent {
             self.hosts.resolve(name);

@@ -392,6 +392,7 @@ impl Sessions {
         self.initiated.retain(|_, handshake| now < handshake.retry_at + IDLE_AFTER);
         self.unsupported.retain(|_, (_, at)| now < *at + IDLE_AFTER);
         self.initiated_to.retain(|_, id| self.initiated.contains_key(id));
+        self.transmits.shrink_to_fit();
 
         for address in addresses {
             let session = self.routes.get(&address).and_then(|route| self.established.get(&route.current));

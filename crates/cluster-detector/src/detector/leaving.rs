@@ -39,7 +39,9 @@ pub(super) struct Goodbye {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Inquiry {
     witness: NodeId,
-    intervals_left: u8,
+    /// Intervals since it began. The first has no question, because a healing partition would only be slowed down by
+    /// questions about peers that are about to answer.
+    intervals: u8,
 }
 
 impl Detector {
@@ -170,17 +172,19 @@ impl Detector {
 
     /// Asks a peer about our silent ones in the next few intervals.
     pub(super) fn begin_inquiry(&mut self, witness: NodeId) {
-        self.inquiry = Some(Inquiry { witness, intervals_left: INQUIRY_INTERVALS });
+        self.inquiry = Some(Inquiry { witness, intervals: 0 });
     }
 
     /// Asks whether any of our silent peers have left. They are in no digest, so nothing else would reveal that.
     pub(super) fn ask_about_departures(&mut self, now: Instant) {
         let mut witnesses = Vec::new();
         if let Some(inquiry) = &mut self.inquiry {
-            witnesses.push(inquiry.witness);
-            inquiry.intervals_left -= 1;
+            if inquiry.intervals > 0 {
+                witnesses.push(inquiry.witness);
+            }
+            inquiry.intervals += 1;
         }
-        self.inquiry.take_if(|inquiry| inquiry.intervals_left == 0);
+        self.inquiry.take_if(|inquiry| inquiry.intervals > INQUIRY_INTERVALS);
 
         let is_due = self.intervals.is_multiple_of(QUESTION_INTERVALS) && self.takes_part_in_search();
         if witnesses.is_empty() && !is_due {
