@@ -13,14 +13,13 @@ use tracing::debug;
 
 pub use self::namesakes::NameConflict;
 use self::{
-    broadcasts::Broadcasts,
-    leaving::{Goodbye, Inquiry},
+    broadcasts::{Broadcasts, Goodbye},
     namesakes::Namesakes,
     turns::Turns,
 };
 use crate::{
     budget::{Budget, Priority},
-    departures::Departures,
+    departures::{Departures, Inquiry},
     digest::Digest,
     message::{Body, Description, Message, NodeId, ProbeResult, Target, TopologyTag},
     options::Options,

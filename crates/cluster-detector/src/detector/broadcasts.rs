@@ -2,6 +2,8 @@
 //!
 //! News goes out by UDP and isn't acknowledged, so it is repeated over several rounds in case it gets lost.
 
+use std::time::Instant;
+
 use crate::message::{Alert, Departure, NodeId};
 
 /// How many times a broadcast is sent. If all copies get lost, the digest reveals it.
@@ -15,6 +17,13 @@ pub(super) struct Broadcasts {
     pub(super) found: Copies<NodeId>,
     /// The goodbyes that we had missed.
     pub(super) departures: Copies<(NodeId, Departure)>,
+}
+
+/// The copies of the local node's goodbye, which have their own pace.
+#[derive(Debug)]
+pub(super) struct Goodbye {
+    pub(super) copies_left: u8,
+    pub(super) due: Instant,
 }
 
 /// Items of news, each with its remaining copies, of which there is at least one.

@@ -10,8 +10,12 @@ use std::time::{Duration, Instant};
 use cluster_core::Observation;
 use tracing::debug;
 
-use super::{Detector, PROBE_INTERVAL, broadcasts::BROADCAST_COPIES};
+use super::{
+    Detector, PROBE_INTERVAL,
+    broadcasts::{BROADCAST_COPIES, Goodbye},
+};
 use crate::{
+    departures::Inquiry,
     message::{Body, Departure, Description, ITEMS_MAX, Nack, NodeId, Opinion, Target},
     output::Output,
     peer::{Peer, Subscription},
@@ -27,22 +31,6 @@ const SILENT_RECEIVERS_MAX: usize = 32;
 const QUESTION_INTERVALS: u64 = 20;
 /// Probe intervals with such a question after a peer has returned, or after an answer has brought news.
 const INQUIRY_INTERVALS: u8 = 3;
-
-/// The copies of the local node's goodbye.
-#[derive(Debug)]
-pub(super) struct Goodbye {
-    copies_left: u8,
-    pub(super) due: Instant,
-}
-
-/// A series of questions to a peer that may know of departures that we've missed.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Inquiry {
-    witness: NodeId,
-    /// Intervals since it began. The first has no question, because a healing partition would only be slowed down by
-    /// questions about peers that are about to answer.
-    intervals: u8,
-}
 
 impl Detector {
     /// Says goodbye. From now on, the detector only sends the remaining copies, and must be given no more messages.
