@@ -40,6 +40,7 @@ BENCHMARKS = {
     "state": [[*PYTHON, "tests.lab.state", *PROGRAM, *os.environ.get("STATE_OPTIONS", "").split()]],
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
+    "many_nodes": [[*PYTHON, "tests.lab.many_nodes", "--directory", TARGET / "many-nodes"]],
     "deploys": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
     "pods": [[*WITH_NEW_OTP, "scripts/isolated.sh", *PYTHON, "tests.lab.pods", *PODS, POWER_LOSS]],
     "tuning": [[*PYTHON, "tests.lab.detector", "--steps", "curve", "tuned", "--results", RESULTS / "tuning.jsonl"]],

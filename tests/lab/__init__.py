@@ -11,6 +11,7 @@ fixed_servers  test-servers, bench                   HAProxy with our DNS, next 
 library        test-library, bench                   the Rust library's examples, and the library next to chitchat
 load           faults, bench                         what clients cost a daemon with 5,000 members
 machines       test-machines                         the guides, on three machines with a real systemd
+many_nodes     bench                                 hundreds of library nodes in one process, next to an earlier commit
 netsplits      test-netsplits                        `disconnect_after` with real Erlang nodes
 pods           test-pods, bench                      deploy/kubernetes on a real control plane
 proxies        bench                                 how soon DNS and HAProxy follow a failure, next to Consul
