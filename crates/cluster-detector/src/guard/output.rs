@@ -7,12 +7,13 @@ use cluster_core::{NodeName, Reason};
 /// Work that a [`Guard`](crate::Guard) requests. Its messages are outputs of the [`Detector`](crate::Detector).
 #[derive(Debug, PartialEq, Eq)]
 pub enum GuardOutput {
-    /// Ping all connections with this time limit, and pass the result to [`Guard::handle_test`](crate::Guard::handle_test).
+    /// Ping all connections with this time limit, and pass the result to
+    /// [`Protocol::handle_connection_test`](crate::Protocol::handle_connection_test).
     Test(Duration),
     /// Close the connections to these nodes. The other voters receive the same order.
     Close(Vec<NodeName>),
     /// Log why the connection to an unreachable node stays open.
     Kept(NodeName, Reason),
-    /// Result of [`Guard::request_dial`](crate::Guard::request_dial): connect the node now, or let the attempt fail.
+    /// Result of [`Protocol::request_dial`](crate::Protocol::request_dial): connect the node now, or let the attempt fail.
     Dial(NodeName, Result<(), Reason>),
 }
