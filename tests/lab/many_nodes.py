@@ -42,8 +42,8 @@ FIREWALL = """table ip lab {
 }"""
 
 ROWS = {
-    "packets": ("At rest: packets per node and second", "{:.2f}"),
-    "cpu": ("At rest: CPU time per node and second", "{:.1f} ms"),
+    "packets": ("At rest: packets per node per second", "{:.2f}"),
+    "cpu": ("At rest: CPU time per node per second", "{:.1f} ms"),
     "heap": ("Heap per node", "{:,.0f} kB"),
     "lost_page": ("A join that loses a datagram of the list, worst of 2", "{:.2f} s"),
     "replacement": ("A replacement, median of 9", "{:.2f} s"),

@@ -88,7 +88,7 @@ pub struct Detector {
     turns: Turns,
     broadcasts: Broadcasts,
     departures: Departures,
-    /// Set for a moment after a silent peer has returned, which may know of departures that we missed.
+    /// Set for a moment after a silent peer has returned, because it may know of departures that we missed.
     inquiry: Option<Inquiry>,
     /// Set once the local node has left.
     goodbye: Option<Goodbye>,

@@ -54,6 +54,7 @@ impl Detector {
     pub(super) fn send_goodbye(&mut self, now: Instant) {
         let Some(goodbye) = self.goodbye.as_mut().filter(|goodbye| goodbye.due <= now) else { return };
         if goodbye.copies_left == 0 {
+            // The daemon may keep running for a copy over TCP, and a deadline in the past would make it spin.
             goodbye.due = now + PROBE_INTERVAL;
             return;
         }
@@ -152,7 +153,8 @@ impl Detector {
         }
     }
 
-    /// Returns the departure that we can vouch for as a witness.
+    /// Returns the departure that we can vouch for as a witness. If another incarnation of the node still answers us,
+    /// there is none.
     pub(super) fn departure(&self, id: NodeId) -> Option<Departure> {
         let answers = self.peers.get(id).is_some_and(|peer| peer.is_alive() && !peer.has_left);
         if answers { None } else { self.departures.get(id) }

@@ -58,7 +58,7 @@ impl Detector {
         if self.peers.ring().is_empty() { FOREIGN_PINGS_MAX } else { 1 }
     }
 
-    /// Draws lots for one step of the search.
+    /// Decides at random whether we are one of the searchers this time.
     pub(super) fn takes_part_in_search(&mut self) -> bool {
         !self.is_search_thinned() || self.random.usize(..=self.peers.ring().len()) < self.searchers()
     }
@@ -86,7 +86,7 @@ impl Detector {
         }
     }
 
-    /// Tells the others about a silent peer that has answered the ping of this time, if they depend on us for that.
+    /// Tells the others that a silent peer has answered the ping from `sent_at`, if they rely on us to find it.
     pub(super) fn announce_return(&mut self, description: &Description, sent_at: Instant) {
         let id = description.id();
         let Some(peer) = self.peers.get(id) else { return };
@@ -117,8 +117,8 @@ impl Detector {
         self.ping_once(&further, false, now);
     }
 
-    /// Pings silent peers once, without starting a probe. If the ping `is_shared` work, the others hear of its ack.
-    pub(super) fn ping_once(&mut self, ids: &[NodeId], is_shared: bool, now: Instant) {
+    /// Pings silent peers once, without starting a probe. If we ping `for_others`, we announce any that answer.
+    pub(super) fn ping_once(&mut self, ids: &[NodeId], for_others: bool, now: Instant) {
         let has_udp_failed = self.uses_tcp();
         let is_chosen = self.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
         for id in ids {
@@ -129,7 +129,7 @@ impl Detector {
             }
 
             peer.pinged_at = now;
-            peer.is_searched = is_shared;
+            peer.is_searched = for_others;
             // Every connection stays in a frozen daemon's listen queue. Once that is full, its machine looks dead.
             let uses_tcp = if peer.liveness() == Some(Liveness::Frozen) {
                 is_chosen && (has_udp_failed || peer.route.lacks_udp())

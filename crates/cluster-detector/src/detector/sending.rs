@@ -128,13 +128,13 @@ impl Detector {
     }
 
     /// Sends a message that also introduces the local node to these topologies of the receiver.
-    /// A watcher joins nothing, and neither does a node that has left.
+    /// A watcher joins nothing.
     pub(crate) fn send_with_join(&mut self, to: Vec<Endpoint>, body: Body, topologies: Vec<String>) {
         if to.is_empty() {
             return;
         }
         let mut message = Message::new(self.id, self.local.node.incarnation(), self.local.revision, body);
-        if !topologies.is_empty() && !self.is_watcher && !self.local.node.has_left() {
+        if !topologies.is_empty() && !self.is_watcher {
             let attributes = self.local.node.attribute_map();
             let advertised = attributes.get(ADVERTISE_ATTRIBUTE).and_then(|address| address.parse().ok());
             message.join = Some(Box::new(Join { name: self.name().to_string(), topologies, advertised }));

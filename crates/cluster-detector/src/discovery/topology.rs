@@ -289,6 +289,7 @@ impl Topology {
         }
     }
 
+    /// Tracks the pages of one list at a time. Any other sender's list is a bonus, and needn't be complete.
     fn count_page(&mut self, from: Endpoint, topology: &str, page: Page, now: Instant) {
         let list = self.partial_list.get_or_insert_with(|| PartialList::new(from, topology, now));
         if list.from != from {
@@ -420,6 +421,7 @@ impl Topology {
         let may_retry = list.retry(now);
         if may_retry {
             debug!(from = %list.from.address, topology = self.name, "member list is incomplete");
+            // With a count of 0, the other daemon doesn't ask for our list in return.
             let request = MembersRequest { count: 0, ..self.request(detector, &list.topology) };
             send_request(detector, vec![list.from], request);
             self.partial_list = Some(list);
@@ -494,15 +496,18 @@ impl Topology {
         let passes = self.misses / rounds_per_pass;
         let backoff = RETRY_FIRST * (1 << passes.min(16));
 
-        // A restarted seed has to hear from some member within `JOIN_TIME`. Only the living ones share that work, and
-        // they all lost the seed at the same moment, so the jitter spreads their requests.
+        // A restarted seed has to hear from some member within `JOIN_TIME`, and only the living ones share that work.
         let living = u32::try_from(self.answering_members(detector).count()).unwrap_or(u32::MAX);
         let limit = LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * living);
+
+        // They all lost the seed at the same moment, so without jitter their requests would come in waves.
         let jitter = 0.5 + detector.random.f64();
 
-        let time =
-            if is_alone { backoff.min(limit / rounds_per_pass) } else { backoff.min(limit).mul_f64(jitter) };
-        time.max(RETRY_FIRST)
+        if is_alone {
+            backoff.min(limit / rounds_per_pass).max(RETRY_FIRST)
+        } else {
+            backoff.min(limit).mul_f64(jitter).max(RETRY_FIRST)
+        }
     }
 
     /// Returns a request for the members of another daemon's `topology`.
