@@ -49,7 +49,7 @@ ROWS = {
     "replacement": ("A replacement, median of 9", "{:.2f} s"),
     "few_return": (f"{FEW_NODES} nodes return from a partition, median of 3", "{:.2f} s"),
     "third_returns": ("A third returns from a partition, median of 3", "{:.2f} s"),
-    "death": ("Until all report a death, median of 3", "{:.2f} s"),
+    "death": ("Until all report a death, median of 11", "{:.2f} s"),
     "search": ("Packets per second that three dead members cost the cluster", "{:,.0f}"),
     "false_reports": ("False reports", "{}"),
 }
@@ -119,9 +119,13 @@ def measure(program, size):
             result["third_returns"] = statistics.median(cluster.split_and_heal(size // 3) for _ in range(3))
 
         cluster.settle()
-        result["death"] = statistics.median(cluster.cut_power() for _ in range(3))
+        deaths = [cluster.cut_power() for _ in range(3)]
         cluster.settle()
         result["search"] = (cluster.rest()["packets"] - result["packets"]) * len(cluster.nodes)
+
+        # A report's time depends mostly on when the next ping was due, so three aren't enough for a comparison.
+        deaths += [cluster.cut_power() for _ in range(8)]
+        result["death"] = statistics.median(deaths)
         cluster.count_false_reports()
         result["false_reports"] = cluster.false_reports
 
