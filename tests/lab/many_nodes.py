@@ -26,8 +26,8 @@ SEEDS = [0, 1, 2]
 WAIT_SECONDS_MAX = 180
 REST_SECONDS = 30
 FEW_NODES = 3
-# When a third of a larger cluster is cut off, all nodes together need more than two cores to keep up.
-THIRD_NODES_MAX = 100
+# When a larger cluster is split, all nodes together need more than two cores to answer within the timeout.
+PARTITION_NODES_MAX = 100
 DEPARTURES = 1_000
 DEPARTURES_PER_BATCH = 20
 STAYING_NODES = 6
@@ -114,8 +114,8 @@ def measure(program, size):
 
         result["lost_page"] = max(cluster.join_with_lost_page() for _ in range(2))
         result["replacement"] = statistics.median(cluster.replace() for _ in range(9))
-        result["few_return"] = statistics.median(cluster.split_and_heal(FEW_NODES) for _ in range(3))
-        if size <= THIRD_NODES_MAX:
+        if size <= PARTITION_NODES_MAX:
+            result["few_return"] = statistics.median(cluster.split_and_heal(FEW_NODES) for _ in range(3))
             result["third_returns"] = statistics.median(cluster.split_and_heal(size // 3) for _ in range(3))
 
         cluster.settle()
