@@ -250,9 +250,14 @@ fn has_no_service(member: &Member) -> bool {
 }
 
 /// Returns a member's addresses, first those with a port. So A records, SRV records and the API name the same one.
+/// Among those, one that is known to work comes before any that aren't.
 fn addresses(member: &Member) -> Vec<&str> {
     let mut addresses = Vec::from_iter(member.addresses_or_host());
-    addresses.sort_by_key(|address| host_and_port(address).1.is_none());
+    addresses.sort_by_key(|address| {
+        let (host, port) = host_and_port(address);
+        let is_preferred = member.evidence.preferred_host.is_some_and(|ip| host.parse() == Ok(ip));
+        (port.is_none(), !is_preferred)
+    });
     addresses
 }
 

@@ -132,7 +132,7 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
 .PHONY: test-real
-test-real: test-servers test-recipes test-stable-names test-library test-elixir-real test-netsplits test-failover test-pods test-machines test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+test-real: test-servers test-recipes test-stable-names test-library test-elixir-real test-netsplits test-failover test-pods test-machines test-docker test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
 
 # The servers run in namespaces, where they reach no network, and end with the tests.
 .PHONY: test-servers
@@ -199,6 +199,11 @@ test-machines: debug setup-tests ## Follow the guides on three machines with a r
 	scripts/setup/tests.sh machines
 	$(WITH) root ip python3 -- $(LAB).machines --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" \
 	    --packages "$(TARGET)/machines"
+
+.PHONY: test-docker
+test-docker: debug setup-tests ## Run the Compose example on Docker and Swarm. Needs root, Debian 12 and micromamba. Options: CASES
+	scripts/setup/tests.sh docker
+	$(WITH) root ip python3 -- $(LAB).docker --program "$(TARGET)/debug/cluster-host" --tools "$(TARGET)/real" $(CASES)
 
 .PHONY: test-pods
 test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Needs micromamba. Options: SCENARIOS, such as --help

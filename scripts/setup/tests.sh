@@ -73,6 +73,21 @@ conda_environment() {
     echo "$*" >"$prefix/packages"
 }
 
+# DIRECTORY PACKAGE...: unpacks packages with all of their dependencies, whether or not this machine has them.
+unpack_system() {
+    local root=$1 file
+    shift
+    [[ ! -e $root/packages || $(<"$root/packages") != "$*" ]] || return 0
+    rm -rf "$root"
+    mkdir -p "$root/archives/partial"
+    apt-get update -qq
+    apt-get install -qq --download-only --no-install-recommends -o Dir::State::status=/dev/null \
+        -o Dir::Cache::archives="$root/archives" -o APT::Sandbox::User=root "$@"
+    for file in "$root"/archives/*.deb; do dpkg-deb --extract "$file" "$root"; done
+    rm -r "$root/archives"
+    echo "$*" >"$root/packages"
+}
+
 # Installs the clients that docs/guides/python-node.md uses in target/sse-clients, unless they are already there.
 sse_clients() {
     local prefix=${CARGO_TARGET_DIR:-target}/sse-clients
@@ -139,6 +154,17 @@ machines)
     apt-get install --download-only --yes --quiet --no-install-recommends -o Dir::Cache::archives="${tools%/*}/machines" \
         etcd-client etcd-server nats-server nginx systemd-resolved
     ;;
+# Installed, Docker would start a service and change the firewall. The other two directories become base images.
+docker)
+    real=${tools%/*}/real
+    install_packages binutils
+    unpack_system "$real/docker" docker.io
+    unpack_system "$real/minimal-image" libc6 libgcc-s1
+    unpack_system "$real/python-image" bash bind9-dnsutils coreutils curl dash grep mawk passwd python3 python3-pip sed util-linux
+    [[ -d $real/python-image/wheels ]] || python3 -m pip download --quiet --disable-pip-version-check \
+        --dest "$real/python-image/wheels" gunicorn==23.0.0 httpx==0.28.1 httpx-sse==0.4.3
+    conda_environment compose docker-compose=5.5
+    ;;
 faults) install_packages libfaketime postgresql patroni python3-etcd etcd-server ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 docs) conda_environment docs mdbook=0.5.2 ;;
@@ -149,5 +175,5 @@ bench)
         golang-go golang-github-hashicorp-memberlist-dev
     ;;
 fuzz) install_packages g++ ;;
-*) echo "error: $1 is not a set of tests; use real, all, dist, linker, workflows, docs, ruff, deny, faults, fuzz or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, deny, faults, fuzz or bench" >&2 && exit 2 ;;
 esac

@@ -6,6 +6,7 @@ Each suite's make target installs its tools and puts them on the PATH. To see a 
 suite          make targets                          subject
 deploys        bench                                 Erlang connections in a rolling deploy, next to libcluster's rule
 detector       test-networks, bench-detector, bench  the failure detector under network faults, next to Serf and memberlist
+docker         test-docker                           the Compose example and the image, on Docker and Swarm
 failover       test-failover                         Erlang connections to a node that its source has dropped
 fixed_servers  test-servers, bench                   HAProxy with our DNS, next to a fixed server list
 library        test-library, bench                   the Rust library's examples, and the library next to chitchat

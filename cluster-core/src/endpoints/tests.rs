@@ -6,7 +6,7 @@ use super::{Instances, Selected};
 use crate::{
     Liveness::{self, Frozen, Stopped, Unreachable},
     Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
-    membership::{MembershipOptions, SeedEvent, SeedStatus, TopologySpec},
+    membership::{MembershipOptions, SeedEvent, SeedStatus, TestedHosts, TopologySpec},
 };
 
 /// The first letter of a node is its service, and the digit is its machine.
@@ -416,17 +416,39 @@ fn an_unreachable_address_is_used_only_if_the_service_has_no_other() {
     let mut daemon = Daemon::formed(None);
     daemon.describe(node("d1").address("10.0.0.1").address("10.1.0.1"));
     for (node, service, expected) in [("d1", "d", "10.1.0.1 2"), ("w3", "w", "4"), ("w4", "w", "3 4 stale")] {
-        daemon.membership.set_unreachable_hosts(
-            &name(node),
-            &[name(node).host().parse().unwrap()],
-            daemon.now,
-        );
-        daemon.check(service, expected);
+        daemon.test_hosts(node, &[], &[name(node).host()]).check(service, expected);
     }
     daemon.restart().check("d", "10.1.0.1 2 stale");
 }
 
+#[test]
+fn the_address_that_a_member_is_heard_at_comes_first_until_an_earlier_one_has_answered() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(node("d1").address("10.2.0.1").address("10.1.0.1"));
+    daemon.membership.set_heard_at(&name("d1"), "10.1.0.1".parse().unwrap(), daemon.now);
+    daemon.check("d", "10.1.0.1 2");
+    daemon.test_hosts("d1", &["10.2.0.1", "10.1.0.1"], &[]).check("d", "10.2.0.1 2");
+    daemon.test_hosts("d1", &["10.1.0.1"], &["10.2.0.1"]).check("d", "10.1.0.1 2");
+}
+
+#[test]
+fn a_nat_mapping_or_a_host_name_leaves_the_addresses_in_their_order() {
+    for (first, heard_at) in [("10.2.0.1", "192.0.2.1"), ("db.example", "10.1.0.1")] {
+        let mut daemon = Daemon::formed(None);
+        daemon.describe(node("d1").address(first).address("10.1.0.1"));
+        daemon.membership.set_heard_at(&name("d1"), heard_at.parse().unwrap(), daemon.now);
+        daemon.check("d", &format!("{first} 2"));
+    }
+}
+
 impl Daemon {
+    fn test_hosts(&mut self, node: &str, reachable: &[&str], unreachable: &[&str]) -> &mut Self {
+        let [reachable, unreachable] =
+            [reachable, unreachable].map(|hosts| hosts.iter().map(|host| host.parse().unwrap()).collect());
+        self.membership.set_tested_hosts(&name(node), TestedHosts { reachable, unreachable }, self.now);
+        self
+    }
+
     /// The source lists these nodes, with the mark `!` if they terminate, and `%` if they don't serve any more.
     fn list_pods(&mut self, pods: &str) -> &mut Self {
         let nodes = pods.split(' ').map(|pod| {

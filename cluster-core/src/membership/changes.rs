@@ -14,6 +14,7 @@ use super::{
     decision::{Decision, decide},
     evidence::{Claim, Evidence, ProbeStatus},
     overview::Standing,
+    paths::TestedHosts,
     record::Record,
 };
 use crate::{
@@ -80,15 +81,27 @@ impl Membership {
         });
     }
 
-    /// Sets the [`unreachable_hosts`](crate::SavedEvidence::unreachable_hosts) of a member. They change no state.
-    /// Returns whether they differ from the previous ones.
-    pub fn set_unreachable_hosts(&mut self, node: &NodeName, hosts: &[IpAddr], now: Now) -> bool {
-        let Some(record) = self.records.get_mut(node).filter(|it| *it.unreachable_hosts != *hosts) else {
-            return false;
+    /// Records where a member's datagrams come from. That changes no state, only which address its endpoint has.
+    pub fn set_heard_at(&mut self, node: &NodeName, host: IpAddr, now: Now) {
+        let Some(record) = self.records.get_mut(node).filter(|it| it.paths.heard_at != Some(host)) else {
+            return;
         };
-        record.unreachable_hosts = hosts.into();
+        record.paths.heard_at = Some(host);
         self.handle_input(now, |this| this.refresh(node, &Cause::default(), now));
-        true
+    }
+
+    /// Records a test of a member's addresses, which changes no state either. If its result is a new one, returns the
+    /// previous result.
+    pub fn set_tested_hosts(
+        &mut self,
+        node: &NodeName,
+        tested: TestedHosts,
+        now: Now,
+    ) -> Option<TestedHosts> {
+        let record = self.records.get_mut(node).filter(|it| it.paths.tested != tested)?;
+        let previous = std::mem::replace(&mut record.paths.tested, tested);
+        self.handle_input(now, |this| this.refresh(node, &Cause::default(), now));
+        Some(previous)
     }
 
     /// Rule 9: ends flap damping if several machines are lost together, or the last members are. The fault probably

@@ -201,8 +201,10 @@ impl Membership {
         member.evidence.never_up = member.state == MemberState::Leaving && !has_been_up;
         member.evidence.answered = record.is_some_and(Record::has_answered);
         member.evidence.liveness = decision.death;
-        member.evidence.unreachable_hosts =
-            record.map(|it| Arc::clone(&it.unreachable_hosts)).unwrap_or_default();
+        if let Some(Record { paths, .. }) = record {
+            member.evidence.unreachable_hosts = Arc::clone(&paths.tested.unreachable);
+            member.evidence.preferred_host = paths.preferred_host(&member);
+        }
         let lists = self.reports(name).filter(|(_, reported)| !reported.is_heartbeat);
         let lists = lists.map(|(topology, reported)| (&topology.spec.name, &reported.node));
         let heartbeats = self.reports(name).filter(|(_, reported)| reported.is_heartbeat);

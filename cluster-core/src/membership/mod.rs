@@ -30,6 +30,7 @@ mod local;
 mod members;
 mod origins;
 mod overview;
+mod paths;
 mod record;
 mod restore;
 mod status;
@@ -46,6 +47,7 @@ use std::{
 
 use tracing::debug;
 
+pub use self::paths::TestedHosts;
 use self::{cause::Cause, overview::Overview, record::Record};
 pub use crate::{
     connections::{

@@ -7,13 +7,9 @@
 //!
 //! Rule numbers refer to `docs/reference/membership.md`, and the [crate documentation](crate#terms) defines the terms.
 
-use std::{
-    net::IpAddr,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use super::{damping::Damping, evidence::ProbeStatus};
+use super::{damping::Damping, evidence::ProbeStatus, paths::Paths};
 use crate::{
     connections::Sighting,
     discovery::{Living, ReportedNode},
@@ -43,8 +39,7 @@ pub(super) struct Record {
     saved_until: Option<Instant>,
     /// Whether the heartbeats are ignored until then, because they come from an earlier incarnation.
     ignores_heartbeats: bool,
-    /// See [`SavedEvidence::unreachable_hosts`](crate::SavedEvidence::unreachable_hosts).
-    pub(super) unreachable_hosts: Arc<[IpAddr]>,
+    pub(super) paths: Paths,
 }
 
 /// What the failure detector last found out about the current incarnation.
@@ -74,7 +69,7 @@ impl Record {
         };
         let saved_until = saved.is_up().then(|| later(now.instant, SAVED_INCARNATION_MAX));
         let mut record = Self { description: Some(description), last, saved_until, ..Self::default() };
-        record.unreachable_hosts.clone_from(&saved.evidence.unreachable_hosts);
+        record.paths = Paths::restore(&saved.evidence);
 
         if codes.any(|code| code == ReasonCode::Unanswered) {
             record.handle_unanswered();
@@ -236,7 +231,7 @@ impl Record {
         self.answer = None;
         self.last = LastResult::None;
         self.damping = Damping::default();
-        self.unreachable_hosts = Arc::default();
+        self.paths = Paths::default();
     }
 
     /// Handles a member without heartbeats. Unless it has answered the failure detector, nothing could keep its

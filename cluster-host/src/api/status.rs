@@ -6,11 +6,11 @@ use std::sync::{Arc, atomic::Ordering::Relaxed};
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
-    Health, Instances, Member, Obstacle, Reason, ReasonCode, Selected, Snapshot, TopologyName,
+    Health, Instances, Member, NodeName, Obstacle, Reason, ReasonCode, Selected, Snapshot, TopologyName,
 };
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, CheckResult};
-use libcluster::engine::{NAME_CONFLICT_HELP, UNWATCHED_HELP};
+use libcluster::engine::{MISADDRESSED_HELP, NAME_CONFLICT_HELP, UNWATCHED_HELP};
 
 use super::backend::Backend;
 use crate::{
@@ -19,6 +19,9 @@ use crate::{
     status::{PluginUse, by_service, counters::INCOMPLETE_ANSWER_HELP, holds, plugin_list},
     text::{count, few, prefixed},
 };
+
+/// How many different reasons are shown for members that aren't up, so that they don't crowd out the other warnings.
+const REASONS_MAX: usize = 10;
 
 /// The checks so far.
 #[derive(Default)]
@@ -169,6 +172,13 @@ impl Checks {
             ));
         }
 
+        let misaddressed = few(backend.counters().engine.misaddressed_members().iter());
+        if !misaddressed.is_empty() {
+            let details =
+                format!("these members answer, but at none of their announced addresses: {misaddressed}");
+            self.add(Check::warn("addresses", details, MISADDRESSED_HELP));
+        }
+
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
             let details =
                 "some members have a host name that doesn't resolve, so DNS can't return their addresses";
@@ -218,17 +228,41 @@ impl Checks {
                 it.reason_code() != Some(ReasonCode::Draining) || !it.addresses_or_host().any(is_local)
             });
         }
-        let not_up = few(others.iter().map(|member| &member.name));
-        if !not_up.is_empty() {
-            self.add(Check::warn(
-                "members",
-                format!("not up: {not_up}"),
-                "'cluster-host explain NODE' shows why",
-            ));
-        }
+        self.add_not_up(others);
+
         if !snapshot.unwatched.is_empty() {
             let details = format!("not watched by the failure detector: {}", few(snapshot.unwatched.iter()));
             self.add(Check::warn("members", details, UNWATCHED_HELP));
+        }
+    }
+
+    /// Adds one warning for each reason, starting with whatever went wrong first.
+    fn add_not_up(&mut self, mut members: Vec<&Arc<Member>>) {
+        const HELP: &str = "'cluster-host explain NODE' has the details";
+
+        members.sort_by_key(|member| member.since);
+        let mut groups: Vec<(String, Vec<&NodeName>)> = Vec::new();
+        let mut remaining = Vec::new();
+        for member in members {
+            let of_topologies = || member.topologies.iter().find_map(|topology| topology.reason.as_ref());
+            let reason = member.reason.as_ref().or_else(of_topologies).map(Reason::message);
+            let cause = format!("{}{}", member.state, prefixed(": ", reason));
+
+            if let Some((_, names)) = groups.iter_mut().find(|(known, _)| *known == cause) {
+                names.push(&member.name);
+            } else if groups.len() < REASONS_MAX {
+                groups.push((cause, vec![&member.name]));
+            } else {
+                remaining.push(&member.name);
+            }
+        }
+
+        for (cause, names) in groups {
+            self.add(Check::warn("members", format!("not up: {} ({cause})", few(names)), HELP));
+        }
+        if !remaining.is_empty() {
+            let details = format!("not up for other reasons: {}", few(remaining));
+            self.add(Check::warn("members", details, "'cluster-host members' shows them all"));
         }
     }
 

@@ -1,6 +1,7 @@
 //! `cluster-host run`: runs the daemon in the foreground.
 
 use std::{
+    net::IpAddr,
     path::{Path, PathBuf},
     pin::pin,
     process::ExitCode,
@@ -37,7 +38,7 @@ use crate::{
     },
     host::{Host, HostBuilder, HostHandle, holds, readiness, systemd::SystemdNotifier},
     io::log_queue::LOG_QUEUE,
-    net::{InterfaceAddress, ListenAddress, ListenError, Listener},
+    net::{ALL_INTERFACES, InterfaceAddress, ListenAddress, ListenError, Listener, announced_addresses},
     platform,
     reload::Fingerprint,
     state::MachineHold,
@@ -232,7 +233,7 @@ async fn address_change(
     derived: Option<DerivedAddress>,
 ) -> Option<()> {
     let file = file?;
-    let DerivedAddress { address, is_fallback, .. } = derived?;
+    let DerivedAddress { address, is_fallback, announces_all, .. } = derived?;
     let old = address.address.addr();
     // A virtual IP that was already there alongside the node's own address isn't a replacement for it.
     let mut companions = InterfaceAddress::all();
@@ -248,7 +249,7 @@ async fn address_change(
         if let Ok(loaded) = config::load_service(file, service, &platform::variable, None)
             && let Some(DerivedAddress { address: new, is_fallback: false, .. }) = loaded.derived_address
             && new.address.addr() != old
-            && (is_fallback || !companions.contains(&new))
+            && (is_fallback || announces_all || !companions.contains(&new))
         {
             warn!(%old, %new, help = "start the daemon again, as its systemd unit does", "address of the machine changed");
             return Some(());
@@ -359,6 +360,9 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     tasks.spawn(readiness::record(host.handle().clone()));
     if watch {
         tasks.spawn(reload_on_changes(host.handle().clone()));
+        if let Some(DerivedAddress { address, announces_all: true, .. }) = &derived_address {
+            tasks.spawn(reload_on_other_addresses(host.handle().clone(), address.address.addr()));
+        }
     }
     // With `--stdio`, the parent process has everything that a restart needs.
     if !args.stdio {
@@ -418,6 +422,22 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
 async fn reload_on_changes(handle: HostHandle) {
     if let Err(error) = handle.reload_on_changes().await {
         warn!(err = %error, "cannot watch the configuration and the plugins; use cluster-host reload");
+    }
+}
+
+/// Keeps the addresses of `interface = "*"` current, as networks come and go.
+async fn reload_on_other_addresses(handle: HostHandle, own: IpAddr) {
+    let current = || announced_addresses(&InterfaceAddress::all(), Some(ALL_INTERFACES), own);
+    let mut announced = current();
+    loop {
+        tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
+        let addresses = current();
+        if addresses != announced {
+            info!(?addresses, "addresses of the machine changed; reloading");
+            announced = addresses;
+            // The result is logged.
+            drop(handle.reload().await);
+        }
     }
 }
 

@@ -5,7 +5,6 @@
 
 use std::{
     fs, io,
-    net::IpAddr,
     path::{Path, PathBuf},
 };
 
@@ -15,7 +14,7 @@ use serde_json::Value;
 use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};
 use crate::{
     io::atomic_file::atomic_write,
-    net::{InterfaceAddress, choose_address},
+    net::{ALL_INTERFACES, InterfaceAddress, choose_address, pod_address},
 };
 
 /// The systemd service's `StateDirectory`. Additional instances append `@NAME` to it.
@@ -29,7 +28,7 @@ pub(super) struct AddressHints {
     /// The listed seeds of all topologies.
     seeds: Vec<String>,
     /// `$POD_IP`, the address at which Kubernetes lists this pod.
-    pod_ip: Option<IpAddr>,
+    pod_ip: Option<String>,
 }
 
 /// An address that was chosen for the node.
@@ -39,6 +38,8 @@ pub(crate) struct DerivedAddress {
     /// Whether this is only a stand-in for the saved address, which may just be late. That applies to an address on
     /// another interface, such as a VPN's, to one of the other IP family, and to a virtual IP, which has no subnet.
     pub(crate) is_fallback: bool,
+    /// Whether the node announces the machine's other addresses too.
+    pub(crate) announces_all: bool,
     pub(crate) file: Option<PathBuf>,
 }
 
@@ -68,7 +69,7 @@ impl AddressHints {
         let tables = topologies.map(|(_, topology)| topology).chain([config]);
         let lists = tables.filter_map(|table| table.get("seeds")?.as_array());
         let seeds = lists.flatten().filter_map(Value::as_str).map(str::to_owned).collect();
-        Self { file, seeds, pod_ip: env("POD_IP").and_then(|ip| ip.parse().ok()) }
+        Self { file, seeds, pod_ip: env("POD_IP") }
     }
 
     /// Chooses among the addresses that a selector accepts.
@@ -80,11 +81,10 @@ impl AddressHints {
         all: &'a [InterfaceAddress],
         selector: Option<&str>,
     ) -> Result<DerivedAddress, Vec<&'a InterfaceAddress>> {
-        // The other pods know this one by that address, and it may be IPv6. Nothing needs to be saved for a restart.
-        if selector.is_none()
-            && let Some(address) = all.iter().find(|it| Some(it.address.addr()) == self.pod_ip)
-        {
-            return Ok(DerivedAddress { address: address.clone(), is_fallback: false, file: None });
+        let announces_all = selector == Some(ALL_INTERFACES);
+        if let Some(address) = pod_address(all, selector, self.pod_ip.as_deref()).cloned() {
+            // Nothing needs to be saved for a restart.
+            return Ok(DerivedAddress { address, is_fallback: false, announces_all, file: None });
         }
 
         let saved = self.file.as_ref().and_then(|file| fs::read_to_string(file).ok()).unwrap_or_default();
@@ -94,32 +94,12 @@ impl AddressHints {
                 address: address.parse::<IpNet>().ok()?,
             })
         });
-        let saved = saved.as_ref();
 
-        let saved_ip = saved.map(|saved| saved.address.addr());
-        let is_eligible =
-            |it: &InterfaceAddress| it.matches(selector) || (selector.is_none() && it.is_routable_ipv6());
-        let kept = all.iter().find(|it| is_eligible(it) && Some(it.address.addr()) == saved_ip);
-        let chosen = match (kept.map_or_else(|| choose_address(all, selector, &self.seeds), Ok), saved) {
-            // The machine has run the daemon before, so refusing to start would be the worst choice.
-            (Err(candidates), Some(saved)) => {
-                let on_same_interface = candidates.iter().find(|it| it.interface == saved.interface);
-                on_same_interface.or_else(|| candidates.first()).copied().ok_or(candidates)
-            }
-            (chosen, _) => chosen,
-        };
-
-        let address = chosen?.clone();
-        let is_single = |it: &InterfaceAddress| it.address.prefix_len() == it.address.max_prefix_len();
-        let is_fallback = kept.is_none()
-            && saved.is_some_and(|saved| {
-                let is_virtual_ip = is_single(&address) && !is_single(saved);
-                let is_other_family = address.address.addr().is_ipv4() != saved.address.addr().is_ipv4();
-                // If the operator selects another interface, the saved address no longer matters.
-                is_eligible(saved)
-                    && (saved.interface != address.interface || is_virtual_ip || is_other_family)
-            });
-        Ok(DerivedAddress { address, is_fallback, file: self.file.clone() })
+        let address = choose_address(all, selector, &self.seeds, saved.as_ref())?.clone();
+        // A container's networks are all there when it starts, so one that is missing isn't late.
+        let is_fallback =
+            !announces_all && saved.is_some_and(|saved| is_stand_in(&address, &saved, selector));
+        Ok(DerivedAddress { address, is_fallback, announces_all, file: self.file.clone() })
     }
 }
 
@@ -139,6 +119,20 @@ impl DerivedAddress {
             _ => Ok(()),
         }
     }
+}
+
+/// Whether an address is a [fallback](DerivedAddress::is_fallback) for the saved one.
+fn is_stand_in(address: &InterfaceAddress, saved: &InterfaceAddress, selector: Option<&str>) -> bool {
+    // If the operator selects another interface, the saved address no longer matters.
+    let is_still_wanted = saved.matches(selector) || (selector.is_none() && saved.is_routable_ipv6());
+    if !is_still_wanted || address.address.addr() == saved.address.addr() {
+        return false;
+    }
+
+    let is_single = |it: &InterfaceAddress| it.address.prefix_len() == it.address.max_prefix_len();
+    let is_virtual_ip = is_single(address) && !is_single(saved);
+    let is_other_family = address.address.addr().is_ipv4() != saved.address.addr().is_ipv4();
+    saved.interface != address.interface || is_virtual_ip || is_other_family
 }
 
 /// Returns the state directory of the systemd service that uses `config`, if this user can read it.

@@ -12,7 +12,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
 
 use super::{CheckConfig, problems::Problems};
-use crate::net::{ListenAddress, host_and_port, is_loopback_host};
+use crate::net::{ALL_INTERFACES, ListenAddress, host_and_port, is_loopback_host};
+
+pub(super) const FEWER_ADDRESSES_HELP: &str =
+    "select one interface or subnet, or replace `interface` with a list of `addresses`";
 
 /// `[node]`: the node next to the daemon.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -25,6 +28,7 @@ pub(crate) struct NodeConfig {
     /// The application's port, announced with this machine's address.
     pub(crate) port: Option<NonZeroU16>,
     /// Interface or subnet to take that address from, such as "eth1" or "10.0.0.0/8". IPv6 needs a subnet.
+    /// In a container with several networks, "*" announces all of its addresses.
     /// Default: `$POD_IP`, then the last start's address, then the one that routes to the seeds.
     /// Loopback and container bridges are skipped.
     pub(crate) interface: Option<String>,
@@ -56,12 +60,16 @@ pub(crate) struct NodeConfig {
 impl NodeConfig {
     /// Adds the errors in the attributes, the addresses and the check.
     pub(super) fn validate(&self, errors: &mut Problems) {
-        for (key, count, limit) in [
-            ("attributes", self.attributes.len(), ATTRIBUTES_MAX),
-            ("addresses", self.addresses.len(), ADDRESSES_MAX),
-        ] {
-            if count > limit {
-                errors.add(key_path("node", key), format!("{count} {key}, but the limit is {limit}"));
+        if self.attributes.len() > ATTRIBUTES_MAX {
+            let count = self.attributes.len();
+            errors.add("node.attributes", format!("{count} attributes, but the limit is {ATTRIBUTES_MAX}"));
+        }
+        if self.addresses.len() > ADDRESSES_MAX {
+            let message = format!("{} addresses, but the limit is {ADDRESSES_MAX}", self.addresses.len());
+            if self.announces_all() {
+                errors.add_with_help("node.interface", format!("selects {message}"), FEWER_ADDRESSES_HELP);
+            } else {
+                errors.add("node.addresses", message);
             }
         }
 
@@ -79,6 +87,11 @@ impl NodeConfig {
         if let Some(check) = &self.check {
             errors.within("node.check", |errors| check.validate(errors));
         }
+    }
+
+    /// Whether `addresses` has been filled with all of the machine's.
+    pub(super) fn announces_all(&self) -> bool {
+        self.interface.as_deref() == Some(ALL_INTERFACES)
     }
 
     /// Returns the port that the application listens on.

@@ -13,7 +13,7 @@ use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},
 };
-use libcluster::limits::{description_bytes, is_service_name};
+use libcluster::limits::{ADDRESSES_MAX, description_bytes, is_service_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -127,7 +127,7 @@ impl Config {
             local.name = Some(node.name.clone());
             local.addresses.clone_from(&node.addresses);
             local.attributes.clone_from(&node.attributes);
-            if node.interface.is_some() {
+            if node.interface.is_some() && !node.announces_all() {
                 // The selected address has become the node's address, or else the host in its name.
                 let host = node
                     .addresses
@@ -182,12 +182,20 @@ impl Config {
         }
 
         let bytes = description_bytes(&largest);
-        if self.failure_detector.is_some() && bytes > DESCRIPTION_BYTES_MAX {
+        // Too many addresses have been reported already.
+        if self.failure_detector.is_some()
+            && bytes > DESCRIPTION_BYTES_MAX
+            && own.addresses.len() <= ADDRESSES_MAX
+        {
             let message = format!(
                 "the name, the addresses and the attributes need {bytes} bytes, but the failure detector sends at most \
                  {DESCRIPTION_BYTES_MAX}; shorten them"
             );
-            errors.add("node.attributes", message);
+            if own.announces_all() && own.addresses.len() > 1 {
+                errors.add_with_help("node.interface", message, node::FEWER_ADDRESSES_HELP);
+            } else {
+                errors.add("node.attributes", message);
+            }
         }
     }
 

@@ -14,7 +14,7 @@ use super::{
     problems::Problems,
 };
 use crate::{
-    net::{InterfaceAddress, host_and_port, with_port},
+    net::{ALL_INTERFACES, InterfaceAddress, announced_addresses, host_and_port, with_port},
     text::joined,
 };
 
@@ -40,7 +40,12 @@ pub(super) fn expand(node: &mut Map<String, Value>, hints: &AddressHints) -> Exp
     }
 
     let mut expansion = Expansion::default();
-    let host = expansion.host(node, hints);
+    let all = InterfaceAddress::all();
+    let host = expansion.host(node, hints, &all);
+    if let Some(DerivedAddress { address, announces_all: true, .. }) = &expansion.derived {
+        let hosts = announced_addresses(&all, Some(ALL_INTERFACES), address.address.addr());
+        node.insert("addresses".to_owned(), hosts.iter().map(ToString::to_string).collect());
+    }
     if let Some(service) = node.get("service").cloned() {
         let basename = service.as_str().filter(|it| is_service_name(it)).unwrap_or("unknown");
         node.entry("name").or_insert_with(|| format!("{basename}@{host}").into());
@@ -100,10 +105,11 @@ pub(super) fn expand_connect(config: &mut Value) {
 
 impl Expansion {
     /// Returns the node's host: the one in `addresses`, an IP address in `name`, or this machine's address.
-    fn host(&mut self, node: &Map<String, Value>, hints: &AddressHints) -> String {
+    fn host(&mut self, node: &Map<String, Value>, hints: &AddressHints, all: &[InterfaceAddress]) -> String {
         let text = |key| node.get(key).and_then(Value::as_str);
-        let is_needed =
-            node.contains_key("port") || (node.contains_key("service") && !node.contains_key("name"));
+        let is_needed = node.contains_key("port")
+            || (node.contains_key("service") && !node.contains_key("name"))
+            || text("interface") == Some(ALL_INTERFACES);
         if !is_needed || node.contains_key("addresses") {
             if node.contains_key("interface") {
                 self.errors.add_with_help(
@@ -117,13 +123,17 @@ impl Expansion {
         let in_name = text("name").and_then(|name| name.split_once('@')?.1.parse::<IpAddr>().ok());
         match (in_name, text("interface")) {
             (Some(ip), None) => ip.to_string(),
-            (_, selector) => self.machine_address(selector, hints),
+            (_, selector) => self.machine_address(selector, hints, all),
         }
     }
 
-    fn machine_address(&mut self, selector: Option<&str>, hints: &AddressHints) -> String {
-        let all = InterfaceAddress::all();
-        let candidates = match hints.choose(&all, selector) {
+    fn machine_address(
+        &mut self,
+        selector: Option<&str>,
+        hints: &AddressHints,
+        all: &[InterfaceAddress],
+    ) -> String {
+        let candidates = match hints.choose(all, selector) {
             Ok(derived) => return self.derived.insert(derived).address.address.addr().to_string(),
             Err(candidates) => candidates,
         };
@@ -131,7 +141,7 @@ impl Expansion {
         if let Some(first) = candidates.first() {
             let message = format!("this machine has several addresses: {}", joined(&candidates, ", "));
             let help = format!(
-                "select an interface or a subnet in [node], such as interface = \"{}\"",
+                "select an interface or a subnet in [node], such as interface = \"{}\", or in a container, \"*\" for all",
                 first.address.trunc()
             );
             self.errors.add_with_help("interface", message, &help);
@@ -140,7 +150,7 @@ impl Expansion {
                 Some(selector) => format!("address for {selector:?}"),
                 None => "address for other machines".to_owned(),
             };
-            let message = format!("this machine has no {wanted}, only [{}]", joined(&all, ", "));
+            let message = format!("this machine has no {wanted}, only [{}]", joined(all, ", "));
             self.errors.add_with_help(
                 "interface",
                 message,

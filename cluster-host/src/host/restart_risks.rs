@@ -130,7 +130,8 @@ fn read_files(file: &Path, active: &Config) -> Result<(Config, Findings), Check>
         .map(|warning| Check::warn("config", warning.to_string(), WARNING_HELP))
         .collect();
 
-    if let Some(DerivedAddress { address, is_fallback: true, file: Some(file) }) = loaded.derived_address {
+    if let Some(DerivedAddress { address, is_fallback: true, file: Some(file), .. }) = loaded.derived_address
+    {
         let help = format!("restore it, or delete {} to accept the new one", file.display());
         return Err(risk(
             format!("the node's saved address is gone, so it would start with {address}"),

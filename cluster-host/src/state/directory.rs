@@ -51,7 +51,8 @@ impl StateDirectory {
         let file = path.join(LOCK);
         let mut options = OpenOptions::new();
         let options = options.write(true).create(true).truncate(false).mode(FILE_MODE);
-        let lock = options.open(&file).map_err(|error| unusable(&file, error))?;
+        let lock = options.open(&file).or_else(|error| open_read_only(path).ok_or(error));
+        let lock = lock.map_err(|error| unusable(&file, error))?;
         let attempt = || flock(&lock, FlockOperation::NonBlockingLockExclusive);
         match retry::retry_while_busy(attempt, |error| *error == Errno::WOULDBLOCK) {
             Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
@@ -76,4 +77,10 @@ impl StateDirectory {
         }
         copy
     }
+}
+
+/// Opens something to lock on a disk that is read-only or full. The saved state may have a hold, so it has to be read,
+/// and the saver will report that it can't write. Returns `None` if there is nothing to read.
+fn open_read_only(directory: &Path) -> Option<File> {
+    File::open(directory.join(LOCK)).or_else(|_missing| File::open(directory.join(JOURNAL))).ok()
 }

@@ -3,16 +3,21 @@
 //! A change takes effect before it's saved, because a failing disk is a common reason for a hold.
 
 use std::{
-    fs::{DirBuilder, File},
+    fs::{self, DirBuilder, File, Metadata},
     io::{self, Read as _},
-    os::unix::fs::DirBuilderExt as _,
+    os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf},
     sync::mpsc::{self, RecvTimeoutError},
     thread,
     time::Duration,
 };
 
+use rustix::{
+    fs::{Mode, OFlags},
+    process::geteuid,
+};
 use tokio::{sync::watch, time::timeout};
+use tracing::warn;
 
 use super::{
     directory::{DIRECTORY_MODE, FILE_MODE},
@@ -37,6 +42,17 @@ struct State {
     /// How many changes this daemon has made, so that an old result from the disk can't undo a newer one.
     changes: u64,
     progress: Progress,
+    /// Whether the file is [foreign](Entry::Foreign), which is logged once.
+    ignores_file: bool,
+}
+
+/// What the directory has under the file's name.
+#[derive(Debug, PartialEq, Eq)]
+enum Entry {
+    /// A hold with this reason.
+    Hold(String),
+    /// Anything but a regular file of the daemon's user or root.
+    Foreign,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -78,8 +94,11 @@ impl MachineHold {
 
     /// Holds or releases the machine, and starts saving that.
     pub(crate) fn set(&self, reason: Option<String>) {
-        self.state
-            .send_modify(|it| *it = State { reason, changes: it.changes + 1, progress: Progress::Writing });
+        self.state.send_modify(|state| {
+            state.reason = reason;
+            state.changes += 1;
+            state.progress = Progress::Writing;
+        });
         let _already_woken = self.wake.try_send(());
     }
 
@@ -109,6 +128,31 @@ impl MachineHold {
     }
 }
 
+impl State {
+    /// Takes the hold from the file.
+    fn follow(&mut self, file: &Path) {
+        let entry = read(file);
+        let is_foreign = matches!(entry, Ok(Entry::Foreign));
+        if is_foreign && !self.ignores_file {
+            let help = "remove it, and use 'cluster-host hold'; don't let other users write to its directory";
+            warn!(file = %file.display(), help, "ignoring a hold that isn't a regular file of this user or root");
+        }
+        self.ignores_file = is_foreign;
+
+        match entry {
+            Ok(Entry::Hold(reason)) => self.reason = Some(reason),
+            Ok(Entry::Foreign) => self.reason = None,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => self.reason = None,
+            // A fault must not put the machine back into service.
+            Err(error) => {
+                if self.reason.is_none() && fs::symlink_metadata(file).is_ok_and(|it| is_trusted(&it)) {
+                    self.reason = Some(format!("cannot read {}: {error}", file.display()));
+                }
+            }
+        }
+    }
+}
+
 /// Writes this daemon's change if it has one, and otherwise reads those of the others.
 fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
     let mut next = state.borrow().clone();
@@ -116,7 +160,7 @@ fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
         next.progress =
             save(directory, next.reason.as_deref()).map_or_else(Progress::Failed, |()| Progress::Saved);
     } else if let Some(directory) = directory {
-        next.reason = read(&directory.join(FILE), next.reason);
+        next.follow(&directory.join(FILE));
     }
 
     state.send_if_modified(|current| {
@@ -128,19 +172,29 @@ fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
     });
 }
 
-fn read(file: &Path, last: Option<String>) -> Option<String> {
-    let mut bytes = Vec::new();
-    match File::open(file)
-        .and_then(|it| it.take(MachineHold::REASON_BYTES_MAX as u64).read_to_end(&mut bytes))
-    {
-        Ok(_) if bytes.trim_ascii().is_empty() => Some(MachineHold::NO_REASON.to_owned()),
-        Ok(_) => Some(String::from_utf8_lossy(bytes.trim_ascii()).into_owned()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        // A fault must not put the machine back into service.
-        Err(error) => {
-            last.or_else(|| file.exists().then(|| format!("cannot read {}: {error}", file.display())))
-        }
+fn read(file: &Path) -> io::Result<Entry> {
+    // Others may be able to write to the directory, as they can to a Kubernetes volume.
+    if !is_trusted(&fs::symlink_metadata(file)?) {
+        return Ok(Entry::Foreign);
     }
+
+    // The entry may have been replaced since, and opening a named pipe would hang.
+    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let opened = File::from(rustix::fs::open(file, flags, Mode::empty())?);
+    if !is_trusted(&opened.metadata()?) {
+        return Ok(Entry::Foreign);
+    }
+
+    let mut bytes = Vec::new();
+    opened.take(MachineHold::REASON_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    if bytes.trim_ascii().is_empty() {
+        return Ok(Entry::Hold(MachineHold::NO_REASON.to_owned()));
+    }
+    Ok(Entry::Hold(String::from_utf8_lossy(bytes.trim_ascii()).into_owned()))
+}
+
+fn is_trusted(metadata: &Metadata) -> bool {
+    metadata.is_file() && (metadata.uid() == 0 || metadata.uid() == geteuid().as_raw())
 }
 
 fn save(directory: Option<&Path>, reason: Option<&str>) -> Result<(), String> {
@@ -170,7 +224,7 @@ fn write(directory: &Path, reason: Option<&str>) -> io::Result<()> {
 
     match reason {
         // Another daemon has received the same request, and has saved it.
-        Some(_) if read(&file, None).as_deref() == reason => {}
+        Some(reason) if read(&file).is_ok_and(|entry| entry == Entry::Hold(reason.to_owned())) => {}
         Some(reason) => return atomic_write(format!("{reason}\n").as_bytes(), &file, FILE_MODE),
         None => remove_if_present(&file)?,
     }
@@ -180,8 +234,6 @@ fn write(directory: &Path, reason: Option<&str>) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use test_support::wait_for;
 
     use super::*;
@@ -204,9 +256,20 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_cannot_be_read_still_holds_the_machine() {
-        let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join(FILE)).unwrap();
-        assert!(MachineHold::open(Some(directory.path().to_owned())).unwrap().reason().is_some());
+    fn a_link_or_a_directory_is_no_hold() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join(FILE);
+        let reason = || MachineHold::open(Some(home.path().to_owned())).unwrap().reason();
+        fs::write(home.path().join("private"), "marker").unwrap();
+
+        std::os::unix::fs::symlink("private", &file).unwrap();
+        assert_eq!(reason(), None);
+        fs::remove_file(&file).unwrap();
+        fs::create_dir(&file).unwrap();
+        assert_eq!(reason(), None);
+
+        fs::remove_dir(&file).unwrap();
+        fs::rename(home.path().join("private"), &file).unwrap();
+        assert_eq!(reason().as_deref(), Some("marker"));
     }
 }

@@ -200,7 +200,7 @@ impl Detector {
         self.tcp_until.is_some()
     }
 
-    /// Returns the names that two running daemons use, as far as both have sent messages to this one.
+    /// Returns the names that two running daemons use, as far as this one has heard from both, or has lost its own name.
     pub fn name_conflicts(&self) -> impl Iterator<Item = &NameConflict> {
         self.namesakes.conflicts()
     }

@@ -117,6 +117,6 @@ pub use self::{
     output::SuspicionEvent,
     path_test::{PathTest, Paths},
     protocol::{Action, DatagramResult, Finding, Protocol, WatchedMember, advertised_address},
-    route::{Location, PORTS},
+    route::{ADDRESSES_MAX, Location, PORTS},
     secret_survey::SecretSurvey,
 };

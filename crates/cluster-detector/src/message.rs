@@ -234,6 +234,9 @@ pub(crate) enum Body {
     /// News: the sender had missed these goodbyes, so the receiver may have too.
     #[n(19)]
     Departures(#[n(0)] Vec<(NodeId, Departure)>),
+    /// The sender takes the daemon at this address for the receiver's node.
+    #[n(20)]
+    NameTaken(#[n(0)] SocketAddr),
 }
 
 /// Request for an [`Ack`]. Unless it comes from a witness, it subscribes its sender to news.

@@ -19,6 +19,8 @@ pub(crate) enum Output {
     Connect(NodeId, SocketAddr),
     /// Tell the membership about this result.
     Observed(NodeName, Observation),
+    /// This member's datagrams now come from another of its addresses.
+    Moved(NodeName),
     /// An operator has removed this dead member at another daemon.
     Forget(NodeName),
     /// Log and count this. It changes no member.

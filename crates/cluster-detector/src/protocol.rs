@@ -13,7 +13,6 @@ use cluster_core::{
     Event, Member, Membership, NameSet, NodeName, Now, PortState, Report, Snapshot, TopologyName,
 };
 
-use self::watched::ADDRESSES_MAX;
 pub use self::{
     outputs::{Action, DatagramResult, Finding},
     watched::{WatchedMember, advertised_address},
@@ -27,7 +26,7 @@ use crate::{
     message::{Description, Message, NodeId},
     options::Options,
     output::Output,
-    route::Location,
+    route::{ADDRESSES_MAX, Location},
     secret_survey::SecretSurvey,
 };
 
@@ -520,6 +519,7 @@ impl Protocol {
                 Output::Suspicion(name, event, suspicion) => {
                     self.actions.push_back(Action::Suspicion(name, event, suspicion));
                 }
+                Output::Moved(name) => self.findings.push_back(Finding::Moved(name)),
                 Output::Forget(name) => self.findings.push_back(Finding::Forgotten(name)),
                 Output::Observed(name, observation) => {
                     if let Some(guard) = &mut self.guard {
@@ -585,7 +585,9 @@ impl Protocol {
         match finding {
             Finding::Observed(name, observation, topologies) => {
                 membership.handle_candidate(&name, observation, &topologies, now);
+                self.apply_source(&name, membership, now);
             }
+            Finding::Moved(name) => self.apply_source(&name, membership, now),
             Finding::Seeds(topology, event) => membership.handle_seed_event(&topology, event, now),
             Finding::Forgotten(name) => {
                 // Only relay the removal if it has changed something here, or the message would circulate forever.
@@ -596,6 +598,14 @@ impl Protocol {
                     detector.relay_forget(&name);
                 }
             }
+        }
+    }
+
+    /// Tells the membership where a member is heard, so that the very first endpoint has an address that works.
+    fn apply_source(&self, name: &NodeName, membership: &mut Membership, now: Now) {
+        let peer = self.detector.as_ref().and_then(|detector| detector.peers.get(NodeId::of(name)));
+        if let Some(source) = peer.and_then(|peer| peer.route.source()) {
+            membership.set_heard_at(name, source.ip(), now);
         }
     }
 }

@@ -7,6 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::datagram::{Endpoint, Transport};
 
+/// How many addresses a node can announce, and how many a member is probed at.
+pub const ADDRESSES_MAX: usize = 16;
 /// How many consecutive ports a daemon may listen on. It takes the first free one, so that several daemons can share a
 /// machine.
 pub const PORTS: u16 = 16;
@@ -84,6 +86,10 @@ impl Route {
         self.address
     }
 
+    pub(crate) fn source(&self) -> Option<SocketAddr> {
+        self.source
+    }
+
     pub(crate) fn hosts(&self) -> &[IpAddr] {
         &self.location.hosts
     }
@@ -150,6 +156,18 @@ impl Route {
         from.transport == Transport::Tcp
             && self.address != Some(from.address)
             && self.rank(from.address, first_port) == Rank::Other
+    }
+
+    /// Whether an address ranks no higher than the current one.
+    pub(crate) fn is_no_better(&self, address: SocketAddr, first_port: u16) -> bool {
+        self.address.is_some_and(|current| self.rank(current, first_port) <= self.rank(address, first_port))
+    }
+
+    /// Whether a datagram comes from another IP address than the last one, of a peer that has several.
+    pub(crate) fn has_moved(&self, from: Endpoint) -> bool {
+        from.transport == Transport::Udp
+            && self.location.hosts.len() > 1
+            && self.source.is_none_or(|source| source.ip() != from.address.ip())
     }
 
     /// Notes where an answer came from. If the current address `is_in_doubt`, even a worse one replaces it. If the new

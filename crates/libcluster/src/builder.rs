@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     env,
     error::Error,
-    net::{IpAddr, Ipv4Addr, SocketAddr},
+    net::{IpAddr, SocketAddr},
     num::NonZeroU16,
     time::Duration,
 };
@@ -22,7 +22,9 @@ use crate::{
     engine::EngineBuilder,
     error::StartError,
     limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
-    net::{InterfaceAddress, choose_address, host_and_port, is_loopback_host},
+    net::{
+        ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, pod_address,
+    },
     topology::Topology,
     writer::EventWriter,
 };
@@ -42,6 +44,7 @@ pub struct ClusterBuilder {
     services: Vec<(String, u16)>,
     name: Option<String>,
     address: Option<IpAddr>,
+    interface: Option<String>,
     attributes: BTreeMap<String, String>,
     bind: Option<SocketAddr>,
     advertise: Option<SocketAddr>,
@@ -66,6 +69,7 @@ impl Cluster {
             services: Vec::new(),
             name: None,
             address: None,
+            interface: None,
             attributes: BTreeMap::new(),
             bind: None,
             advertise: None,
@@ -97,9 +101,18 @@ impl ClusterBuilder {
     /// Sets the address at which other machines reach this one.
     ///
     /// By default, it's taken from `advertise`, `bind`, `name` or `$POD_IP`, in that order. Failing that, it's the machine's
-    /// only address, or the one with the route to the seeds.
+    /// only address, the one with the route to the seeds, or loopback if all seeds are written that way.
     pub fn address(mut self, address: impl Into<IpAddr>) -> Self {
         self.address = Some(address.into());
+        self
+    }
+
+    /// Takes the node's address from an interface or a subnet, such as `eth1` or `10.0.0.0/8`. IPv6 needs a subnet.
+    ///
+    /// In a container with several networks, pass `*`. The node then announces every address that it has when it starts,
+    /// except for loopback, link-local ones and container bridges. Each other node uses one that it can reach.
+    pub fn interface(mut self, interface: &str) -> Self {
+        self.interface = Some(interface.to_owned());
         self
     }
 
@@ -321,30 +334,35 @@ impl ClusterBuilder {
             ));
         }
 
+        let selector = self.interface.as_deref();
+        if self.address.is_some() && selector.is_some() {
+            return Err(StartError::invalid("interface", "`address` is set too; remove one of them"));
+        }
+
         let in_name = self.name.as_ref().and_then(|name| name.split_once('@')?.1.parse().ok());
         let given = [self.address, self.advertise.map(|it| it.ip()), self.bind.map(|it| it.ip()), in_name];
-        if let Some(address) = given.into_iter().flatten().find(|ip| !ip.is_unspecified()) {
+        if selector.is_none()
+            && let Some(address) = given.into_iter().flatten().find(|ip| !ip.is_unspecified())
+        {
             return Ok(address);
         }
 
         let all = InterfaceAddress::all();
-        let pod_ip = env::var("POD_IP").ok().and_then(|ip| ip.parse().ok());
-        if let Some(of_pod) = all.iter().find(|it| Some(it.address.addr()) == pod_ip) {
+        if let Some(of_pod) = pod_address(&all, selector, env::var("POD_IP").ok().as_deref()) {
             return Ok(of_pod.address.addr());
         }
 
-        // An offline laptop can still run a cluster of its own. With other seeds, the network may just be late.
-        let seeds = self.all_seeds();
-        let is_offline = all.iter().all(|it| it.address.addr().is_loopback());
-        if is_offline && !seeds.is_empty() && seeds.iter().all(|seed| is_loopback_host(host_and_port(seed).0))
-        {
-            return Ok(Ipv4Addr::LOCALHOST.into());
-        }
-
-        choose_address(&all, None, &seeds).map(|chosen| chosen.address.addr()).map_err(|_candidates| {
+        let chosen = choose_address(&all, selector, &self.all_seeds(), None);
+        chosen.map(|chosen| chosen.address.addr()).map_err(|_candidates| {
             let list = Vec::from_iter(all.iter().map(ToString::to_string)).join(", ");
+            if let Some(selector) = selector {
+                let problem = format!("{selector:?} must select one of [{list}]; pass that address's subnet");
+                return StartError::invalid("interface", problem);
+            }
+
             let problem = format!(
-                "cannot tell at which of [{list}] the other nodes reach this one; pass one to `address`"
+                "cannot tell at which of [{list}] the other nodes reach this one; pass one to `address`, or in a \
+                 container, pass \"*\" to `interface`"
             );
             StartError::invalid("address", problem)
         })
@@ -383,13 +401,14 @@ impl ClusterBuilder {
         }
 
         let mut attributes = self.attributes.clone();
-        let mut announced = address.to_string();
+        let hosts = announced_addresses(&InterfaceAddress::all(), self.interface.as_deref(), address);
+        let mut addresses = Vec::from_iter(hosts.iter().map(ToString::to_string));
         let mut basename = DEFAULT_BASENAME;
         if let Some((service, port)) =
             self.checked_service().map_err(|problem| StartError::invalid("service", problem))?
         {
             attributes.insert(SERVICE_ATTRIBUTE.to_owned(), service.clone());
-            announced = SocketAddr::new(address, *port).to_string();
+            addresses = hosts.iter().map(|host| SocketAddr::new(*host, *port).to_string()).collect();
             basename = service;
         }
 
@@ -401,12 +420,13 @@ impl ClusterBuilder {
             None => format!("{basename}-{detector_port}@{address}"),
         };
         let bound_ip = self.bind.map(|it| it.ip()).filter(|ip| !ip.is_unspecified());
+        let selects_one = self.interface.as_ref().is_some_and(|selector| selector != ALL_INTERFACES);
 
         Ok(DesiredNode {
             name: NodeName::try_new(&name).map_err(|error| StartError::invalid("name", error.to_string()))?,
-            addresses: vec![announced],
+            addresses,
             attributes,
-            interface: bound_ip,
+            interface: if selects_one { Some(address) } else { bound_ip },
             check: None,
             roles: BTreeMap::new(),
         })

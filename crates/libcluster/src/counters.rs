@@ -36,6 +36,7 @@ pub struct Counters {
     dials: Mutex<Dials>,
     connector_restarts: Mutex<BTreeMap<String, u64>>,
     pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
+    pub(crate) misaddressed_members: Mutex<BTreeSet<NodeName>>,
     name_conflicts: Mutex<Vec<String>>,
 }
 
@@ -54,6 +55,7 @@ impl Default for Counters {
             connector_restarts: Mutex::default(),
             name_conflicts: Mutex::default(),
             relayed_members: Mutex::default(),
+            misaddressed_members: Mutex::default(),
         }
     }
 }
@@ -77,6 +79,11 @@ impl Counters {
     /// Returns the members that have lastingly answered only through others.
     pub fn relayed_members(&self) -> BTreeSet<NodeName> {
         self.relayed_members.lock().clone()
+    }
+
+    /// Returns the members whose daemons answer, but not at any address that they announce.
+    pub fn misaddressed_members(&self) -> BTreeSet<NodeName> {
+        self.misaddressed_members.lock().clone()
     }
 
     /// Describes each node name that two running nodes use.

@@ -19,7 +19,7 @@ pub const ATTRIBUTES_MAX: usize = 64;
 /// The maximum length of an attribute's key, and of its value.
 pub const ATTRIBUTE_BYTES_MAX: usize = 1024;
 /// The maximum number of addresses.
-pub const ADDRESSES_MAX: usize = 16;
+pub const ADDRESSES_MAX: usize = cluster_detector::ADDRESSES_MAX;
 
 /// The failure detector's default port. It's close to Serf's port, and below the ephemeral range that kernels use.
 pub const PORT_DEFAULT: NonZeroU16 = NonZeroU16::new(7950).unwrap();

@@ -100,3 +100,33 @@ fn a_command_line_in_one_item_is_not_printed() {
     let all = [printed, outcome(&host.cli("hooks")).1, host.log()].concat();
     assert!(!all.contains("hunter2"), "{all}");
 }
+
+#[test]
+fn status_says_why_each_member_is_not_up_starting_with_the_earliest() {
+    let plugins = Plugins::with(&[BASIC]);
+    let directory = private_directory();
+    let path = directory.path().join("nodes");
+    let config =
+        format!("topologies.t = {{ strategy = 'file', config = {{ path = {path:?}, ready.ready = true }} }}");
+    let list = |names: &[&str], not_ready: &[&str]| {
+        let nodes = names.iter().map(|name| json!({ "name": name, "ready": !not_ready.contains(name) }));
+        write_file(&path, &Value::from_iter(nodes).to_string());
+    };
+    list(&["a@h", "b@h", "c@h", "z@h"], &[]);
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_up(&["a@h", "b@h", "c@h", "z@h"]);
+    let wait_down = |name: &str| {
+        host.wait_for(name, || outcome(&host.cli("members --state down")).1.contains(name).then_some(()));
+    };
+
+    list(&["a@h", "b@h", "c@h", "z@h"], &["z@h"]);
+    wait_down("z@h");
+    list(&["a@h", "b@h", "c@h", "new@h", "z@h"], &["a@h", "new@h", "z@h"]);
+    wait_down("a@h");
+
+    let reason = "its source reports it as not ready";
+    let printed = outcome(&host.cli("status")).1;
+    let lines =
+        Vec::from_iter(printed.lines().filter_map(|line| line.strip_prefix("warn  members: not up: ")));
+    assert_eq!(lines, [format!("z@h, a@h (down: {reason})"), format!("new@h (discovered: {reason})")]);
+}

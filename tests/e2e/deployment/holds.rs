@@ -4,7 +4,11 @@ use std::{fmt::Write as _, fs, path::PathBuf};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use test_support::{Process, http::Client, random, tied, wait_for, write_file};
+use test_support::{
+    Process,
+    http::{Client, Request},
+    random, tied, wait_for, write_file,
+};
 
 use crate::harness::{
     dns::ask,
@@ -55,6 +59,36 @@ fn a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
             machine.take_step(&mut random);
             machine.check(&watcher);
         }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk() {
+    lab::run(1, |lab| {
+        const DISK: &str = "/run/disk";
+        fs::create_dir(DISK).unwrap();
+        lab::tool("mount", &["-t", "tmpfs", "-o", "mode=700", "tmpfs", DISK], "");
+        let mut host = Host::start(Launch {
+            config: "node = { service = 'web', port = 80 }".to_owned(),
+            plugins: lab.plugins().to_owned(),
+            starter: lab.starter(1),
+            env: vec![("STATE_DIRECTORY".to_owned(), DISK.to_owned())],
+            ..Launch::default()
+        });
+        host.wait_up(&["web@10.77.0.1"]);
+        host.client()
+            .send(Request::patch("/v1/node").body(r#"{"hold": "disk"}"#.to_owned()).unwrap())
+            .unwrap();
+        host.terminate();
+
+        lab::tool("mount", &["-o", "remount,ro", DISK], "");
+        host.restart_with_state();
+        assert_eq!(host.members()["members"][0]["attributes"]["maintenance"], "disk");
+        assert_eq!(host.members()["members"][0]["state"], "leaving");
+        host.wait_for("the warning", || {
+            outcome(&host.cli("status")).1.contains("the state directory can't be written").then_some(())
+        });
     });
 }
 

@@ -39,9 +39,9 @@ fn ipv6_seeds_select_an_ipv6_address() {
 }
 
 #[test]
-#[ignore = "needs namespaces, ip, jq, python3, httpx-sse"]
-fn a_rolling_replacement_of_containers_leaves_no_member_down() {
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/containers.sh");
+#[ignore = "needs namespaces, ip, jq, python3"]
+fn the_entrypoint_drains_leaves_and_returns_the_applications_exit_code() {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/entrypoint.sh");
     let program = env!("CARGO_BIN_EXE_cluster-host");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
 }
@@ -63,6 +63,31 @@ fn as_root_another_users_file_in_tmp_hides_no_daemon() {
         setpriv --reuid 903 --regid 903 --clear-groups touch /tmp/cluster-host-902.sock /tmp/cluster-host@web-902.sock
         $application members
         $application hold
+    "#;
+    let program = env!("CARGO_BIN_EXE_cluster-host");
+    recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));
+}
+
+#[test]
+#[ignore = "needs namespaces, root"]
+fn as_root_only_a_file_of_the_daemons_user_or_root_holds_the_machine() {
+    let script = r#"
+        mount -t tmpfs -o mode=755 none /run
+        install "$0" /run/program
+        cd /run
+        echo 'node.name = "app@127.0.0.1"' > cluster.toml
+        mkdir -m 777 volume
+        echo other-user > volume/hold
+        chown 902 volume/hold
+        STATE_DIRECTORY=/run/volume setpriv --reuid 901 --regid 901 --clear-groups \
+            ./program run --config cluster.toml --listen unix:/run/volume/api 2> log &
+
+        ./program wait --members 1 --api unix:/run/volume/api
+        grep 'ignoring a hold' log
+
+        # A file of root counts even if the daemon can't read it.
+        install -m 600 /dev/null volume/hold
+        ./program wait --members 1 --state leaving --api unix:/run/volume/api
     "#;
     let program = env!("CARGO_BIN_EXE_cluster-host");
     recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));

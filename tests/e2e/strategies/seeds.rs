@@ -2,6 +2,7 @@
 
 mod firewalls;
 mod loopback;
+mod networks;
 mod warnings;
 
 use std::{fs, path::Path};

@@ -418,6 +418,9 @@ fn a_second_machine_that_takes_a_name_is_reported_while_both_run() {
                 messages.iter().any(|it| addresses.iter().all(|address| it.contains(address))),
                 "{messages:?}"
             );
+
+            let own = Vec::from_iter(cluster.name_conflicts(earlier).iter().map(ToString::to_string));
+            assert!(own.iter().any(|it| it.ends_with("on this machine and at 10.0.0.4:7950")), "{own:?}");
         }
 
         cluster.stop(earlier);

@@ -13,6 +13,7 @@ use crate::{
     connections::ConnectorInput,
     event::EventKind,
     health::Health,
+    membership::TestedHosts,
     observation::{
         Liveness::{Frozen, Stopped, Unanswered, Unreachable},
         Observation,
@@ -914,7 +915,8 @@ fn any_input_can_be_the_first_after_a_freeze() {
         ("presence", |it| it.membership.set_presence(Ok(()), it.now())),
         ("local hosts", |it| it.membership.set_local_hosts(["h".to_owned()].into(), it.now())),
         ("unreachable hosts", |it| {
-            assert!(it.membership.set_unreachable_hosts(&name("a"), &[[10, 0, 0, 1].into()], it.now()));
+            let tested = TestedHosts { unreachable: [[10, 0, 0, 1].into()].into(), ..TestedHosts::default() };
+            assert!(it.membership.set_tested_hosts(&name("a"), tested, it.now()).is_some());
         }),
         ("connector", |it| it.membership.handle_connector(CONNECTOR, ConnectorInput::Started, it.now())),
         ("removed connector", |it| it.membership.remove_connector(CONNECTOR, it.now())),

@@ -220,8 +220,9 @@ fn status_entry(StatusCheck { name, topology, result, message, help, .. }: Statu
     let help = help.unwrap_or_default();
     let check = match result {
         Verdict::Pass => Check::pass(&name, message),
-        Verdict::Warn => Check::warn(&name, message, help),
-        Verdict::Fail => Check::fail(&name, message, help),
+        // The cluster works, so `status` only warns. But the setup is wrong, and that's what `doctor` looks for.
+        Verdict::Warn if name != "addresses" => Check::warn(&name, message, help),
+        Verdict::Warn | Verdict::Fail => Check::fail(&name, message, help),
     };
     Some(Entry { topology, node: None, phase, check })
 }

@@ -38,22 +38,41 @@ pub(super) struct Namesakes(BTreeMap<NodeId, Namesake>);
 #[derive(Debug)]
 struct Namesake {
     conflict: NameConflict,
-    first_heard: Instant,
+    /// From when on the conflict has lasted too long to be a restart.
+    lasting_from: Instant,
     last_heard: Instant,
+}
+
+impl Namesake {
+    fn is_lasting(&self) -> bool {
+        self.last_heard >= self.lasting_from
+    }
 }
 
 impl Namesakes {
     /// Records a message from a daemon whose name belongs to another one.
     pub(super) fn record(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
         let same = self.0.get(&id).filter(|known| known.conflict == conflict);
-        let first_heard = same.map_or(now, |known| known.first_heard);
-        self.0.insert(id, Namesake { conflict, first_heard, last_heard: now });
+        let lasting_from = same.map_or(now + OVERLAP_MAX, |known| known.lasting_from);
+        self.0.insert(id, Namesake { conflict, lasting_from, last_heard: now });
+    }
+
+    /// Records that another daemon has seen a lasting conflict over the local node's name.
+    pub(super) fn record_report(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
+        // Daemons on different networks report different addresses, so keep the first instead of flickering.
+        let namesake = self.0.entry(id).or_insert(Namesake { conflict, lasting_from: now, last_heard: now });
+        namesake.lasting_from = now;
+        namesake.last_heard = now;
+    }
+
+    /// Returns the member's address, if the daemon at `address` has lost a lasting conflict to it.
+    pub(super) fn holder(&self, id: NodeId, address: SocketAddr) -> Option<SocketAddr> {
+        self.0.get(&id).filter(|it| it.is_lasting() && it.conflict.other == address)?.conflict.member
     }
 
     /// Returns the conflicts that have lasted too long to be a restart.
     pub(super) fn conflicts(&self) -> impl Iterator<Item = &NameConflict> {
-        let lasting = self.0.values().filter(|it| it.last_heard >= it.first_heard + OVERLAP_MAX);
-        lasting.map(|namesake| &namesake.conflict)
+        self.0.values().filter(|it| it.is_lasting()).map(|namesake| &namesake.conflict)
     }
 
     /// Forgets a conflict once the other daemon has gone quiet, or has become the member.

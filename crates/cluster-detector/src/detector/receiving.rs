@@ -3,8 +3,13 @@
 //! Only a fresh ack makes a peer alive, and only our own probe finds it dead. Any other sign of life or death is
 //! verified with a ping first. The [crate documentation](crate#terms) defines the terms.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
+use cluster_core::{Node, host_and_port};
 use tracing::debug;
 
 use super::{Detector, namesakes::NameConflict};
@@ -15,6 +20,7 @@ use crate::{
     output::{Output, SuspicionEvent},
     peer::{BACKLOG_TIME, GRACE_PERIOD, Peer, Subscription},
     probe::{Probe, Purpose, ROUNDS},
+    route::{ADDRESSES_MAX, as_seen_from},
 };
 
 /// How long we keep using TCP as well after the last sign that UDP is failing.
@@ -28,6 +34,13 @@ impl Detector {
         self.notice_namesake(from, &message, now);
         if sender == self.id {
             return;
+        }
+
+        // Nobody pings a daemon that has lost its name, so it can only find out from the replies to its own requests.
+        if matches!(body, Body::Ping(_) | Body::MembersRequest(_))
+            && let Some(holder) = self.namesakes.holder(sender, from.address)
+        {
+            self.send(vec![from], Body::NameTaken(holder));
         }
 
         // A paused daemon answers many pings together, so only the first ack of a probe counts.
@@ -63,6 +76,11 @@ impl Detector {
                 if self.peers.get(id).is_some_and(|it| it.subscription != Subscription::None) => {}
             Body::Started(id) | Body::Unobserved(id) => self.probe(id, now),
             Body::Departures(departures) => self.handle_departures(departures, now),
+            Body::NameTaken(holder) => {
+                let other = as_seen_from(holder, from.address);
+                let conflict = NameConflict { name: self.name().clone(), member: None, other };
+                self.namesakes.record_report(self.id, conflict, now);
+            }
             Body::Found(ids) => self.handle_found(ids, now),
             Body::Unsubscribe => {
                 self.subscribers.remove(from);
@@ -135,6 +153,10 @@ impl Detector {
 
         self.received_at = now;
         self.silent_rounds = 0;
+        if let Some(peer) = self.peers.get(id).filter(|peer| peer.route.has_moved(from)) {
+            self.outputs.push_back(Output::Moved(peer.name.clone()));
+        }
+
         let is_candidate = self.peers.update(id, |peer| peer.route.handle_message(from, is_answer, port));
         let Some(peer) = self.peers.get(id) else { return };
         if peer.route.lacks_udp() {
@@ -230,11 +252,18 @@ impl Detector {
         let is_in_doubt = !peer.is_alive()
             || ack.description.revision.run != peer.revision.run
             || (witness.is_none() && probe.is_some_and(Probe::is_suspicious));
-        let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
-        let mut further = Vec::from_iter(better.into_iter().map(Endpoint::udp));
+        // A witness may reach the peer on a network that we aren't on, so its address has to be better than ours.
+        let keeps_address =
+            witness.is_some() && !is_in_doubt && peer.route.is_no_better(from.address, self.options.port);
+        let mut further = Vec::new();
+        if !keeps_address {
+            let better = peer.route.handle_answer(from, is_in_doubt, self.options.port);
+            further.extend(better.into_iter().map(Endpoint::udp));
+        }
         // The peer may not know our address either, so contact it directly.
         if witness.is_some() && !peer.is_alive() {
             further.push(from);
+            further.extend(on_other_networks(node, from));
         }
 
         // In a first contact, the peer may list us a moment after sending its ack, and its ping may overtake that ack.
@@ -402,4 +431,17 @@ impl Detector {
         probe.handle_alert(sender, result);
         self.start_probe(target, probe, now);
     }
+}
+
+/// Returns where a daemon that answers at `known` listens on its node's other networks.
+fn on_other_networks(node: &Node, known: Endpoint) -> Vec<Endpoint> {
+    let addresses = node.addresses().take(ADDRESSES_MAX);
+    let mut hosts: BTreeSet<IpAddr> = addresses.filter_map(|it| host_and_port(it).0.parse().ok()).collect();
+
+    // Any other address is a NAT mapping, whose port says nothing about the daemon's own.
+    let is_announced = hosts.remove(&known.address.ip());
+    if !is_announced {
+        return Vec::new();
+    }
+    hosts.into_iter().map(|host| Endpoint::udp((host, known.address.port()).into())).collect()
 }

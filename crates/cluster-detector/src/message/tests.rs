@@ -119,6 +119,7 @@ fn messages_have_the_bytes_of_the_last_release() {
         ("nack.departure", Body::Nack(Nack { number, opinions: departures })),
         ("departures", Body::Departures(vec![(id, Departure { incarnation })])),
         ("found", Body::Found(vec![id])),
+        ("name_taken", Body::NameTaken(from.address)),
         ("indirect_ack", Body::IndirectAck { ack: ack.clone(), from }),
         ("description", Body::Description(frozen)),
         ("description.topologies", Body::Description(tagged)),

@@ -11,6 +11,8 @@ use crate::{guard::GuardOutput, message::NodeId, output::SuspicionEvent};
 pub enum Finding {
     /// The detector's result for a node, with the topologies for which that node is a candidate.
     Observed(NodeName, Observation, Vec<TopologyName>),
+    /// This member's datagrams now come from another of its addresses.
+    Moved(NodeName),
     /// What discovery has learned about a topology's seeds.
     Seeds(TopologyName, SeedEvent),
     /// An operator has removed this dead member at another daemon.

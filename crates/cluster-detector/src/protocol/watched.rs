@@ -4,10 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use cluster_core::{ConnectionState, Member, host_and_port};
 
-use crate::message::ADVERTISE_ATTRIBUTE;
-
-/// How many addresses a member is probed at.
-pub(super) const ADDRESSES_MAX: usize = 4;
+use crate::{message::ADVERTISE_ATTRIBUTE, route::ADDRESSES_MAX};
 
 /// A member that the detector has to watch.
 #[derive(Debug, Clone, Default)]
@@ -30,7 +27,7 @@ impl WatchedMember {
     /// Describes a member. `source` is where its heartbeats come from.
     pub(super) fn new(member: &Member, source: Option<IpAddr>) -> Self {
         let mut hosts = Vec::from_iter(source.map(|source| source.to_string()));
-        let addresses = member.addresses.iter().map(String::as_str).take(ADDRESSES_MAX - 1);
+        let addresses = member.addresses.iter().map(String::as_str).take(ADDRESSES_MAX);
         for address in addresses.chain([member.name.host()]) {
             let (host, _port) = host_and_port(address);
             if !hosts.iter().any(|known| known == host) {

@@ -49,7 +49,8 @@ pub(crate) use self::{
 };
 pub use self::{
     failure_detector::{
-        NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, seed_addresses, test_paths,
+        MISADDRESSED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP,
+        seed_addresses, test_paths,
     },
     local_node::UpdateError,
 };

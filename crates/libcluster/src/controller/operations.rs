@@ -1,9 +1,11 @@
 //! Passes the membership's operations to the connectors, and the failure detector's results to the
 //! membership.
 
+use std::net::IpAddr;
+
 use cluster_core::{
-    MemberState, Reason,
-    membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome},
+    MemberState, NodeName, Reason,
+    membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome, TestedHosts},
 };
 use cluster_sdk::Operation;
 use futures_util::future::Either;
@@ -29,14 +31,10 @@ impl Controller {
             }
         }
 
-        if let Some((node, hosts)) = results.unreachable_hosts
-            && self.membership.set_unreachable_hosts(&node, &hosts, clock::now())
+        if let Some((node, tested)) = results.tested_hosts
+            && let Some(previous) = self.membership.set_tested_hosts(&node, tested.clone(), clock::now())
         {
-            if hosts.is_empty() {
-                info!(%node, "all addresses of a node are reachable again");
-            } else {
-                warn!(%node, ?hosts, help = "check the node's link to this network", "address of a node is unreachable");
-            }
+            log_unreachable_hosts(&node, &previous, &tested.unreachable);
         }
     }
 
@@ -110,6 +108,21 @@ pub(super) async fn roles_or_detector(
         Some(event) = async { roles.as_mut()?.next().await } => Some(Either::Left(event)),
         Some(results) = async { Some(detector.as_mut()?.next().await) } => Some(Either::Right(results)),
         else => None,
+    }
+}
+
+fn log_unreachable_hosts(node: &NodeName, previous: &TestedHosts, hosts: &[IpAddr]) {
+    if *previous.unreachable == *hosts {
+        return;
+    }
+
+    if hosts.is_empty() {
+        info!(%node, "all addresses of a node are reachable again");
+    } else if hosts.iter().any(|host| previous.reachable.contains(host)) {
+        warn!(%node, ?hosts, help = "check the node's link to this network", "address of a node is unreachable");
+    } else {
+        // That's normal for a container that has networks which this one isn't on.
+        info!(%node, ?hosts, "address of a node is unreachable");
     }
 }
 

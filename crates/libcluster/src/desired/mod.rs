@@ -141,9 +141,11 @@ impl DesiredState {
             detector.validate()?;
             let bytes = description_bytes(&self.local_node());
             if bytes > DESCRIPTION_BYTES_MAX {
+                let has_several = self.node.as_ref().is_some_and(|node| node.addresses.len() > 1);
                 let problem = format!(
                     "they need {bytes} bytes with the node's name and addresses, but the limit is {DESCRIPTION_BYTES_MAX}; \
-                     shorten them"
+                     shorten them{}",
+                    if has_several { ", or select fewer addresses with `interface`" } else { "" }
                 );
                 return Err(StartError::invalid("attributes", problem));
             }
@@ -194,14 +196,14 @@ impl DesiredNode {
     }
 
     fn validate(&self) -> Result<(), StartError> {
-        for (setting, count, limit) in [
-            ("attributes", self.attributes.len(), ATTRIBUTES_MAX),
-            ("addresses", self.addresses.len(), ADDRESSES_MAX),
+        for (setting, count, limit, fix) in [
+            ("attributes", self.attributes.len(), ATTRIBUTES_MAX, "remove some"),
+            ("addresses", self.addresses.len(), ADDRESSES_MAX, "select one with `interface`"),
         ] {
             if count > limit {
                 return Err(StartError::invalid(
                     setting,
-                    format!("there are {count}, but the limit is {limit}"),
+                    format!("there are {count}, but the limit is {limit}; {fix}"),
                 ));
             }
         }

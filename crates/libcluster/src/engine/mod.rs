@@ -31,8 +31,8 @@ pub use self::{
 pub use crate::{
     check::{Application, CheckEvent, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP, UNWATCHED_HELP,
-        seed_addresses, test_paths,
+        ISOLATED_HELP, MISADDRESSED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP,
+        UNWATCHED_HELP, seed_addresses, test_paths,
     },
     counters::{Counters, Tally},
     desired::{

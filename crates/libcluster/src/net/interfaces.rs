@@ -5,6 +5,9 @@ use std::{collections::BTreeSet, fmt, net::IpAddr};
 use ipnet::IpNet;
 use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrStorage};
 
+/// The selector with which a node announces all of its addresses.
+pub const ALL_INTERFACES: &str = "*";
+
 /// Prefixes of the default names for interfaces that only lead to containers or virtual machines.
 const LOCAL_BRIDGES: [&str; 9] =
     ["docker", "podman", "cni", "flannel", "kube-", "virbr", "lxcbr", "lxdbr", "incusbr"];
@@ -32,7 +35,8 @@ impl InterfaceAddress {
         .collect()
     }
 
-    /// Returns the candidates for a node's address. A `selector` is an interface, a subnet or an address.
+    /// Returns the candidates for a node's address. A `selector` is an interface, a subnet, an address or
+    /// [`ALL_INTERFACES`].
     ///
     /// IPv6 needs a subnet or an address. Otherwise, a node's name would depend on which address arrives first.
     pub fn candidates<'a>(all: &'a [Self], selector: Option<&str>) -> Vec<&'a Self> {
@@ -49,7 +53,12 @@ impl InterfaceAddress {
     pub fn matches(&self, selector: Option<&str>) -> bool {
         let ip = self.address.addr();
         let is_usual = matches!(ip, IpAddr::V4(ip) if !ip.is_link_local());
-        let Some(selector) = selector else { return is_usual && !ip.is_loopback() && !self.is_local() };
+        let is_shared = is_usual && !ip.is_loopback() && !self.is_local();
+        let Some(selector) = selector else { return is_shared };
+        if selector == ALL_INTERFACES {
+            return is_shared || self.is_routable_ipv6();
+        }
+
         match selector.parse::<IpNet>().or_else(|_no_subnet| selector.parse::<IpAddr>().map(IpNet::from)) {
             Ok(subnet) => subnet.contains(&ip),
             Err(_name) => is_usual && self.interface == selector,

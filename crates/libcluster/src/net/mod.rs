@@ -8,8 +8,8 @@ mod socket;
 pub(crate) use cluster_core::{host_and_port, is_loopback_host};
 
 pub use self::{
-    interfaces::{InterfaceAddress, local_hosts},
+    interfaces::{ALL_INTERFACES, InterfaceAddress, local_hosts},
     neighbor_table::neighbor_table_warning,
-    route::choose_address,
+    route::{announced_addresses, choose_address, pod_address},
     socket::{BACKLOG, bind_socket, bind_udp_and_tcp, connection_limit, is_absent},
 };

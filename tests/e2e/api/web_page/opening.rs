@@ -42,6 +42,7 @@ fn the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
         browser.wait_text("#events li[data-kind=node_up]", "a@h");
         browser.wait_text("#events li[data-kind=topology_changed]", "degraded");
         assert_eq!(browser.count("#events li"), web_host.revision() + 1, "each event once, and the resync");
+        assert_eq!(browser.text(".side > :not([hidden]) h2").split(' ').next(), Some("Events"));
         browser.save_screenshot("opening-loading");
 
         browser.block(&[]);

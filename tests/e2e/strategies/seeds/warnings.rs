@@ -57,11 +57,12 @@ fn status_gives_both_addresses_when_a_second_machine_takes_a_name() {
         const DB: &str = "node = { name = 'db@main', service = 'db', port = 5432 }";
         let plugins = Plugins::with(&[]);
         let seed = start(lab, 1, &plugins, &[SECRET, SEEDS, WEB]);
-        let _original = start(lab, 2, &plugins, &[SECRET, SEEDS, DB]);
+        let original = start(lab, 2, &plugins, &[SECRET, SEEDS, DB]);
         seed.wait_up(&["web@10.77.0.1", "db@main"]);
         wait_status(&seed, &["no warnings"]);
 
         let _copy = start(lab, 3, &plugins, &[SECRET, SEEDS, DB]);
         wait_status(&seed, &["same name", "db@main", "10.77.0.2:7950", "10.77.0.3:7950"]);
+        wait_status(&original, &["same name", "db@main runs both on this machine and at 10.77.0.3:7950"]);
     });
 }

@@ -4,6 +4,9 @@
 //! The detector only needs one path to a member, but clients may use another. So we go through the members in
 //! turn, and try a TCP connection to every address of those that have several. Any answer shows that the
 //! address is reachable, even a refusal.
+//!
+//! That only happens once somebody has asked for endpoints. But a member that answers the detector at none of
+//! its addresses is always tested, because it has probably announced the wrong one.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,8 +15,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Member, NodeName};
-use cluster_detector::Detector;
+use cluster_core::{Member, NodeName, membership::TestedHosts};
+use cluster_detector::{ADDRESSES_MAX, Detector};
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
@@ -23,8 +26,6 @@ use crate::net::host_and_port;
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How many members take their turn per interval.
 const MEMBERS_MAX: usize = 32;
-/// How many of a member's addresses are tested.
-const ADDRESSES_MAX: usize = 4;
 /// The timeout for one attempt. Linux resends a lost SYN after one second.
 const ATTEMPT_MAX: Duration = Duration::from_millis(1_500);
 
@@ -33,34 +34,75 @@ pub(super) struct AddressTests {
     members: BTreeMap<NodeName, Paths>,
     /// The member that had the last turn, and when the next turns are due.
     turn: Option<(NodeName, Instant)>,
-    tests: JoinSet<(NodeName, Option<Vec<IpAddr>>)>,
+    tests: JoinSet<(NodeName, Option<BTreeMap<IpAddr, bool>>)>,
 }
 
 #[derive(Debug, Default)]
 struct Paths {
     /// The member's IP addresses, each with its application's port.
     addresses: BTreeMap<IpAddr, Option<u16>>,
+    /// Whether clients connect to one of exactly these: the member has a port, and no host name.
+    are_endpoints: bool,
     /// Whether any of them has ever worked. If not, they may be meant for clients on another network.
     has_worked: bool,
     /// Whether some are unreachable.
     is_impaired: bool,
-    /// Whether a test is in flight.
-    is_tested: bool,
+    /// Whether they are endpoints, and were all silent in the last test.
+    are_all_silent: bool,
+    progress: Progress,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    /// No test has ended since the member last changed or returned.
+    #[default]
+    Untested,
+    /// A test is in flight.
+    Testing,
+    Tested,
+}
+
+impl Paths {
+    /// Whether the member needs a test, if the detector reaches its daemon at this address.
+    fn is_due(&self, daemon: IpAddr, serves_endpoints: bool) -> bool {
+        if self.progress == Progress::Testing {
+            return false;
+        }
+
+        // The detector already covers the address that it uses.
+        let has_others = self.addresses.keys().any(|ip| *ip != daemon);
+        if serves_endpoints {
+            return has_others || self.is_impaired || self.are_all_silent;
+        }
+
+        // Behind NAT, the addresses may work although the detector uses another. One test settles that.
+        let is_doubtful = self.are_endpoints && !self.addresses.contains_key(&daemon);
+        self.are_all_silent || (is_doubtful && self.progress == Progress::Untested)
+    }
 }
 
 impl AddressTests {
     pub(super) fn set_member(&mut self, member: &Member) {
-        let hosts = member.addresses_or_host().take(ADDRESSES_MAX).map(host_and_port);
+        let hosts = Vec::from_iter(member.addresses_or_host().take(ADDRESSES_MAX).map(host_and_port));
         let addresses: BTreeMap<_, _> =
-            hosts.filter_map(|(host, port)| Some((host.parse().ok()?, port))).collect();
+            hosts.iter().filter_map(|(host, port)| Some((host.parse().ok()?, *port))).collect();
+
         let paths = self.members.entry(member.name.clone()).or_default();
         if paths.addresses != addresses {
             // Addresses only get marked unreachable once one of them has worked, so an existing mark proves
             // that one has. Starting from `false` could make the next test clear the mark.
             paths.has_worked = member.evidence.unreachable_hosts.iter().any(|ip| addresses.contains_key(ip));
             paths.addresses = addresses;
+            paths.are_all_silent = false;
         }
+        paths.are_endpoints = hosts.iter().any(|(_, port)| port.is_some())
+            && hosts.iter().all(|(host, _)| host.parse::<IpAddr>().is_ok());
         paths.is_impaired = !member.evidence.unreachable_hosts.is_empty();
+    }
+
+    /// Returns the members that clients can't reach at any address that they have announced.
+    pub(super) fn misaddressed(&self) -> impl Iterator<Item = &NodeName> {
+        self.members.iter().filter(|(_, it)| it.are_all_silent).map(|(name, _)| name)
     }
 
     pub(super) fn remove(&mut self, name: &NodeName) {
@@ -71,11 +113,14 @@ impl AddressTests {
     pub(super) fn handle_answer(&mut self, name: &NodeName, daemon: SocketAddr) {
         if let Some(paths) = self.members.get_mut(name) {
             paths.has_worked |= paths.addresses.contains_key(&daemon.ip());
+            if paths.progress == Progress::Tested {
+                paths.progress = Progress::Untested;
+            }
         }
     }
 
     /// Starts the tests that are due.
-    pub(super) fn start_due(&mut self, detector: &Detector, now: Instant) {
+    pub(super) fn start_due(&mut self, detector: &Detector, serves_endpoints: bool, now: Instant) {
         if self.turn.as_ref().is_some_and(|(_, due)| now < *due) {
             return;
         }
@@ -90,47 +135,50 @@ impl AddressTests {
         for (name, paths) in self.members.range_mut(after_last).take(MEMBERS_MAX) {
             self.turn = Some((name.clone(), now + INTERVAL));
 
-            // The detector already covers the address that it uses, so only test members that have others, or
-            // that need to recover.
-            if !paths.is_tested
-                && detector.is_alive(name)
+            if detector.is_alive(name)
                 && let Some(daemon) = detector.address(name)
-                && (paths.is_impaired || paths.addresses.keys().any(|ip| *ip != daemon.ip()))
+                && paths.is_due(daemon.ip(), serves_endpoints)
             {
-                paths.is_tested = true;
+                paths.progress = Progress::Testing;
                 let (name, addresses) = (name.clone(), paths.addresses.clone());
-                self.tests.spawn(async move { (name, unreachable(addresses, daemon).await) });
+                self.tests.spawn(async move { (name, test(addresses, daemon).await) });
             }
         }
     }
 
-    /// Waits for the next result: a member and its unreachable addresses. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<(NodeName, Vec<IpAddr>)> {
+    /// Waits for the next result. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<(NodeName, TestedHosts)> {
         loop {
             let (name, result) = self.tests.join_next().await?.ok()?;
             let Some(paths) = self.members.get_mut(&name) else { continue };
-            paths.is_tested = false;
-            if let Some(mut unreachable) = result {
-                paths.has_worked |= unreachable.len() < paths.addresses.len();
-                // Report nothing until some address has worked, and skip any that the member has dropped
-                // since.
-                unreachable.retain(|ip| paths.has_worked && paths.addresses.contains_key(ip));
-                return Some((name, unreachable));
-            }
+            paths.progress = Progress::Tested;
+            let Some(mut tested) = result else { continue };
+
+            // Skip any addresses that the member has dropped since.
+            tested.retain(|ip, _| paths.addresses.contains_key(ip));
+            let reachable = Vec::from_iter(tested.iter().filter(|(_, works)| **works).map(|(ip, _)| *ip));
+            paths.has_worked |= !reachable.is_empty();
+            paths.are_all_silent =
+                paths.are_endpoints && reachable.is_empty() && tested.len() == paths.addresses.len();
+
+            // Until some address has worked, none counts as unreachable.
+            tested.retain(|_, works| !*works && paths.has_worked);
+            let unreachable = tested.into_keys().collect();
+            return Some((name, TestedHosts { reachable: reachable.into(), unreachable }));
         }
     }
 }
 
-/// Returns the addresses that fail twice, or `None` if no path works both times. In that case the machine may
-/// be dead or paused, which is for the detector to decide.
-async fn unreachable(
+/// Returns whether each address works, which it does unless it fails twice. Returns `None` if no path works
+/// both times. In that case the machine may be dead or paused, which is for the detector to decide.
+async fn test(
     mut addresses: BTreeMap<IpAddr, Option<u16>>,
     daemon: SocketAddr,
-) -> Option<Vec<IpAddr>> {
+) -> Option<BTreeMap<IpAddr, bool>> {
     addresses.entry(daemon.ip()).or_default();
     let first = failing(addresses.keys().map(|ip| SocketAddr::new(*ip, daemon.port())).collect()).await;
     if first.is_empty() {
-        return Some(Vec::new());
+        return Some(addresses.into_keys().map(|ip| (ip, true)).collect());
     }
 
     // On some networks, a firewall only lets the application's port through.
@@ -139,7 +187,10 @@ async fn unreachable(
         _ => SocketAddr::new(*ip, daemon.port()),
     });
     let second = failing(Vec::from_iter(second)).await;
-    (first.union(&second).count() < addresses.len()).then(|| first.intersection(&second).copied().collect())
+    if first.union(&second).count() == addresses.len() {
+        return None;
+    }
+    Some(addresses.into_keys().map(|ip| (ip, !first.contains(&ip) || !second.contains(&ip))).collect())
 }
 
 async fn failing(addresses: Vec<SocketAddr>) -> BTreeSet<IpAddr> {

@@ -23,7 +23,7 @@ use std::{
 
 use cluster_core::{
     Event, Member, Membership, NodeName, Observation, PortState, Reason, Report, Snapshot, TopologyName,
-    membership::Effect,
+    membership::{Effect, TestedHosts},
 };
 use cluster_detector::{
     Action, DatagramResult, Description, Detector, Finding, NodeId, Options, Protocol, Sessions, Version,
@@ -55,6 +55,9 @@ pub const UNWATCHED_HELP: &str =
     "if this node dies, it will take longer to notice; run `cluster-host doctor` to find the cause";
 /// Advice for two running daemons with the same node name.
 pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own name in [node]";
+/// Advice for a member whose daemon answers, but not at any address that it announces.
+pub const MISADDRESSED_HELP: &str = "on that node, set `interface` to a network that both share, or in a container to \"*\"; \
+                                     behind NAT, publish its port and list that in `addresses`";
 /// Advice for a member that only answers over TCP.
 pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
 /// Advice for a daemon that shares no protocol version with this one.
@@ -108,8 +111,8 @@ pub(super) struct Results {
     pub(super) findings: Vec<Finding>,
     /// Dials, each with the guard's ruling.
     pub(super) dials: Vec<(Effect, Result<(), Reason>)>,
-    /// A live member, and those of its addresses that can't be reached. See [`address_tests`].
-    pub(super) unreachable_hosts: Option<(NodeName, Vec<IpAddr>)>,
+    /// A live member, and which of its addresses work. See [`address_tests`].
+    pub(super) tested_hosts: Option<(NodeName, TestedHosts)>,
 }
 
 impl FailureDetector {
@@ -302,7 +305,8 @@ impl FailureDetector {
                 Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
                 Some(hosts) = self.address_tests.next() => {
-                    return Results { unreachable_hosts: Some(hosts), ..Results::default() };
+                    self.publish_misaddressed();
+                    return Results { tested_hosts: Some(hosts), ..Results::default() };
                 }
                 Some((lookup, addresses)) = self.lookups.next() => {
                     self.protocol.handle_lookup(&lookup, addresses, clock::now().instant);
@@ -323,10 +327,8 @@ impl FailureDetector {
             if let Some(test) = test {
                 self.protocol.handle_connection_test(test, now);
             }
-            if let Some(detector) = self.protocol.detector()
-                && self.counters.serves_endpoints()
-            {
-                self.address_tests.start_due(detector, now);
+            if let Some(detector) = self.protocol.detector() {
+                self.address_tests.start_due(detector, self.counters.serves_endpoints(), now);
             }
             if now >= self.refresh_at {
                 self.refresh(now);
@@ -409,7 +411,7 @@ impl FailureDetector {
         }
 
         let dials = self.guard.as_mut().map(|guard| std::mem::take(&mut guard.decided)).unwrap_or_default();
-        Results { findings, dials, unreachable_hosts: None }
+        Results { findings, dials, tested_hosts: None }
     }
 
     /// Says goodbye, and closes the sockets once every copy is out.
@@ -464,6 +466,7 @@ impl FailureDetector {
         }
 
         self.write_peers(now);
+        self.publish_misaddressed();
         self.protocol.set_local_hosts(local_ips());
         let Some(detector) = self.protocol.detector() else { return };
         self.seeds.refresh();
@@ -496,6 +499,18 @@ impl FailureDetector {
             warn!(err = reason.message(), help = reason.help(), "neighbor table may overflow");
         }
         self.is_neighbor_table_crowded = crowded.is_some();
+    }
+
+    /// Shows the members that answer, but at none of their addresses, and logs the new ones.
+    fn publish_misaddressed(&self) {
+        let Some(detector) = self.protocol.detector() else { return };
+        let members = self.address_tests.misaddressed().filter(|name| detector.is_alive(name));
+        let members = BTreeSet::from_iter(members.cloned());
+
+        let logged = std::mem::replace(&mut *self.counters.misaddressed_members.lock(), members.clone());
+        for node in members.difference(&logged) {
+            warn!(%node, help = MISADDRESSED_HELP, "node answers at none of its addresses");
+        }
     }
 
     /// Starts reading the secrets, and discards the result of any earlier read.

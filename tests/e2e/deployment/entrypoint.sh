@@ -1,21 +1,17 @@
-# Runs the container of examples/compose without Docker. Each one has its own network, processes and /run, with the
-# entrypoint as process 1, and a hosts file stands in for the platform's DNS. This script is root in new namespaces, and its
-# argument is the program.
+# Checks how the container entrypoint handles signals and exits. It runs as process 1, with its own network and /run.
+# `make test-docker` has whole deploys. This script is root in new namespaces, and its argument is the program.
 set -Eeuo pipefail
 repository=$(realpath "$(dirname "$0")/../../..")
 example=$repository/examples/compose
 PATH=$(dirname "$1"):$repository/deploy/container:$PATH:/usr/sbin:/sbin
-export PYTHONPATH=${1%/*/*}/sse-clients/python PYTHONDONTWRITEBYTECODE=1
 export CLUSTER_HOST_CONFIG=$example/cluster.toml CLUSTER_HOST_DRAIN_SECONDS=1 CLUSTER_SECRET
 CLUSTER_SECRET=$(cluster-host keygen)
 unset XDG_RUNTIME_DIR XDG_STATE_HOME
-readarray -t command < <(sed -n 's/^CMD //p' "$example/Dockerfile" | jq -r '.[]')
 
 mount -t tmpfs tmpfs /run
 mount -t tmpfs tmpfs /dev/shm
 cd /dev/shm
 trap 'echo "line $LINENO failed, called from ${BASH_LINENO[*]}"; tail -n 30 ./*.log' ERR
-cp "$example/app.py" .
 touch hosts
 mount --bind hosts /etc/hosts
 echo 'multi on' >host.conf
@@ -63,34 +59,20 @@ exits_with() {
 
 # NUMBER PORT/PATH
 get() { nsenter "--net=/run/netns/c$1" curl --silent --noproxy '*' --max-time 10 "127.0.0.1:$2"; }
-# NUMBER PEERS: whether the application lists these.
-sees() { [[ $(get "$1" 8080/) == "Python sees: $2" ]]; }
 # NUMBER STATES: whether the daemon's members have these states, and it isn't isolated.
 has() { [[ $(get "$1" 4444/v1/members | jq -r 'select(.isolated | not) | [.members[].state] | join(" ")') == "$2" ]]; }
 
-# A rolling replacement of two containers.
-start 1 "${command[@]}"
-start 2 "${command[@]}"
-await sees 1 10.0.0.2:8080
-for old in 1 2; do
-    kept=$((old + 1)) new=$((old + 2))
-    start $new "${command[@]}"
-    await sees $new "10.0.0.$old:8080 10.0.0.$kept:8080"
-    await has $old 'up up up'
-    stop $old
-    exits_with $old 0
-    await has $kept 'up up'
-    await has $new 'up up'
-    await sees $kept "10.0.0.$new:8080"
-done
-
-# The last survivor isn't isolated.
+server=(sh -c 'trap "exit 0" TERM; python3 -m http.server 8080 & wait')
+start 3 "${server[@]}"
+start 4 "${server[@]}"
+await has 3 'up up'
+await has 4 'up up'
 stop 4
 exits_with 4 0
 await has 3 up
 
 # A restarted container isn't drained any more. This application only exits with 7 if the drain came before its SIGTERM.
-start 4 bash -c 'trap "cluster-host members | grep self.*leaving && exit 7" TERM; "$@" & wait' bash "${command[@]}"
+start 4 bash -c 'trap "cluster-host members | grep self.*leaving && exit 7" TERM; "$@" & wait' bash "${server[@]}"
 await has 3 'up up'
 stop 4
 exits_with 4 7
