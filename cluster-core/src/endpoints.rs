@@ -250,7 +250,7 @@ fn has_no_service(member: &Member) -> bool {
 }
 
 /// Returns a member's addresses, first those with a port. So A records, SRV records and the API name the same one.
-/// Among those, one that is known to work comes before any that aren't.
+/// Among those, the one that the member has been heard at comes first.
 fn addresses(member: &Member) -> Vec<&str> {
     let mut addresses = Vec::from_iter(member.addresses_or_host());
     addresses.sort_by_key(|address| {

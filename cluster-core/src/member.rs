@@ -97,7 +97,7 @@ pub struct SavedEvidence {
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unreachable_hosts: Arc<[IpAddr]>,
-    /// The first of the member's IP addresses that is known to work from here, unless that's its first one anyway.
+    /// The first of the member's IP addresses that the failure detector has heard it at, unless that's its first one anyway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preferred_host: Option<IpAddr>,
     /// Present if the addresses and attributes have several origins.

@@ -422,12 +422,16 @@ fn an_unreachable_address_is_used_only_if_the_service_has_no_other() {
 }
 
 #[test]
-fn the_address_that_a_member_is_heard_at_comes_first_until_an_earlier_one_has_answered() {
+fn an_endpoint_has_the_first_working_address_that_its_member_was_heard_at() {
     let mut daemon = Daemon::formed(None);
     daemon.describe(node("d1").address("10.2.0.1").address("10.1.0.1"));
-    daemon.membership.set_heard_at(&name("d1"), "10.1.0.1".parse().unwrap(), daemon.now);
+    daemon.membership.add_heard_at(&name("d1"), "10.1.0.1".parse().unwrap(), daemon.now);
     daemon.check("d", "10.1.0.1 2");
-    daemon.test_hosts("d1", &["10.2.0.1", "10.1.0.1"], &[]).check("d", "10.2.0.1 2");
+
+    // Another machine may have answered this test.
+    daemon.test_hosts("d1", &["10.2.0.1", "10.1.0.1"], &[]).check("d", "10.1.0.1 2");
+    daemon.membership.add_heard_at(&name("d1"), "10.2.0.1".parse().unwrap(), daemon.now);
+    daemon.check("d", "10.2.0.1 2");
     daemon.test_hosts("d1", &["10.1.0.1"], &["10.2.0.1"]).check("d", "10.1.0.1 2");
 }
 
@@ -436,7 +440,7 @@ fn a_nat_mapping_or_a_host_name_leaves_the_addresses_in_their_order() {
     for (first, heard_at) in [("10.2.0.1", "192.0.2.1"), ("db.example", "10.1.0.1")] {
         let mut daemon = Daemon::formed(None);
         daemon.describe(node("d1").address(first).address("10.1.0.1"));
-        daemon.membership.set_heard_at(&name("d1"), heard_at.parse().unwrap(), daemon.now);
+        daemon.membership.add_heard_at(&name("d1"), heard_at.parse().unwrap(), daemon.now);
         daemon.check("d", &format!("{first} 2"));
     }
 }

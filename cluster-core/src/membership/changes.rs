@@ -81,13 +81,13 @@ impl Membership {
         });
     }
 
-    /// Records where a member's datagrams come from. That changes no state, only which address its endpoint has.
-    pub fn set_heard_at(&mut self, node: &NodeName, host: IpAddr, now: Now) {
-        let Some(record) = self.records.get_mut(node).filter(|it| it.paths.heard_at != Some(host)) else {
-            return;
-        };
-        record.paths.heard_at = Some(host);
-        self.handle_input(now, |this| this.refresh(node, &Cause::default(), now));
+    /// Records where a member's datagram has come from. That changes no state, only which address its endpoint has.
+    pub fn add_heard_at(&mut self, node: &NodeName, host: IpAddr, now: Now) {
+        let Some(record) = self.records.get_mut(node) else { return };
+        let is_new = record.paths.add_heard_at(host);
+        if is_new {
+            self.handle_input(now, |this| this.refresh(node, &Cause::default(), now));
+        }
     }
 
     /// Records a test of a member's addresses, which changes no state either. If its result is a new one, returns the

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};
 use crate::{
     io::atomic_file::atomic_write,
-    net::{ALL_INTERFACES, InterfaceAddress, choose_address, pod_address},
+    net::{ALL_INTERFACES, InterfaceAddress, are_all_loopback, choose_address, pod_address},
 };
 
 /// The systemd service's `StateDirectory`. Additional instances append `@NAME` to it.
@@ -96,9 +96,9 @@ impl AddressHints {
         });
 
         let address = choose_address(all, selector, &self.seeds, saved.as_ref())?.clone();
-        // A container's networks are all there when it starts, so one that is missing isn't late.
-        let is_fallback =
-            !announces_all && saved.is_some_and(|saved| is_stand_in(&address, &saved, selector));
+        // A container's networks are all there when it starts, and a laptop's come and go. Neither has a late one.
+        let may_be_late = !announces_all && !are_all_loopback(&self.seeds);
+        let is_fallback = may_be_late && saved.is_some_and(|saved| is_stand_in(&address, &saved, selector));
         Ok(DerivedAddress { address, is_fallback, announces_all, file: self.file.clone() })
     }
 }
@@ -179,6 +179,17 @@ mod tests {
             });
             assert_eq!(chosen.as_deref().unwrap_or("ambiguous"), expected, "{machine} {saved}");
         }
+    }
+
+    #[test]
+    fn a_laptop_does_not_wait_for_its_last_network() {
+        let all = [InterfaceAddress { interface: "lo".to_owned(), address: "127.0.0.1/8".parse().unwrap() }];
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "192.0.2.20/24 en0").unwrap();
+
+        let seeds = vec!["127.0.0.1".to_owned()];
+        let hints = AddressHints { file: Some(file.path().to_owned()), seeds, pod_ip: None };
+        assert!(!hints.choose(&all, None).unwrap().is_fallback);
     }
 
     #[test]

@@ -194,6 +194,18 @@ impl Detector {
         alive.filter(move |peer| peer.is_relayed(now)).map(|peer| &peer.name)
     }
 
+    /// Whether a member is one of the [`relayed`](Self::relayed) ones.
+    #[must_use]
+    pub fn is_relayed(&self, name: &NodeName, now: Instant) -> bool {
+        self.peers.get(NodeId::of(name)).is_some_and(|peer| peer.is_alive() && peer.is_relayed(now))
+    }
+
+    /// Whether an address belongs to this machine.
+    #[must_use]
+    pub fn is_local_host(&self, host: IpAddr) -> bool {
+        host.is_loopback() || self.local_hosts.contains(&host)
+    }
+
     /// Whether messages are also sent by TCP, because UDP has failed recently.
     #[must_use]
     pub fn uses_tcp(&self) -> bool {

@@ -1,6 +1,6 @@
 //! What the failure detector asks the daemon to do.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use cluster_core::{NodeName, Observation, Suspicion};
 
@@ -19,8 +19,8 @@ pub(crate) enum Output {
     Connect(NodeId, SocketAddr),
     /// Tell the membership about this result.
     Observed(NodeName, Observation),
-    /// This member's datagrams now come from another of its addresses.
-    Moved(NodeName),
+    /// A member with several addresses is now heard at this one.
+    Heard(NodeName, IpAddr),
     /// An operator has removed this dead member at another daemon.
     Forget(NodeName),
     /// Log and count this. It changes no member.

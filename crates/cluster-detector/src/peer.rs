@@ -2,7 +2,11 @@
 //!
 //! The [crate] documentation describes a peer's states, and defines the terms.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    net::IpAddr,
+    time::{Duration, Instant},
+};
 
 use cluster_core::{Liveness, NodeName, Observation, PortState, Suspicion};
 
@@ -71,6 +75,8 @@ pub(crate) struct Peer {
     pub(crate) pings_first: bool,
     /// The peer's topologies that our pings ask to join, while it is a candidate.
     pub(crate) joins: Vec<String>,
+    /// The addresses that we have tried, if the peer announces several.
+    pub(crate) pinged_hosts: BTreeSet<IpAddr>,
     /// Until when the peer is forgotten as soon as it is found dead, because an operator has removed it elsewhere.
     pub(crate) forget_until: Option<Instant>,
     /// See [`Description::topologies`].
@@ -135,6 +141,7 @@ impl Peer {
             is_listed: false,
             pings_first: false,
             joins: Vec::new(),
+            pinged_hosts: BTreeSet::new(),
             forget_until: None,
             topologies: None,
             liveness: None,

@@ -519,7 +519,7 @@ impl Protocol {
                 Output::Suspicion(name, event, suspicion) => {
                     self.actions.push_back(Action::Suspicion(name, event, suspicion));
                 }
-                Output::Moved(name) => self.findings.push_back(Finding::Moved(name)),
+                Output::Heard(name, host) => self.findings.push_back(Finding::Heard(name, host)),
                 Output::Forget(name) => self.findings.push_back(Finding::Forgotten(name)),
                 Output::Observed(name, observation) => {
                     if let Some(guard) = &mut self.guard {
@@ -587,7 +587,7 @@ impl Protocol {
                 membership.handle_candidate(&name, observation, &topologies, now);
                 self.apply_source(&name, membership, now);
             }
-            Finding::Moved(name) => self.apply_source(&name, membership, now),
+            Finding::Heard(name, host) => membership.add_heard_at(&name, host, now),
             Finding::Seeds(topology, event) => membership.handle_seed_event(&topology, event, now),
             Finding::Forgotten(name) => {
                 // Only relay the removal if it has changed something here, or the message would circulate forever.
@@ -605,7 +605,7 @@ impl Protocol {
     fn apply_source(&self, name: &NodeName, membership: &mut Membership, now: Now) {
         let peer = self.detector.as_ref().and_then(|detector| detector.peers.get(NodeId::of(name)));
         if let Some(source) = peer.and_then(|peer| peer.route.source()) {
-            membership.set_heard_at(name, source.ip(), now);
+            membership.add_heard_at(name, source.ip(), now);
         }
     }
 }

@@ -282,7 +282,7 @@ impl Daemon {
                 Finding::Seeds(_, SeedEvent::Excluded(..)) | Finding::Forgotten(_) => {
                     self.rules.handle_exclusion();
                 }
-                Finding::Seeds(..) | Finding::Moved(_) => {}
+                Finding::Seeds(..) | Finding::Heard(..) => {}
             }
             detector.apply(finding, &mut self.membership, now);
         }

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Node, host_and_port};
+use cluster_core::host_and_port;
 use tracing::debug;
 
 use super::{Detector, namesakes::NameConflict};
@@ -60,6 +60,7 @@ impl Detector {
             }
             Body::Description(description) => {
                 if self.peers.get(description.id()).is_some_and(|peer| peer.accepts_news(&description)) {
+                    self.ping_other_networks(&description, now);
                     self.describe(description);
                 }
             }
@@ -154,7 +155,7 @@ impl Detector {
         self.received_at = now;
         self.silent_rounds = 0;
         if let Some(peer) = self.peers.get(id).filter(|peer| peer.route.has_moved(from)) {
-            self.outputs.push_back(Output::Moved(peer.name.clone()));
+            self.outputs.push_back(Output::Heard(peer.name.clone(), from.address.ip()));
         }
 
         let is_candidate = self.peers.update(id, |peer| peer.route.handle_message(from, is_answer, port));
@@ -263,7 +264,6 @@ impl Detector {
         // The peer may not know our address either, so contact it directly.
         if witness.is_some() && !peer.is_alive() {
             further.push(from);
-            further.extend(on_other_networks(node, from));
         }
 
         // In a first contact, the peer may list us a moment after sending its ack, and its ping may overtake that ack.
@@ -301,6 +301,7 @@ impl Detector {
             self.begin_inquiry(id);
         }
 
+        self.ping_other_networks(&ack.description, now);
         self.describe(ack.description);
         self.compare_digest(id, ack.digest, now);
         if was_unreachable {
@@ -338,6 +339,26 @@ impl Detector {
                 probe.suspicion,
             ));
         }
+    }
+
+    /// Pings a peer once at each of its other addresses, when it appears, returns or gets new ones. The acks show which
+    /// of them lead to it from here. We may only have heard of it on a network that we aren't on.
+    fn ping_other_networks(&mut self, description: &Description, now: Instant) {
+        let id = description.id();
+        let Some(peer) = self.peers.get_mut(id) else { return };
+        let addresses = description.node.addresses().take(ADDRESSES_MAX);
+        let hosts: BTreeSet<IpAddr> = addresses.filter_map(|it| host_and_port(it).0.parse().ok()).collect();
+
+        let is_known = peer.is_alive() && peer.revision.run == description.revision.run;
+        if hosts.len() < 2 || (is_known && hosts == peer.pinged_hosts) {
+            return;
+        }
+        let Some(current) = peer.route.address() else { return };
+
+        let others = hosts.iter().filter(|host| **host != current.ip());
+        let to = Vec::from_iter(others.map(|host| Endpoint::udp((*host, current.port()).into())));
+        peer.pinged_hosts = hosts;
+        self.ping(id, to, now);
     }
 
     /// Takes in a living peer's description, and tells our subscribers if they may have to subscribe to it again.
@@ -431,17 +452,4 @@ impl Detector {
         probe.handle_alert(sender, result);
         self.start_probe(target, probe, now);
     }
-}
-
-/// Returns where a daemon that answers at `known` listens on its node's other networks.
-fn on_other_networks(node: &Node, known: Endpoint) -> Vec<Endpoint> {
-    let addresses = node.addresses().take(ADDRESSES_MAX);
-    let mut hosts: BTreeSet<IpAddr> = addresses.filter_map(|it| host_and_port(it).0.parse().ok()).collect();
-
-    // Any other address is a NAT mapping, whose port says nothing about the daemon's own.
-    let is_announced = hosts.remove(&known.address.ip());
-    if !is_announced {
-        return Vec::new();
-    }
-    hosts.into_iter().map(|host| Endpoint::udp((host, known.address.port()).into())).collect()
 }

@@ -1,6 +1,6 @@
 //! What a [`Protocol`](super::Protocol) has found out, and what it asks its runtime to do.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use cluster_core::{NodeName, Observation, Suspicion, TopologyName, membership::SeedEvent};
 
@@ -11,8 +11,8 @@ use crate::{guard::GuardOutput, message::NodeId, output::SuspicionEvent};
 pub enum Finding {
     /// The detector's result for a node, with the topologies for which that node is a candidate.
     Observed(NodeName, Observation, Vec<TopologyName>),
-    /// This member's datagrams now come from another of its addresses.
-    Moved(NodeName),
+    /// A member with several addresses is now heard at this one.
+    Heard(NodeName, IpAddr),
     /// What discovery has learned about a topology's seeds.
     Seeds(TopologyName, SeedEvent),
     /// An operator has removed this dead member at another daemon.

@@ -41,10 +41,16 @@ pub fn choose_address<'a>(
         return stable_ipv6_source(all, &ipv6_seeds).ok_or_else(Vec::new);
     }
 
-    // The kernel lists interfaces in the order of their creation, so a network that comes later changes nothing. The
-    // route to the seeds would, because in a container, it depends on which of them are running.
     if selects_all {
-        return every_address(all).first().copied().ok_or_else(Vec::new);
+        // In a container, a name's addresses depend on which seeds are running, so the route to it would keep changing.
+        let mut fixed_seeds = seeds.to_vec();
+        fixed_seeds.retain(|seed| host_and_port(seed).0.parse::<IpAddr>().is_ok());
+
+        // The kernel lists interfaces in the order of their creation, so a network that comes later changes nothing.
+        let candidates = every_address(all);
+        return leading_to_seeds(&fixed_seeds, &candidates)
+            .or_else(|| candidates.first().copied())
+            .ok_or_else(Vec::new);
     }
 
     let candidates = InterfaceAddress::candidates(all, selector);
@@ -105,7 +111,7 @@ fn every_address(all: &[InterfaceAddress]) -> Vec<&InterfaceAddress> {
 
 /// Whether the seeds say that the cluster is on this machine. Debian resolves a machine's own name to loopback, so a
 /// host name doesn't count.
-fn are_all_loopback(seeds: &[String]) -> bool {
+pub fn are_all_loopback(seeds: &[String]) -> bool {
     !seeds.is_empty() && seeds.iter().all(|seed| is_loopback_host(host_and_port(seed).0))
 }
 

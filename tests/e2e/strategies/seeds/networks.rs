@@ -103,6 +103,46 @@ fn a_member_that_answers_at_none_of_its_addresses_is_reported() {
     });
 }
 
+/// Containers on different hosts get the same addresses on their local bridges.
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn an_address_that_leads_to_another_machine_is_never_handed_out() {
+    lab::run(3, |lab| {
+        add_second_network(lab);
+        for machine in [1, WORKER] {
+            ip(machine, "link add local up type bridge\naddress add 172.18.0.2/16 dev local");
+        }
+        let node = "node = { name = 'web@one', service = 'web', port = 80, addresses = ['172.18.0.2', '10.88.0.1'] }";
+        let _web = start(lab, 1, "10.88.0.1", node);
+        let worker = start_worker(lab);
+
+        worker.wait_for("the test of the addresses", || {
+            assert!(endpoints(&worker).iter().all(|address| address == "10.88.0.1:80"));
+            worker.log().contains("address of a node is unreachable").then_some(())
+        });
+        assert_eq!(endpoints(&worker), ["10.88.0.1:80"]);
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn an_instance_that_only_answers_through_a_witness_is_reported_and_left_out() {
+    lab::run(3, |lab| {
+        add_second_network(lab);
+        let node = "node = { service = 'web', port = 80, interface = '*' }";
+        let _webs = [1, 2].map(|machine| start(lab, machine, "10.77.0.1", node));
+        let worker = start_worker(lab);
+        worker.wait_for("both instances", || {
+            (endpoints(&worker) == ["10.88.0.1:80", "10.88.0.2:80"]).then_some(())
+        });
+
+        lab.filter(2, "ip saddr 10.88.0.3 drop");
+        lab.filter(WORKER, "ip saddr 10.88.0.2 drop");
+        wait_status(&worker, &["at none of their announced addresses: web@10.77.0.2"]);
+        worker.wait_for("one instance", || (endpoints(&worker) == ["10.88.0.1:80"]).then_some(()));
+    });
+}
+
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn more_addresses_than_a_node_can_announce_are_an_error() {

@@ -34,7 +34,18 @@ pub(super) struct AddressTests {
     members: BTreeMap<NodeName, Paths>,
     /// The member that had the last turn, and when the next turns are due.
     turn: Option<(NodeName, Instant)>,
-    tests: JoinSet<(NodeName, Option<BTreeMap<IpAddr, bool>>)>,
+    tests: JoinSet<(NodeName, Outcome)>,
+}
+
+/// The result of one test.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    /// Some path to the machine has worked throughout. Has each address, with whether it works.
+    Tested(BTreeMap<IpAddr, bool>),
+    /// Nothing has answered, not even at the detector's address.
+    Silence,
+    /// No path has worked both times. The machine may have died or been paused, which is for the detector to decide.
+    Inconclusive,
 }
 
 #[derive(Debug, Default)]
@@ -63,20 +74,20 @@ enum Progress {
 }
 
 impl Paths {
-    /// Whether the member needs a test, if the detector reaches its daemon at this address.
-    fn is_due(&self, daemon: IpAddr, serves_endpoints: bool) -> bool {
+    /// Whether the member needs a test. `direct` is the address at which the detector reaches it without a witness.
+    fn is_due(&self, direct: Option<IpAddr>, serves_endpoints: bool) -> bool {
         if self.progress == Progress::Testing {
             return false;
         }
 
         // The detector already covers the address that it uses.
-        let has_others = self.addresses.keys().any(|ip| *ip != daemon);
+        let has_others = self.addresses.keys().any(|ip| Some(*ip) != direct);
         if serves_endpoints {
             return has_others || self.is_impaired || self.are_all_silent;
         }
 
         // Behind NAT, the addresses may work although the detector uses another. One test settles that.
-        let is_doubtful = self.are_endpoints && !self.addresses.contains_key(&daemon);
+        let is_doubtful = self.are_endpoints && !direct.is_some_and(|ip| self.addresses.contains_key(&ip));
         self.are_all_silent || (is_doubtful && self.progress == Progress::Untested)
     }
 }
@@ -135,50 +146,70 @@ impl AddressTests {
         for (name, paths) in self.members.range_mut(after_last).take(MEMBERS_MAX) {
             self.turn = Some((name.clone(), now + INTERVAL));
 
-            if detector.is_alive(name)
-                && let Some(daemon) = detector.address(name)
-                && paths.is_due(daemon.ip(), serves_endpoints)
-            {
-                paths.progress = Progress::Testing;
-                let (name, addresses) = (name.clone(), paths.addresses.clone());
-                self.tests.spawn(async move { (name, test(addresses, daemon).await) });
+            let Some(daemon) = detector.address(name) else { continue };
+            let direct = (!detector.is_relayed(name, now)).then_some(daemon.ip());
+            if !detector.is_alive(name) || !paths.is_due(direct, serves_endpoints) {
+                continue;
             }
+
+            // A remote member may have the same address on its local bridge as we have on ours. We would answer that test.
+            let is_ours = |ip: &IpAddr| detector.is_local_host(*ip) && !detector.is_local_host(daemon.ip());
+            let mut addresses = paths.addresses.clone();
+            let ours =
+                Vec::from_iter(addresses.extract_if(.., |ip, _| is_ours(ip)).map(|(ip, _)| (ip, false)));
+
+            paths.progress = Progress::Testing;
+            let name = name.clone();
+            self.tests.spawn(async move {
+                let mut outcome = test(addresses, daemon).await;
+                if let Outcome::Tested(tested) = &mut outcome {
+                    tested.extend(ours);
+                }
+                (name, outcome)
+            });
         }
     }
 
-    /// Waits for the next result. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<(NodeName, TestedHosts)> {
-        loop {
-            let (name, result) = self.tests.join_next().await?.ok()?;
-            let Some(paths) = self.members.get_mut(&name) else { continue };
-            paths.progress = Progress::Tested;
-            let Some(mut tested) = result else { continue };
+    /// Waits for the next test to end. Pass it to [`Self::handle_outcome`]. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<(NodeName, Outcome)> {
+        self.tests.join_next().await?.ok()
+    }
 
-            // Skip any addresses that the member has dropped since.
-            tested.retain(|ip, _| paths.addresses.contains_key(ip));
-            let reachable = Vec::from_iter(tested.iter().filter(|(_, works)| **works).map(|(ip, _)| *ip));
-            paths.has_worked |= !reachable.is_empty();
-            paths.are_all_silent =
-                paths.are_endpoints && reachable.is_empty() && tested.len() == paths.addresses.len();
+    /// Returns what a test says about a member's addresses. Silence only counts if the member `is_relayed`, because then
+    /// we know that it's running.
+    pub(super) fn handle_outcome(
+        &mut self,
+        name: &NodeName,
+        outcome: Outcome,
+        is_relayed: bool,
+    ) -> Option<TestedHosts> {
+        let paths = self.members.get_mut(name)?;
+        paths.progress = Progress::Tested;
+        let mut tested = match outcome {
+            Outcome::Tested(tested) => tested,
+            Outcome::Silence if is_relayed => paths.addresses.keys().map(|ip| (*ip, false)).collect(),
+            Outcome::Silence | Outcome::Inconclusive => return None,
+        };
 
-            // Until some address has worked, none counts as unreachable.
-            tested.retain(|_, works| !*works && paths.has_worked);
-            let unreachable = tested.into_keys().collect();
-            return Some((name, TestedHosts { reachable: reachable.into(), unreachable }));
-        }
+        // Skip any addresses that the member has dropped since.
+        tested.retain(|ip, _| paths.addresses.contains_key(ip));
+        let reachable = Vec::from_iter(tested.iter().filter(|(_, works)| **works).map(|(ip, _)| *ip));
+        paths.has_worked |= !reachable.is_empty();
+        paths.are_all_silent =
+            paths.are_endpoints && reachable.is_empty() && tested.len() == paths.addresses.len();
+
+        // Until some address has worked, none counts as unreachable.
+        tested.retain(|_, works| !*works && paths.has_worked);
+        Some(TestedHosts { reachable: reachable.into(), unreachable: tested.into_keys().collect() })
     }
 }
 
-/// Returns whether each address works, which it does unless it fails twice. Returns `None` if no path works
-/// both times. In that case the machine may be dead or paused, which is for the detector to decide.
-async fn test(
-    mut addresses: BTreeMap<IpAddr, Option<u16>>,
-    daemon: SocketAddr,
-) -> Option<BTreeMap<IpAddr, bool>> {
+/// Tests each address, which works unless it fails twice.
+async fn test(mut addresses: BTreeMap<IpAddr, Option<u16>>, daemon: SocketAddr) -> Outcome {
     addresses.entry(daemon.ip()).or_default();
     let first = failing(addresses.keys().map(|ip| SocketAddr::new(*ip, daemon.port())).collect()).await;
     if first.is_empty() {
-        return Some(addresses.into_keys().map(|ip| (ip, true)).collect());
+        return Outcome::Tested(addresses.into_keys().map(|ip| (ip, true)).collect());
     }
 
     // On some networks, a firewall only lets the application's port through.
@@ -187,10 +218,14 @@ async fn test(
         _ => SocketAddr::new(*ip, daemon.port()),
     });
     let second = failing(Vec::from_iter(second)).await;
-    if first.union(&second).count() == addresses.len() {
-        return None;
+    let silent = BTreeSet::from_iter(first.intersection(&second).copied());
+    if silent.len() == addresses.len() {
+        Outcome::Silence
+    } else if first.union(&second).count() == addresses.len() {
+        Outcome::Inconclusive
+    } else {
+        Outcome::Tested(addresses.into_keys().map(|ip| (ip, !silent.contains(&ip))).collect())
     }
-    Some(addresses.into_keys().map(|ip| (ip, !first.contains(&ip) || !second.contains(&ip))).collect())
 }
 
 async fn failing(addresses: Vec<SocketAddr>) -> BTreeSet<IpAddr> {

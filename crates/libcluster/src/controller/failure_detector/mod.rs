@@ -34,7 +34,7 @@ use tracing::{debug, info, warn};
 
 pub(crate) use self::socket::Sockets;
 use self::{
-    address_tests::AddressTests,
+    address_tests::{AddressTests, Outcome},
     guard::GuardRuntime,
     lookups::Lookups,
     network::{BATCH_DATAGRAMS_MAX, Network},
@@ -56,8 +56,8 @@ pub const UNWATCHED_HELP: &str =
 /// Advice for two running daemons with the same node name.
 pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own name in [node]";
 /// Advice for a member whose daemon answers, but not at any address that it announces.
-pub const MISADDRESSED_HELP: &str = "on that node, set `interface` to a network that both share, or in a container to \"*\"; \
-                                     behind NAT, publish its port and list that in `addresses`";
+pub const MISADDRESSED_HELP: &str = "put both on one network, and on that node, set `interface` to it, or in a container to \
+                                     \"*\"; behind NAT, publish its port and list that in `addresses`";
 /// Advice for a member that only answers over TCP.
 pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
 /// Advice for a daemon that shares no protocol version with this one.
@@ -304,9 +304,10 @@ impl FailureDetector {
                 () = sleep_until(self.protocol.poll_timeout().into()) => {}
                 Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
-                Some(hosts) = self.address_tests.next() => {
-                    self.publish_misaddressed();
-                    return Results { tested_hosts: Some(hosts), ..Results::default() };
+                Some((name, outcome)) = self.address_tests.next() => {
+                    if let Some(tested) = self.handle_address_test(&name, outcome) {
+                        return Results { tested_hosts: Some((name, tested)), ..Results::default() };
+                    }
                 }
                 Some((lookup, addresses)) = self.lookups.next() => {
                     self.protocol.handle_lookup(&lookup, addresses, clock::now().instant);
@@ -339,6 +340,19 @@ impl FailureDetector {
                 tokio::task::yield_now().await;
             }
         }
+    }
+
+    fn handle_address_test(&mut self, name: &NodeName, outcome: Outcome) -> Option<TestedHosts> {
+        let now = clock::now().instant;
+        if matches!(outcome, Outcome::Silence) {
+            // We may not observe this member, and only a probe can tell whether it still answers the witnesses.
+            self.protocol.confirm(name, now);
+        }
+
+        let is_relayed = self.protocol.detector()?.is_relayed(name, now);
+        let tested = self.address_tests.handle_outcome(name, outcome, is_relayed);
+        self.publish_misaddressed();
+        tested
     }
 
     fn handle_port(&mut self, result: Option<(NodeId, Option<PortState>)>) {
