@@ -41,6 +41,7 @@
 //! ```
 
 mod segment;
+mod snapshot_change;
 mod subscription;
 
 use std::{
@@ -114,6 +115,10 @@ struct LogState<E, S> {
     snapshot: S,
     /// Wakers of the subscriptions that are waiting, by subscription id.
     wakers: BTreeMap<u64, Waker>,
+    /// Wakers of those that wait for any new snapshot, even one that comes without an event.
+    snapshot_wakers: BTreeMap<u64, Waker>,
+    /// How often the snapshot has been replaced.
+    snapshots: u64,
     last_id: u64,
     subscribers: usize,
     closed: bool,
@@ -130,6 +135,8 @@ impl<E, S> Log<E, S> {
             segments,
             snapshot,
             wakers: BTreeMap::new(),
+            snapshot_wakers: BTreeMap::new(),
+            snapshots: 0,
             last_id: 0,
             subscribers: 0,
             closed: false,
@@ -153,9 +160,12 @@ impl<E, S> Log<E, S> {
         }
 
         let previous = mem::replace(&mut state.snapshot, snapshot);
+        state.snapshots = state.snapshots.wrapping_add(1);
         if events.is_empty() {
             // Subscribers have nothing to read, so let them sleep.
+            let wakers = mem::take(&mut state.snapshot_wakers);
             drop(state);
+            wakers.into_values().for_each(Waker::wake);
             return;
         }
 
@@ -206,6 +216,18 @@ impl<E, S> Log<E, S> {
         self.shared().close();
     }
 
+    /// Whether the log has been closed.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.shared().lock().closed
+    }
+
+    /// Returns a future that is ready once the snapshot is replaced after this call, with or without an event. It
+    /// yields `None` if the log is closed instead.
+    pub fn changed(&self) -> impl Future<Output = Option<()>> + use<E, S> {
+        snapshot_change::SnapshotChange::new(Arc::clone(self.shared()))
+    }
+
     /// Creates a subscription. With [`Start::Now`], it receives every event that is published after this
     /// call.
     #[must_use]
@@ -225,6 +247,21 @@ impl<E, S: Clone> Log<E, S> {
     pub fn snapshot(&self) -> (u64, S) {
         let (cursor, snapshot) = self.latest();
         (cursor.revision, snapshot)
+    }
+
+    /// Waits for a snapshot that meets a condition. Returns `None` if the log is closed without one.
+    pub async fn wait_until(&self, mut condition: impl FnMut(&S) -> bool) -> Option<S> {
+        loop {
+            // This comes first, so that no snapshot can slip in between the check and the wait.
+            let changed = self.changed();
+            let (_, snapshot) = self.snapshot();
+            if condition(&snapshot) {
+                return Some(snapshot);
+            }
+
+            drop(snapshot);
+            changed.await?;
+        }
     }
 
     /// Returns the current snapshot and its cursor, which includes the epoch.
@@ -287,8 +324,9 @@ impl<E, S> Shared<E, S> {
         self.revision.store(state.segments.revision(), Ordering::Release);
 
         let wakers = mem::take(&mut state.wakers);
+        let snapshot_wakers = mem::take(&mut state.snapshot_wakers);
         drop(state);
-        wakers.into_values().for_each(Waker::wake);
+        wakers.into_values().chain(snapshot_wakers.into_values()).for_each(Waker::wake);
     }
 }
 

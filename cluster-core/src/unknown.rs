@@ -28,6 +28,9 @@ pub enum Unknown {
     /// A listed node has never answered, and may be the only one that matches.
     #[error("{0} has never answered, so its attributes are unknown")]
     Undescribed(NodeName),
+    /// The local node has left or crashed, so it no longer follows the cluster.
+    #[error("this node has stopped")]
+    Stopped,
 }
 
 /// Describes the list of members that a client has asked for.

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use cluster_core::{NodeName, Reason, TopologyName};
-use cluster_loader::{
-    MissingPlugin, PluginHandle, PluginRegistry, Source,
-    connectors::{self, stdio},
-};
+use cluster_loader::{MissingPlugin, PluginHandle, PluginRegistry, Source, connectors::stdio};
 use cluster_sdk::LocalNode;
 use futures_util::future::BoxFuture;
 use libcluster::engine::{
@@ -243,6 +240,8 @@ fn desired_topology(
         fingerprint: fingerprint(config),
         restart,
         uses_failure_detector: config.is_watched() && has_detector,
+        // A daemon's list may well have nodes without a daemon, and `status` warns about each one that isn't up.
+        expects_answers: false,
         is_peer_to_peer: config.properties.is_peer_to_peer,
         is_loopback_only: config.is_loopback_only(),
         allow: config.allow(),
@@ -257,14 +256,10 @@ fn desired_connector(
     config: &TopologyConfig,
     plugin: ResolvedPlugin,
 ) -> DesiredConnector {
-    // A plugin that hasn't described itself may be one for which closing a connection does harm.
-    let keeps_unreachable = plugin.offer.as_ref().is_none_or(|it| it.keeps_unreachable)
-        || connectors::keeps_unreachable(&plugin.name, plugin.config.clone());
-
     DesiredConnector {
         topologies: vec![name.clone()],
         identity: config.connector_identity(),
-        lifetime: if keeps_unreachable { ConnectionLifetime::Member } else { ConnectionLifetime::Machine },
+        lifetime: ConnectionLifetime::of(&plugin),
         is_guarded: plugin.name == "stdio",
         dials_max: config.opts.dials_max,
         deadline: config.opts.deadline.get(),
@@ -293,6 +288,8 @@ fn with_help(reason: &Reason) -> String {
 
 #[cfg(test)]
 mod tests {
+    use cluster_loader::connectors;
+
     use super::*;
 
     #[test]

@@ -15,7 +15,7 @@ erlang-format: ## Check the format of the Erlang package. EFMT=--write fixes it
 clippy: ## Check the code with Clippy, including the benchmarks
 	$(CARGO) clippy --workspace --all-targets -- --deny warnings
 	$(CARGO) clippy --package cluster-host --lib --no-default-features -- --deny warnings
-	$(CARGO) clippy --package cluster-client --package cluster-sdk --no-default-features --features cluster-sdk/host -- --deny warnings
+	$(CARGO) clippy --package cluster-client --package cluster-sdk --package libcluster --no-default-features --features cluster-sdk/host -- --deny warnings
 
 # Zig compiles the C code of dependencies. Another compiler would invalidate the results in the usual directory.
 .PHONY: clippy-macos

@@ -23,8 +23,8 @@ const POLLING_INTERVAL_MIN: ConfigDuration = ConfigDuration::from_millis(500);
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct KubernetesConfig {
-    /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to `[node].service` if
-    /// that is set.
+    /// The part of node names before the `@`: "myapp" gives `myapp@10.1.2.3`. Defaults to the local node's service,
+    /// or else to that part of its own name.
     pub kubernetes_node_basename: Option<String>,
     /// Label selector, such as "app=myapp,tier in (web,api)". It matches EndpointSlices, which carry their
     /// Service's labels, or pods in lookup mode "pods". Required unless `kubernetes_service_name` selects a
@@ -174,8 +174,10 @@ fn polling_interval() -> ConfigDuration {
 impl KubernetesConfig {
     /// Fills in the default that depends on the local node. The other pods must get the same kind of name as this one.
     pub(crate) fn for_node(&self, local: &LocalNode) -> Self {
-        let basename = self.kubernetes_node_basename.as_ref().or_else(|| local.attributes.get("service"));
-        Self { kubernetes_node_basename: basename.cloned(), ..self.clone() }
+        let service = local.attributes.get("service").map(String::as_str);
+        let own = service.or_else(|| Some(local.name.as_ref()?.as_str().split_once('@')?.0));
+        let basename = self.kubernetes_node_basename.as_deref().or(own);
+        Self { kubernetes_node_basename: basename.map(str::to_owned), ..self.clone() }
     }
 
     pub(crate) fn basename(&self) -> &str {

@@ -1,15 +1,21 @@
 //! A Rust program's node next to the rest of the project: the daemon, its command line, and plugins.
 
+use std::error::Error;
+
 use cluster_host::{ApiServer, Listener};
 use cluster_loader::{ExportKind, from_file};
-use libcluster::{Cluster, ClusterBuilder, Secret, Topology};
+use libcluster::{Cluster, ClusterBuilder, Secret, Topology, TopologyConfig};
 use serde_json::json;
 use strategy_epmd::EpmdOptions;
-use test_support::{free_port, wait_for};
+use test_support::{Process, free_port, tied, wait_for, write_file};
 
-use crate::harness::{
-    host::{FAULTY, Host, Launch, Plugins, cluster_host, outcome, private_directory},
-    lab,
+use crate::{
+    harness::{
+        host::{FAULTY, Host, Launch, Plugins, built, cluster_host, outcome, private_directory},
+        knot::Knot,
+        lab,
+    },
+    strategies::kubernetes::Site,
 };
 
 const SECRET: &str = "a secret for the tests";
@@ -81,6 +87,79 @@ fn a_linked_strategy_and_a_plugin_file_find_members() {
         .start()
         .unwrap();
     wait_up(&cluster, 3);
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft, knotd"]
+fn one_binary_forms_a_cluster_with_whichever_strategy_its_config_file_names() {
+    lab::run(0, |_| {
+        lab::tool("ip", &["-batch", "-"], "link add lan up type bridge\naddress add 192.0.2.1/24 dev lan");
+        let knot = Knot::start(&[("example.", "cache 60 A 192.0.2.1")]);
+        let site = Site::new();
+        site.publish(["app@192.0.2.1"]);
+        let plugins = Plugins::with(&[FAULTY]);
+
+        let topology = |strategy, config: &str| {
+            format!("[cluster]\nstrategy = '{strategy}'\n[cluster.config]\n{config}")
+        };
+        let dns =
+            format!("query = 'cache.example'\nnode_basename = 'any'\nnameservers = ['{}']", knot.address());
+        let kubernetes = format!("kubernetes_selector = 'app=app'\n{}", site.access_options());
+        let of_file = topology("fixed", "nodes = ['any@192.0.2.1']");
+        for config in [
+            topology("authenticated_gossip", "multicast_if = '192.0.2.1'"),
+            topology("dns", &dns),
+            topology("kubernetes", &kubernetes),
+            format!("plugins = {:?}\n{of_file}", plugins.path()),
+        ] {
+            println!("{config}");
+            let directory = private_directory();
+            let file = directory.path().join("settings.toml");
+            write_file(&file, &config);
+
+            // The second node gets the next port, and with it a name that no source knows.
+            let program = built(FAULTY).parent().unwrap().with_file_name("examples").join("by-name");
+            let nodes =
+                [(); 2].map(|()| Process::start(tied(&program).arg(&file).env("CLUSTER_SECRET", SECRET)));
+            for node in &nodes {
+                node.wait_line("instances: cache-7951@192.0.2.1 cache@192.0.2.1");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_node_without_a_service_follows_a_kubernetes_service() {
+    let site = Site::new();
+    site.publish(["app@127.0.0.1"]);
+    let text = format!(
+        "strategy = 'kubernetes'\n[config]\nkubernetes_selector = 'app=app'\n{}",
+        site.access_options()
+    );
+    let topology =
+        toml::from_str::<TopologyConfig>(&text).unwrap().resolve(&[strategy_k8s::plugin()]).unwrap();
+
+    let balancer = Cluster::builder("library", Secret::inline(SECRET)).bind(([127, 0, 0, 1], 0));
+    let _balancer = balancer.topology("default", topology).start().unwrap();
+    site.await_watch();
+}
+
+#[test]
+fn a_mistake_in_a_topologys_config_is_an_error() {
+    let start = |text| -> Result<Cluster, Box<dyn Error>> {
+        let topology = toml::from_str::<TopologyConfig>(text)?.resolve(&[strategy_epmd::plugin()])?;
+        Ok(node().topology("default", topology).start()?)
+    };
+    for (text, expected) in [
+        ("stratgy = 'epmd'", "unknown field `stratgy`"),
+        ("", "strategy: missing"),
+        ("strategy = 'empd'", "no plugin has the strategy \"empd\"; did you mean `epmd`?"),
+        ("strategy = 'epmd'\nconfig = { hosts = [], host = 1 }", "host: unknown key"),
+        ("seeds = 'a'", "a list of addresses"),
+    ] {
+        let error = start(text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
 }
 
 #[test]

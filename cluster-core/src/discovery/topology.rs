@@ -41,6 +41,7 @@ const ANNOUNCEMENT_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// The topology settings that matter to the membership.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub struct TopologySpec {
     /// Name of the topology.
     pub name: TopologyName,
@@ -53,6 +54,9 @@ pub struct TopologySpec {
     pub uses_failure_detector: bool,
     /// Whether members are learned from seeds. That needs `has_heartbeats` and `uses_failure_detector`.
     pub has_seeds: bool,
+    /// Whether the topology is `degraded` if it lists other nodes, and none of them has ever answered the failure
+    /// detector. That's what a list with the wrong names looks like.
+    pub expects_answers: bool,
     /// Networks to which the members' hosts and addresses are limited.
     pub allow: Allow,
     /// When to remove a member that the strategy has stopped reporting.
@@ -163,6 +167,7 @@ impl TopologySpec {
             has_heartbeats: false,
             uses_failure_detector: false,
             has_seeds: false,
+            expects_answers: false,
             allow: Allow::default(),
             prune,
             members_max: 100_000,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::Membership;
+use super::{Membership, evidence::ProbeStatus};
 use crate::{
     discovery::Topology,
     event::{Event, EventKind},
@@ -101,8 +101,26 @@ impl Membership {
             (Health::Degraded, Some(reason.into()))
         } else if let Some((health, problem)) = connector.and_then(|connector| connector.problem.as_ref()) {
             (*health, Some(problem.clone().context(format_args!("connector {name}"))))
+        } else if topology.spec.expects_answers && self.has_only_unanswered_peers(topology) {
+            let reason = Reason::new("none of the listed nodes has answered").with_help(
+                "check that they run, and that the list has the names that they give themselves; or use it as seeds",
+            );
+            (Health::Degraded, Some(reason))
         } else {
             (health, reason)
         }
+    }
+
+    /// Whether some listed peer has missed its first probe, and none has ever answered.
+    fn has_only_unanswered_peers(&self, topology: &Topology) -> bool {
+        let peers = topology.names().filter(|name| !topology.is_local(name));
+        let mut has_missed_probe = false;
+        for record in peers.filter_map(|name| self.records.get(name)) {
+            if record.has_answered() {
+                return false;
+            }
+            has_missed_probe |= matches!(record.probe(), ProbeStatus::Unanswered);
+        }
+        has_missed_probe
     }
 }

@@ -31,7 +31,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use libcluster::net::connection_limit;
+use libcluster::engine::net::connection_limit;
 use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, UnixListener},

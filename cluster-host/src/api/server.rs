@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use axum::middleware;
-use libcluster::net::connection_limit;
+use libcluster::engine::net::connection_limit;
 use tokio::sync::Semaphore;
 
 use super::{

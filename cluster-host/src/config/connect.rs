@@ -141,8 +141,8 @@ impl PluginConfig {
         self.0.get(key)
     }
 
-    pub(super) fn insert(&mut self, key: &str, value: Value) {
-        self.0.insert(key.to_owned(), value);
+    pub(super) fn options_mut(&mut self) -> &mut Map<String, Value> {
+        &mut self.0
     }
 
     /// Returns all options, including secrets.

@@ -12,8 +12,8 @@ use cluster_sdk::{
     ConfigDuration, Secret,
     config::{OneOrMany, one_or_many},
 };
-use libcluster::{
-    engine::DetectorOptions,
+use libcluster::engine::{
+    DetectorOptions,
     limits::{PORT_DEFAULT, SECRETS_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX, TIMEOUT_MIN},
 };
 use schemars::JsonSchema;

@@ -13,7 +13,7 @@ use std::{
 use cluster_core::TopologyName;
 use cluster_loader::PluginRegistry;
 use cluster_sdk::config::{ConfigError, key_path};
-use libcluster::limits::SECRETS_MAX;
+use libcluster::engine::limits::SECRETS_MAX;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, num::NonZeroU16};
 
 use cluster_core::NodeName;
 use cluster_sdk::config::key_path;
-use libcluster::limits::{
+use libcluster::engine::limits::{
     ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, address_error, attribute_error,
     is_cluster_name, is_service_name,
 };

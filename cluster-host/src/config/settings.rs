@@ -13,7 +13,7 @@ use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},
 };
-use libcluster::limits::{ADDRESSES_MAX, description_bytes, is_service_name};
+use libcluster::engine::limits::{ADDRESSES_MAX, description_bytes, is_service_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use cluster_core::SERVICE_ATTRIBUTE;
 use cluster_sdk::config::key_path;
-use libcluster::limits::{address_error, is_service_name};
+use libcluster::engine::limits::{address_error, is_service_name};
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 

@@ -5,10 +5,7 @@ use std::num::NonZeroUsize;
 use cluster_core::{Allow, TopologyName};
 use cluster_loader::{PluginHandle, PluginRegistry};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
-use libcluster::{
-    engine::{DesiredTopology, Identity},
-    limits::address_error,
-};
+use libcluster::engine::{DesiredTopology, Identity, inherit_secret, limits::address_error};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -185,12 +182,10 @@ impl TopologyConfig {
         (!self.seed_list().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
     }
 
-    /// Adds the cluster secret to `authenticated_gossip`'s options, unless they name their own.
+    /// Passes the cluster secret on to a strategy that needs it.
     pub(super) fn inherit_secret(&mut self, secret: &Value) {
-        let has_own =
-            ["secret", "cookie_file", "cookie_env"].iter().any(|key| self.config.get(key).is_some());
-        if self.strategy_name() == "authenticated_gossip" && !has_own {
-            self.config.insert("secret", secret.clone());
+        if let Some(strategy) = &self.strategy {
+            inherit_secret(strategy, self.config.options_mut(), secret);
         }
     }
 

@@ -1,10 +1,7 @@
 //! Has the plugins check their strategies' and connectors' options.
 
 use cluster_core::Reason;
-use cluster_loader::{
-    CONNECTOR_DEFAULT, PluginRegistry, Source,
-    connectors::{self, stdio},
-};
+use cluster_loader::{CONNECTOR_DEFAULT, PluginRegistry, Source, connectors::stdio};
 use cluster_sdk::{ConfigError, ExportKind, Secret, config::key_path};
 
 use super::{
@@ -106,7 +103,7 @@ fn check_detector(config: &Config, errors: &mut Problems) {
     for (name, topology) in &config.topologies {
         if let Some(connector) = topology.connect.connector()
             && connector.name == "stdio"
-            && !connectors::keeps_unreachable(&connector.name, connector.config.to_value())
+            && connector.config.get("keep_unreachable") != Some(&true.into())
         {
             errors.add_with_help(
                 path,

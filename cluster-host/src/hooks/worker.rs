@@ -25,7 +25,7 @@ use super::{
 use crate::{
     clock,
     config::HookConfig,
-    state::{Crashes, is_resync_due},
+    state::{Crashes, is_resync_due, wait_resync_due},
     status::HookStatuses,
 };
 
@@ -33,8 +33,6 @@ use crate::{
 const DEBOUNCES_MAX: u32 = 10;
 /// How long a hook's first run waits for every topology to answer.
 const FIRST_LIST_MAX: Duration = Duration::from_secs(10);
-/// How often to check that after a crash, since an answer causes no event.
-const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct Worker {
     name: String,
@@ -220,8 +218,8 @@ impl Worker {
                     due = clock::now().instant + debounce;
                 }
             }
-            while self.awaits_recovery() {
-                sleep(ANSWERS_INTERVAL).await;
+            if self.awaits_recovery() {
+                self.wait_recovery().await;
             }
 
             let ((cursor, snapshot), now) = (self.ctx.log.latest(), clock::now());
@@ -258,7 +256,10 @@ impl Worker {
                 if self.stop_request().is_some() {
                     return None;
                 }
-                sleep(ANSWERS_INTERVAL).await;
+                tokio::select! {
+                    () = self.wait_recovery() => {}
+                    () = changed(&self.control, &self.spec, |_| true) => self.reload(),
+                }
                 continue;
             }
 
@@ -301,6 +302,14 @@ impl Worker {
         crashes.resume_after(self.position()).is_some()
             && uptime < FIRST_LIST_MAX
             && crashes.last_saved().is_some_and(|revision| !is_resync_due(log, revision, uptime))
+    }
+
+    /// Waits until the hook no longer [awaits recovery](Self::awaits_recovery).
+    async fn wait_recovery(&self) {
+        if let Some(revision) = self.ctx.crashes.last_saved() {
+            let due = wait_resync_due(&self.ctx.log, revision, self.created_at);
+            let _elapsed = timeout_at((self.created_at + FIRST_LIST_MAX).into(), due).await;
+        }
     }
 
     /// Returns a batch's first matching event. The rest are read from the log again later, so that the worker doesn't

@@ -13,7 +13,10 @@ use cluster_core::{Event, NodeName, Snapshot, Start, Subscription, TopologyName}
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
 use libcluster::{UpdateError, engine::EngineHandle};
-use tokio::sync::{Mutex, watch};
+use tokio::{
+    sync::{Mutex, watch},
+    time::timeout_at,
+};
 use tracing::{info, warn};
 
 use super::restart_risks::{self, Findings};
@@ -22,7 +25,7 @@ use crate::{
     clock,
     reload::{ConfigReloader, ReloadError, Reloaded},
     shared_call::SharedCall,
-    state::{MachineHold, SaveStatus, is_resync_due},
+    state::{MachineHold, SaveStatus, wait_resync_due},
     status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -31,8 +34,6 @@ const UNWATCHED_MAX: usize = 50;
 
 /// How long the first member list and readiness wait for every topology to answer.
 const FIRST_ANSWER_MAX: Duration = Duration::from_secs(10);
-/// How often to poll for every topology having answered.
-const ANSWERS_INTERVAL: Duration = Duration::from_millis(50);
 /// How often to look for restart risks.
 const RESTART_RISKS_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -109,14 +110,14 @@ impl HostHandle {
     /// Until then, members may be missing. [`Snapshot::is_complete`] tells you whether all have answered. Saved
     /// members count as an answer, but after a crash this waits for the sources all the same, unless a member fails first.
     pub(crate) async fn wait_complete(&self) {
-        let is_complete = || match self.crashed_after {
-            Some(revision) => is_resync_due(self.engine.log(), revision, self.uptime()),
-            None => self.members().is_complete(),
+        let log = self.engine.log();
+        let complete = async {
+            match self.crashed_after {
+                Some(revision) => wait_resync_due(log, revision, self.started_at).await,
+                None => drop(log.wait_until(Snapshot::is_complete).await),
+            }
         };
-        // A topology's answer emits no event, so poll.
-        while self.uptime() < FIRST_ANSWER_MAX && !is_complete() {
-            tokio::time::sleep(ANSWERS_INTERVAL).await;
-        }
+        let _elapsed = timeout_at((self.started_at + FIRST_ANSWER_MAX).into(), complete).await;
     }
 
     fn uptime(&self) -> Duration {

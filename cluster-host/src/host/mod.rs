@@ -133,6 +133,6 @@ mod tests {
         assert!(host.handle().reload().now_or_never().is_none());
 
         let has_zone = |snapshot: &Snapshot| snapshot.up().any(|it| it.attributes.get("zone").is_some());
-        timeout(DEADLINE, host.handle().engine.wait_until(has_zone)).await.unwrap().unwrap();
+        timeout(DEADLINE, host.handle().engine.log().wait_until(has_zone)).await.unwrap().unwrap();
     }
 }

@@ -1,11 +1,13 @@
 //! What remains of the epochs that didn't end with a clean stop.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use cluster_core::{
     Cursor, Delivery, Epoch, Event, EventKind, EventLog, Health, MemberState, MissingCause, Snapshot, Start,
 };
 use serde::{Deserialize, Serialize};
+
+use crate::clock;
 
 /// A hook that has been stuck for more crashes than this only gets a resync.
 const CRASHES_MAX: usize = 16;
@@ -64,6 +66,23 @@ pub(crate) fn is_resync_due(log: &EventLog, last_saved: u64, uptime: Duration) -
         }
     }
     false
+}
+
+/// Waits until the resync [is due](is_resync_due). That may be never, so callers need a deadline.
+pub(crate) async fn wait_resync_due(log: &EventLog, last_saved: u64, started_at: Instant) {
+    let grace_end = started_at + ANSWERS_GRACE_PERIOD;
+    loop {
+        let changed = log.changed();
+        let now = clock::now().instant;
+        if is_resync_due(log, last_saved, now.saturating_duration_since(started_at)) {
+            return;
+        }
+
+        tokio::select! {
+            Some(()) = changed => {}
+            () = clock::sleep_until((now < grace_end).then_some(grace_end)) => {}
+        }
+    }
 }
 
 /// Whether an event takes another member out of service.

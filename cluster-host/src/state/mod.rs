@@ -34,7 +34,7 @@ mod tests;
 pub(crate) use libcluster::engine::Sources;
 
 pub(crate) use self::{
-    crashes::{Crashes, is_resync_due},
+    crashes::{Crashes, is_resync_due, wait_resync_due},
     history::History,
     load::RestoredState,
     machine_hold::MachineHold,

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use cluster_core::Reason;
 use cluster_sdk::{
     ConfigError, ExportKind, LocalNode,
-    host::{Export, HostCallbacks, InstanceArgs, PluginError},
+    host::{Export, HostCallbacks, InstanceArgs, PluginError, Strategies},
 };
 use serde_json::Value;
 
@@ -35,6 +36,15 @@ impl Plugin for MissingPlugin {
 
     fn start(&self, _: &InstanceArgs, _: Arc<dyn HostCallbacks>) -> Result<InstanceHandle, PluginError> {
         Err(PluginError::Unknown(self.0.clone()))
+    }
+}
+
+// This is here because opening depends on the registry, and not the other way around.
+impl Strategies for PluginRegistry {
+    fn open(&self, name: &str) -> Result<PluginHandle, Reason> {
+        let source = self.find(ExportKind::Strategy, name);
+        let source = source.map_err(|error| Reason::new(error.message).with_help(error.help))?;
+        open_plugin(self, source, &IsolationConfig::ByPlugin).map_err(|error| error.to_string().into())
     }
 }
 

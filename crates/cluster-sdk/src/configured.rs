@@ -86,6 +86,11 @@ impl Configured {
     pub fn config(&self) -> &Value {
         &self.config
     }
+
+    /// Returns the options for changing them.
+    pub fn config_mut(&mut self) -> &mut Value {
+        &mut self.config
+    }
 }
 
 impl fmt::Debug for Configured {

@@ -13,6 +13,7 @@ mod events;
 mod export;
 mod handle;
 mod logging;
+mod strategies;
 
 pub use self::{
     callbacks::HostCallbacks,
@@ -21,6 +22,7 @@ pub use self::{
     export::{Export, InstanceArgs},
     handle::{Instance, InstanceHandle, Plugin, PluginHandle, fallback_properties},
     logging::LogRecord,
+    strategies::Strategies,
 };
 #[cfg(feature = "abi")]
 pub use self::{

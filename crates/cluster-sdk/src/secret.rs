@@ -139,9 +139,9 @@ impl Secret {
         }
     }
 
-    /// Returns the form that deserializes to this secret. Unlike `Serialize`, it contains an inline value.
-    #[cfg(feature = "abi")]
-    pub(crate) fn into_config(self) -> Value {
+    /// Returns the form that deserializes to this secret. Unlike `Serialize`, it contains an inline value, so don't log it.
+    #[must_use]
+    pub fn into_config(self) -> Value {
         match self.0 {
             Source::Inline(value) => Value::String(value),
             Source::File(path) => serde_json::json!({ "file": path.to_string_lossy() }),

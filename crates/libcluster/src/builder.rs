@@ -15,18 +15,20 @@ use cluster_sdk::{Configured, Secret};
 use tracing::{info, warn};
 
 use crate::{
-    closure::Peer,
+    closure::{Discovered, Peer},
     cluster::Cluster,
-    controller::Sockets,
-    desired::{DesiredNode, DesiredState, DetectorOptions},
-    engine::EngineBuilder,
-    error::StartError,
-    limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
-    net::{
-        ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, pod_address,
+    engine::{
+        EngineBuilder,
+        controller::Sockets,
+        desired::{DesiredNode, DesiredState, DetectorOptions},
+        limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
+        net::{
+            ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, pod_address,
+        },
+        writer::EventWriter,
     },
+    error::StartError,
     topology::Topology,
-    writer::EventWriter,
 };
 
 /// The daemon uses the same name for its top-level `seeds`, so the two find each other.
@@ -167,33 +169,19 @@ impl ClusterBuilder {
         self.change_default(|topology| topology.seeds(seeds))
     }
 
-    /// Finds the members with a strategy. See [`Topology::strategy`].
+    /// Finds the other nodes with a strategy. See [`Topology::strategy`].
     pub fn strategy(self, strategy: impl Into<Configured>) -> Self {
         self.change_default(|topology| topology.strategy(strategy))
     }
 
-    /// Finds seeds with a strategy. See [`Topology::seeds_from`].
-    pub fn seeds_from(self, strategy: impl Into<Configured>) -> Self {
-        self.change_default(|topology| topology.seeds_from(strategy))
-    }
-
-    /// Finds the members with a closure. See [`Topology::discover`].
-    pub fn discover<F, E>(self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
+    /// Finds the other nodes with a closure. See [`Topology::discover`].
+    pub fn discover<F, T, E>(self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Result<Vec<Node>, E>> + Send + 'static,
+        F: Future<Output = Result<Vec<T>, E>> + Send + 'static,
+        T: Discovered,
         E: Into<Box<dyn Error>> + 'static,
     {
         self.change_default(|topology| topology.discover(lookup))
-    }
-
-    /// Finds seeds with a closure. See [`Topology::discover_seeds`].
-    pub fn discover_seeds<F, A, E>(self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
-        A: ToString,
-        E: Into<Box<dyn Error>> + 'static,
-    {
-        self.change_default(|topology| topology.discover_seeds(lookup))
     }
 
     /// Keeps a connection to each of the other members. See [`Topology::connect`].

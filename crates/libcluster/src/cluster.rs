@@ -7,10 +7,13 @@ use cluster_core::{
     Unknown,
 };
 use cluster_detector::ADVERTISE_ATTRIBUTE;
+use futures_util::{StreamExt as _, stream};
 
 use crate::{
-    controller::{Stop, UpdateError},
-    engine::{Engine, EngineHandle},
+    engine::{
+        Engine,
+        controller::{Stop, UpdateError},
+    },
     watch::Watch,
 };
 
@@ -47,44 +50,47 @@ impl Cluster {
 
     /// Follows the instances of a service that should receive requests. This node is one of them while it's ready.
     pub fn watch(&self, service: impl Into<ServiceQuery>) -> Watch {
-        Watch(self.engine().follow(service.into()))
+        if self.engine.handle().log().is_closed() {
+            return Watch(stream::empty().boxed());
+        }
+        Watch(self.engine.handle().follow(service.into()))
     }
 
     /// Returns the list that [`watch`](Self::watch) would yield right now.
     ///
     /// # Errors
-    /// Says why the endpoints are [`Unknown`]. Keep using the last ones in that case.
+    /// Says why the endpoints are [`Unknown`], for example because the node has stopped. Keep using the last ones in that case.
     pub fn endpoints(&self, service: impl Into<ServiceQuery>) -> Result<Endpoints, Unknown> {
-        self.engine().endpoints(&service.into())
+        self.engine.handle().endpoints(&service.into())
     }
 
     /// Returns all members, whatever their state, and the health of each topology. This takes constant time.
     pub fn members(&self) -> Snapshot {
-        self.engine().members()
+        self.engine.handle().members()
     }
 
     /// Subscribes to the membership's events. The first delivery has all members.
     ///
     /// A slow subscriber delays nobody. If it falls more than about 1,000 events behind, it gets all members again.
     pub fn events(&self) -> Subscription<Event, Snapshot> {
-        self.engine().log().subscribe(Start::Snapshot)
+        self.engine.handle().log().subscribe(Start::Snapshot)
     }
 
     /// Waits until a condition holds, with no timeout. Returns `None` if the node stops first.
     ///
-    /// The condition is checked after each batch of events, so it can miss a short-lived state.
+    /// The condition is checked against the latest snapshot whenever that changes, so it can miss a short-lived state.
     pub async fn wait_until(&self, condition: impl FnMut(&Snapshot) -> bool) -> Option<Snapshot> {
-        self.engine().wait_until(condition).await
+        self.engine.handle().log().wait_until(condition).await
     }
 
     /// Explains a member's state, with its sources and its last connection attempts. Returns `None` for an unknown node.
     pub async fn explain(&self, node: &NodeName) -> Option<Explanation> {
-        self.engine().explain(node.clone()).await
+        self.engine.handle().explain(node.clone()).await
     }
 
     /// Sets whether this node should receive requests. One that isn't ready is a member, but neither `up` nor an endpoint.
     pub fn set_ready(&self, is_ready: bool) {
-        self.engine().set_ready(is_ready);
+        self.engine.handle().set_ready(is_ready);
     }
 
     /// Starts or cancels a drain. A draining node is `leaving`: it's no longer an endpoint, but keeps its connections.
@@ -121,7 +127,8 @@ impl Cluster {
     }
 
     /// Returns the engine underneath, for its counters or for `cluster_host::ApiServer`.
-    pub fn engine(&self) -> &EngineHandle {
+    #[cfg(feature = "engine")]
+    pub fn engine(&self) -> &crate::engine::EngineHandle {
         self.engine.handle()
     }
 
@@ -131,6 +138,6 @@ impl Cluster {
                 format!("`{ADVERTISE_ATTRIBUTE}` tells the other nodes where this one is; use another key");
             return Err(UpdateError::Invalid(problem));
         }
-        self.engine().update_node(update).await.map(drop)
+        self.engine.handle().update_node(update).await.map(drop)
     }
 }

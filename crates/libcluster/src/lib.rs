@@ -6,28 +6,17 @@
 #![forbid(unsafe_code)]
 
 mod builder;
-mod check;
-mod clock;
 mod closure;
 mod cluster;
-mod controller;
-mod counters;
-mod desired;
-mod endpoints;
+mod config;
+#[cfg(feature = "engine")]
 pub mod engine;
+#[cfg(not(feature = "engine"))]
+#[allow(dead_code, unused_imports, unreachable_pub, reason = "some of it is only for the daemon")]
+mod engine;
 mod error;
-mod identity;
-pub mod limits;
-pub mod net;
-mod platform;
-mod restart;
-mod retention;
-mod roles;
-mod runtime_thread;
-mod status;
 mod topology;
 mod watch;
-mod writer;
 
 pub use cluster_core::{
     Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, Delivery, Endpoint, Endpoints,
@@ -35,9 +24,15 @@ pub use cluster_core::{
     MemberTopology, NameError, Node, NodeName, NodeUpdate, Reason, ReasonCode, ResyncReason, ServiceQuery,
     Snapshot, Start, Subscription, TopologyName, TopologyStatus, Unknown,
 };
-pub use cluster_sdk::{Configured, Secret, SecretError};
+pub use cluster_sdk::{Configured, Secret, SecretError, host::Strategies};
 
 pub use self::{
-    builder::ClusterBuilder, closure::Peer, cluster::Cluster, controller::UpdateError, error::StartError,
-    topology::Topology, watch::Watch,
+    builder::ClusterBuilder,
+    closure::{Discovered, Peer},
+    cluster::Cluster,
+    config::TopologyConfig,
+    engine::controller::UpdateError,
+    error::StartError,
+    topology::Topology,
+    watch::Watch,
 };

@@ -2,19 +2,20 @@
 
 use std::{error::Error, fmt, time::Duration};
 
-use cluster_core::{
-    Allow, Backoff, Node, TopologyName, host_and_port, is_loopback_host, membership::PrunePolicy,
-};
-use cluster_sdk::{Configured, ExportKind, LocalNode, host::PluginError};
+use cluster_core::{Allow, Backoff, TopologyName, host_and_port, is_loopback_host, membership::PrunePolicy};
+use cluster_sdk::{Configured, ExportKind, LocalNode, Secret, host::PluginError};
 use tracing::warn;
 
 use crate::{
-    closure::{Closure, Connect, Lookup, Peer},
-    desired::{
-        ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, SeedSource,
+    closure::{Closure, Connect, Discovered, Lookup, Peer},
+    engine::{
+        desired::{
+            ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, SeedSource,
+            inherit_secret,
+        },
+        identity::Identity,
+        restart::RestartPolicy,
     },
-    identity::Identity,
-    restart::RestartPolicy,
 };
 
 /// The default time between two lookups, as in Elixir's libcluster.
@@ -45,7 +46,8 @@ pub struct Topology {
     /// These two hold at most one entry. A second one is kept so that it can be refused rather than ignored.
     sources: Vec<Source>,
     connectors: Vec<Connector>,
-    reports_seeds: bool,
+    /// `None` leaves it to the kind of source.
+    is_complete_list: Option<bool>,
     interval: Option<Duration>,
     connect_timeout: Option<Duration>,
     is_unwatched: bool,
@@ -78,42 +80,35 @@ impl Topology {
         self
     }
 
-    /// Finds the members with a strategy, such as one from the crates `strategy-gossip` or `strategy-k8s`.
+    /// Finds the other nodes with a strategy, such as one from the crates `strategy-gossip` or `strategy-k8s`.
     ///
-    /// If it lists nodes, their names must match those that they have [themselves](crate::ClusterBuilder::name).
+    /// Gossip and registries carry each node's own name. Any other strategy only says where to look: its nodes are
+    /// [seeds](Self::seeds), whatever it calls them, so they need to share the failure detector's port.
     pub fn strategy(mut self, strategy: impl Into<Configured>) -> Self {
         self.sources.push(Source::Plugin(strategy.into()));
         self
     }
 
-    /// Uses a strategy's nodes as [seeds](Self::seeds). Their names don't matter then, and the list needn't be complete.
-    pub fn seeds_from(mut self, strategy: impl Into<Configured>) -> Self {
-        self.reports_seeds = true;
-        self.strategy(strategy)
-    }
-
-    /// Finds the members by polling a closure, which lists all of them, including this node.
+    /// Finds [seeds](Self::seeds) by polling a closure, which returns their addresses, or [nodes](Discovered).
     ///
     /// The closure runs on your runtime. If it fails, panics or takes more than a minute, the members stay, the topology
     /// becomes `degraded`, and the lookup is retried with backoff. So never return an empty list in place of an error.
-    pub fn discover<F, E>(mut self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
+    pub fn discover<F, T, E>(mut self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Result<Vec<Node>, E>> + Send + 'static,
+        F: Future<Output = Result<Vec<T>, E>> + Send + 'static,
+        T: Discovered,
         E: Into<Box<dyn Error>> + 'static,
     {
-        self.sources.push(Source::Closure(Lookup::of_nodes(lookup)));
+        self.sources.push(Source::Closure(Lookup::new(lookup)));
         self
     }
 
-    /// Like [`discover`](Self::discover), but the closure only returns the addresses of some [seeds](Self::seeds).
-    pub fn discover_seeds<F, A, E>(mut self, lookup: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
-        A: ToString,
-        E: Into<Box<dyn Error>> + 'static,
-    {
-        self.reports_seeds = true;
-        self.sources.push(Source::Closure(Lookup::of_seeds(lookup)));
+    /// Sets whether the strategy or closure decides who belongs, instead of only supplying seeds.
+    ///
+    /// Its readiness and its removals then count. It has to list every node, including this one, under the node's
+    /// [own name](crate::ClusterBuilder::name). If none of the others ever answers, the topology is `degraded`.
+    pub fn complete_list(mut self, is_complete: bool) -> Self {
+        self.is_complete_list = Some(is_complete);
         self
     }
 
@@ -155,8 +150,8 @@ impl Topology {
 
     /// Sets whether the failure detector watches the members, as it does by default.
     ///
-    /// Turn it off for machines that run neither this library nor the daemon. They are then `up` while they're listed, and
-    /// connected if there is a connector.
+    /// Turn it off for machines that run neither this library nor the daemon. They can't be seeds, so the source is then a
+    /// [complete list](Self::complete_list), and they're `up` while they're listed, and connected if there is a connector.
     pub fn failure_detector(mut self, is_watched: bool) -> Self {
         self.is_unwatched = !is_watched;
         self
@@ -175,8 +170,9 @@ impl Topology {
         self.validate()?;
 
         let local = desired.local_node();
+        let secrets = desired.detector.as_ref().map_or(&[][..], |detector| &detector.secrets);
         let strategy =
-            self.sources.first().map(|source| self.resolve_strategy(source, &local)).transpose()?;
+            self.sources.first().map(|source| self.resolve_strategy(source, secrets, &local)).transpose()?;
         if let Some(connector) = self.connectors.first() {
             desired.connectors.push(self.resolve_connector(connector, &name, &local)?);
         }
@@ -193,13 +189,18 @@ impl Topology {
         }
 
         let has_remote_seed = self.seeds.iter().any(|seed| !is_loopback_host(host_and_port(seed).0));
-        let seeds = if self.reports_seeds {
-            SeedSource::Strategy
-        } else if self.seeds.is_empty() {
+        let offer = strategy.as_ref().and_then(|strategy| strategy.offer.as_ref());
+        let announces = offer.is_some_and(|offer| offer.announces_local_node);
+        let is_complete_list = self.is_complete_list.unwrap_or(announces || self.is_unwatched);
+        let seeds = if !self.seeds.is_empty() {
+            SeedSource::List(self.seeds)
+        } else if is_complete_list {
             SeedSource::None
         } else {
-            SeedSource::List(self.seeds)
+            SeedSource::Strategy
         };
+
+        let expects_answers = seeds == SeedSource::None && !announces && !self.is_unwatched;
         let topology = DesiredTopology {
             strategy,
             seeds,
@@ -207,6 +208,7 @@ impl Topology {
             fingerprint: String::new(),
             restart: RestartPolicy::ALWAYS,
             uses_failure_detector: !self.is_unwatched,
+            expects_answers,
             is_peer_to_peer: properties.is_peer_to_peer,
             is_loopback_only: properties.is_loopback_only && !has_remote_seed,
             allow: Allow::default(),
@@ -222,8 +224,15 @@ impl Topology {
     fn validate(&self) -> Result<(), &'static str> {
         let mut durations = [self.interval, self.connect_timeout].into_iter().flatten();
 
-        if self.sources.len() > 1 || (self.reports_seeds && !self.seeds.is_empty()) {
+        let has_only_addresses =
+            matches!(self.sources.first(), Some(Source::Closure(lookup)) if !lookup.has_names);
+
+        if self.sources.len() > 1 {
             Err("it has two ways to find nodes; give each its own topology")
+        } else if self.is_complete_list.is_some() && !self.seeds.is_empty() {
+            Err("`complete_list` needs a strategy or a closure, and no list of seeds; remove it")
+        } else if has_only_addresses && self.is_complete_list.unwrap_or(self.is_unwatched) {
+            Err("a complete list needs the nodes' names, so have the closure return `Node`s")
         } else if self.connectors.len() > 1 {
             Err("it has two connectors; remove one, or give each its own topology")
         } else if self.interval.is_some() && !matches!(self.sources.first(), Some(Source::Closure(_))) {
@@ -237,9 +246,14 @@ impl Topology {
         }
     }
 
-    fn resolve_strategy(&self, source: &Source, local: &LocalNode) -> Result<ResolvedPlugin, String> {
+    fn resolve_strategy(
+        &self,
+        source: &Source,
+        secrets: &[Secret],
+        local: &LocalNode,
+    ) -> Result<ResolvedPlugin, String> {
         let configured = match source.clone() {
-            Source::Plugin(plugin) => plugin,
+            Source::Plugin(plugin) => with_secrets(plugin, secrets),
             Source::Closure(lookup) => {
                 on_runtime(Closure::Lookup { lookup, interval: self.interval.unwrap_or(INTERVAL_DEFAULT) })?
             }
@@ -260,13 +274,7 @@ impl Topology {
         let plugin = resolve(&configured, ExportKind::Connector, local)?;
 
         let is_closure = matches!(connector, Connector::Closure(_));
-        let lifetime = if is_closure {
-            ConnectionLifetime::Node
-        } else if plugin.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable) {
-            ConnectionLifetime::Member
-        } else {
-            ConnectionLifetime::Machine
-        };
+        let lifetime = if is_closure { ConnectionLifetime::Node } else { ConnectionLifetime::of(&plugin) };
         Ok(DesiredConnector {
             plugin,
             topologies: vec![topology.clone()],
@@ -286,6 +294,15 @@ impl fmt::Debug for Topology {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Topology").field("seeds", &self.seeds).finish_non_exhaustive()
     }
+}
+
+/// Passes the cluster's secrets on to a strategy that needs them, as the daemon does.
+fn with_secrets(mut strategy: Configured, secrets: &[Secret]) -> Configured {
+    let name = strategy.name().to_owned();
+    if let Some(options) = strategy.config_mut().as_object_mut() {
+        inherit_secret(&name, options, &secrets.iter().cloned().map(Secret::into_config).collect());
+    }
+    strategy
 }
 
 fn on_runtime(closure: Closure) -> Result<Configured, &'static str> {

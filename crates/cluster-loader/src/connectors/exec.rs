@@ -32,7 +32,8 @@ pub struct ExecConfig {
     /// Don't disconnect a member when the failure detector can't reach its machine. Set this if closing a connection
     /// costs more than waiting for it to time out, as between Erlang nodes.
     #[serde(default)]
-    pub(super) keep_unreachable: bool,
+    #[expect(dead_code, reason = "the engine reads this option, since it decides when to disconnect")]
+    keep_unreachable: bool,
     /// Variables for the commands, which also inherit `PATH`, `HOME`, `LANG`, `LC_*`, `TZ`, `TMPDIR`,
     /// `SSL_CERT_FILE` and `SSL_CERT_DIR`.
     #[serde(default)]

@@ -56,7 +56,8 @@ pub struct StdioConfig {
     /// Don't disconnect a member when the failure detector can't reach its machine. Set this if closing a connection
     /// costs more than waiting for it to time out, as between Erlang nodes.
     #[serde(default)]
-    pub(super) keep_unreachable: bool,
+    #[expect(dead_code, reason = "the engine reads this option, since it decides when to disconnect")]
+    keep_unreachable: bool,
 }
 
 /// The `stdio` connector.

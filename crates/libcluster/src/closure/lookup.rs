@@ -1,6 +1,11 @@
 //! Polls a closure for nodes or seeds.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use cluster_core::{Backoff, Health, Node, Reason, Report, View};
 use cluster_detector::ADVERTISE_ATTRIBUTE;
@@ -8,42 +13,82 @@ use cluster_sdk::{
     host::{HostCallbacks, InstanceStatus},
     poll_delay,
 };
-use futures_util::{FutureExt as _, TryFutureExt as _, future::BoxFuture};
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::time::{sleep, timeout};
 
 use super::outcome::{catch_panic, reason_for};
-use crate::limits::address_error;
+use crate::engine::limits::address_error;
 
 /// The time limit for one lookup. Plugins have the same default.
 const LOOKUP_MAX: Duration = Duration::from_secs(60);
 
 type Found = Result<Vec<Node>, Reason>;
 
+/// What a [`discover`](crate::Topology::discover) closure can return: a node's address, or a whole [`Node`].
+///
+/// An address is a host name or an IP address. Its port, if it has one, is that of the node's failure detector.
+pub trait Discovered: Send + 'static {
+    /// Whether the value has its node's name, as the entries of a complete list must.
+    #[doc(hidden)]
+    const IS_NAMED: bool = false;
+
+    /// Describes the node as a strategy would.
+    #[doc(hidden)]
+    fn into_node(self) -> Result<Node, Reason>;
+}
+
+impl Discovered for Node {
+    const IS_NAMED: bool = true;
+
+    fn into_node(self) -> Result<Node, Reason> {
+        Ok(self)
+    }
+}
+
+impl Discovered for SocketAddr {
+    fn into_node(self) -> Result<Node, Reason> {
+        seed_at(&self.to_string())
+    }
+}
+
+impl Discovered for IpAddr {
+    fn into_node(self) -> Result<Node, Reason> {
+        seed_at(&self.to_string())
+    }
+}
+
+impl Discovered for String {
+    fn into_node(self) -> Result<Node, Reason> {
+        seed_at(&self)
+    }
+}
+
+impl Discovered for &'static str {
+    fn into_node(self) -> Result<Node, Reason> {
+        seed_at(self)
+    }
+}
+
 /// A closure that lists nodes.
 #[derive(Clone)]
-pub(crate) struct Lookup(Arc<dyn Fn() -> BoxFuture<'static, Found> + Send + Sync>);
+pub(crate) struct Lookup {
+    closure: Arc<dyn Fn() -> BoxFuture<'static, Found> + Send + Sync>,
+    /// Whether it returns nodes with their names, and not just addresses.
+    pub(crate) has_names: bool,
+}
 
 impl Lookup {
-    pub(crate) fn of_nodes<F, E>(closure: impl Fn() -> F + Send + Sync + 'static) -> Self
+    pub(crate) fn new<F, T, E>(closure: impl Fn() -> F + Send + Sync + 'static) -> Self
     where
-        F: Future<Output = Result<Vec<Node>, E>> + Send + 'static,
+        F: Future<Output = Result<Vec<T>, E>> + Send + 'static,
+        T: Discovered,
         E: Into<Box<dyn Error>> + 'static,
     {
-        Self(Arc::new(move || closure().map_err(reason_for).boxed()))
-    }
-
-    pub(crate) fn of_seeds<F, A, E>(closure: impl Fn() -> F + Send + Sync + 'static) -> Self
-    where
-        F: Future<Output = Result<Vec<A>, E>> + Send + 'static,
-        A: ToString,
-        E: Into<Box<dyn Error>> + 'static,
-    {
-        Self(Arc::new(move || {
+        let closure = Arc::new(move || {
             let found = closure();
-            Box::pin(async move {
-                found.await.map_err(reason_for)?.iter().map(|it| seed_at(&it.to_string())).collect()
-            })
-        }))
+            async move { found.await.map_err(reason_for)?.into_iter().map(T::into_node).collect() }.boxed()
+        });
+        Self { closure, has_names: T::IS_NAMED }
     }
 
     /// Reports each result until the future is dropped. After a failure, the known nodes stay members.
@@ -71,7 +116,7 @@ impl Lookup {
 
     async fn report(&self, host: &dyn HostCallbacks) -> Result<(), Reason> {
         // The closure can panic before it returns its future, so the call belongs inside.
-        let lookup = catch_panic(async { (self.0)().await });
+        let lookup = catch_panic(async { (self.closure)().await });
         let nodes = timeout(LOOKUP_MAX, lookup)
             .await
             .map_err(|_elapsed| format!("the lookup timed out after {LOOKUP_MAX:?}"))??;

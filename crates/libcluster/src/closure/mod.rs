@@ -20,8 +20,8 @@ use serde_json::Value;
 use tokio::{runtime::Handle, sync::mpsc};
 use tracing::{Instrument as _, Span};
 
-pub use self::session::Peer;
 use self::session::Request;
+pub use self::{lookup::Discovered, session::Peer};
 pub(crate) use self::{lookup::Lookup, session::Connect};
 
 /// What `status` and the log call such a strategy or connector.

@@ -8,13 +8,15 @@ use tracing::{Instrument as _, warn};
 
 use super::{Engine, EngineHandle};
 use crate::{
-    clock,
-    controller::{Context, Controller, FailureDetector, LocalNodeTracker, Sockets, Stop, incarnation_at},
-    counters::Counters,
-    desired::{DesiredNode, DesiredState, Sources},
+    engine::{
+        clock,
+        controller::{Context, Controller, FailureDetector, LocalNodeTracker, Sockets, Stop, incarnation_at},
+        counters::Counters,
+        desired::{DesiredNode, DesiredState, Sources},
+        runtime_thread::RuntimeThread,
+        writer::{EventWriter, PeerStore},
+    },
     error::StartError,
-    runtime_thread::RuntimeThread,
-    writer::{EventWriter, PeerStore},
 };
 
 /// How many commands can queue up for the controller.

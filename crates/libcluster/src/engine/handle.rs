@@ -8,25 +8,27 @@ use std::{
 
 use cluster_core::{
     Endpoints, EventLog, Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, ServiceQuery, Snapshot,
-    Start, TopologyName, Unknown, UpdatedNode,
+    TopologyName, Unknown, UpdatedNode,
 };
 use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 use crate::{
-    controller::{Command, UpdateError},
-    counters::Counters,
-    desired::DesiredState,
-    endpoints::{EndpointUpdate, Followers, current_endpoints},
+    engine::{
+        controller::{Command, UpdateError},
+        counters::Counters,
+        desired::DesiredState,
+        endpoints::{EndpointUpdate, Followers, current_endpoints},
+        status::{SharedStatus, TopologyStats},
+    },
     error::StartError,
-    status::{SharedStatus, TopologyStats},
 };
 
 /// How many times to ask a daemon for its secrets.
 const SURVEY_ROUNDS: u32 = 10;
 const SURVEY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A handle to a running engine. It's cheap to clone, and still returns the last state after the engine has stopped.
+/// A handle to a running engine. It's cheap to clone, and still returns the last members after the engine has stopped.
 #[derive(Debug, Clone)]
 pub struct EngineHandle {
     pub(super) cluster: Arc<str>,
@@ -52,7 +54,7 @@ impl EngineHandle {
         self.status.node()
     }
 
-    /// Returns the event log. To resume from a cursor, subscribe with [`Start::After`].
+    /// Returns the event log. To resume from a cursor, subscribe with [`Start::After`](cluster_core::Start::After).
     pub fn log(&self) -> &EventLog {
         &self.log
     }
@@ -68,6 +70,9 @@ impl EngineHandle {
     /// Fails if the endpoints are [`Unknown`]. In that case, keep using the last ones.
     pub fn endpoints(&self, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
         self.counters.endpoints_requested();
+        if self.log.is_closed() {
+            return Err(Unknown::Stopped);
+        }
         current_endpoints(&self.log, query)
     }
 
@@ -75,18 +80,6 @@ impl EngineHandle {
     pub fn follow(&self, query: ServiceQuery) -> BoxStream<'static, Arc<EndpointUpdate>> {
         self.counters.endpoints_requested();
         self.followers.follow(query).fuse().boxed()
-    }
-
-    /// Waits until a condition holds, checking after each batch of events. Returns `None` if the engine stops first.
-    pub async fn wait_until(&self, mut condition: impl FnMut(&Snapshot) -> bool) -> Option<Snapshot> {
-        let mut events = self.log.subscribe(Start::Snapshot);
-        loop {
-            events.next().await?;
-            let snapshot = self.members();
-            if condition(&snapshot) {
-                return Some(snapshot);
-            }
-        }
     }
 
     /// Returns each topology's statistics. Their health is in the [snapshot](Self::members).
@@ -209,11 +202,11 @@ mod tests {
     #[tokio::test]
     async fn a_change_reaches_the_controller_only_after_the_one_before_it_is_published() {
         let (commands, mut received) = mpsc::channel(8);
-        let events = crate::writer::EventWriter::starting_with(Snapshot::default());
+        let events = crate::engine::writer::EventWriter::starting_with(Snapshot::default());
         let handle = EngineHandle {
             cluster: "shop".into(),
             log: events.log().clone(),
-            followers: events.followers,
+            followers: Arc::clone(&events.followers),
             status: Arc::default(),
             counters: Arc::default(),
             commands,

@@ -1,7 +1,9 @@
 //! The engine underneath [`Cluster`](crate::Cluster), for programs that run a node on behalf of another process.
 //!
 //! Applications don't need this module. The `cluster-host` daemon is built on it, and adds a config file, plugin files,
-//! a state directory and an HTTP API. Expect it to change more often than the rest of the crate.
+//! a state directory and an HTTP API.
+//!
+//! **It needs the feature `engine`, and is exempt from semver.** If you use it, pin this crate's exact version.
 //!
 //! ```text
 //! DesiredState ──► EngineBuilder ──► Engine ──► EventWriter ──► EventLog ──► subscribers, EventStore
@@ -13,22 +15,29 @@
 //! [`PeerStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
 
 mod builder;
+mod check;
+pub mod clock;
+pub(crate) mod controller;
+mod counters;
+pub(crate) mod desired;
+pub(crate) mod endpoints;
 mod handle;
+pub(crate) mod identity;
+pub mod limits;
+pub mod net;
+mod platform;
+pub(crate) mod restart;
+mod retention;
+mod roles;
 mod running;
-
-/// The engine's source of time, which a program that drives it should use too.
-pub mod clock {
-    pub use crate::clock::{now, runtime, sleep_until};
-}
+mod runtime_thread;
+mod status;
+pub(crate) mod writer;
 
 pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 
 pub use self::{
     builder::{EngineBuilder, Restored},
-    handle::EngineHandle,
-    running::Engine,
-};
-pub use crate::{
     check::{Application, CheckEvent, CheckResult, Draining, HealthCheck},
     controller::{
         ISOLATED_HELP, MISADDRESSED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP,
@@ -37,13 +46,15 @@ pub use crate::{
     counters::{Counters, Tally},
     desired::{
         ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
-        DisconnectAfter, ErlangNode, ResolvedPlugin, SeedSource, Sources, TopologyChange,
+        DisconnectAfter, ErlangNode, ResolvedPlugin, SeedSource, Sources, TopologyChange, inherit_secret,
     },
     endpoints::{EndpointUpdate, current_endpoints},
+    handle::EngineHandle,
     identity::Identity,
     restart::{Restart, RestartPolicy},
     retention::{RETENTION_EVENTS_MIN, Retention},
     roles::{RoleCheck, RoleChecks, RoleResult},
+    running::Engine,
     runtime_thread::RuntimeThread,
     status::TopologyStats,
     writer::{EventStore, EventWriter, LogSettings, PeerStore},

@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 
 use super::EngineHandle;
-use crate::controller::Stop;
+use crate::engine::controller::Stop;
 
 /// A running engine. Dropping it stops it in the background, with [`Stop::Automatic`].
 #[derive(Debug)]

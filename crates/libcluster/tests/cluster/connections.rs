@@ -140,8 +140,8 @@ async fn a_connection_is_dropped_when_its_peer_restarts_or_is_killed() {
     let listed = Node::try_new("mortal@127.0.0.1")
         .unwrap()
         .attribute("failure_detector", &format!("127.0.0.1:{port}"));
-    let (first, mut sessions) =
-        start("death", patient().discover(move || ready(Ok::<_, Infallible>(vec![listed.clone()]))));
+    let list = patient().discover(move || ready(Ok::<_, Infallible>(vec![listed.clone()])));
+    let (first, mut sessions) = start("death", list.complete_list(true));
 
     for restarts in [true, false] {
         let mut session = in_time(sessions.recv()).await.unwrap();

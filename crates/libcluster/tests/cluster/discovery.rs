@@ -23,6 +23,7 @@ async fn a_closure_lists_the_members_from_shared_state() {
         let listed = Arc::clone(&registry);
         let topology = Topology::new()
             .discover(move || ready(Ok::<_, Infallible>(listed.lock().clone())))
+            .complete_list(true)
             .interval(INTERVAL);
         let node = node("list").service("cache", port).topology("registry", topology).start().unwrap();
         registry.lock().push(node.node().clone());
@@ -57,11 +58,26 @@ async fn a_peer_has_its_own_port_even_if_the_list_has_none() {
 async fn a_closure_finds_seeds() {
     let first = node("seeds").start().unwrap();
     let seed = first.local_addr();
-    let second =
-        node("seeds").discover_seeds(move || ready(Ok::<_, Infallible>(vec![seed]))).start().unwrap();
+    let second = node("seeds").discover(move || ready(Ok::<_, Infallible>(vec![seed]))).start().unwrap();
 
     wait_up(&first, 2).await;
     wait_up(&second, 2).await;
+}
+
+#[tokio::test]
+async fn a_source_with_the_wrong_names_works_as_seeds_and_is_degraded_as_a_complete_list() {
+    let peer = node("names").name("own-name").start().unwrap();
+    let entry = Node::try_new("guessed@127.0.0.1").unwrap();
+    let entry = entry.attribute("failure_detector", &peer.local_addr().to_string());
+    let topology = Topology::new().discover(move || ready(Ok::<_, Infallible>(vec![entry.clone()])));
+
+    let strict = node("names").topology("default", topology.clone().complete_list(true)).start().unwrap();
+    let degraded = wait_until(&strict, |it| it.topologies["default"].health == Health::Degraded).await;
+    let reason = degraded.topologies["default"].reason.as_ref().unwrap();
+    assert_eq!(reason.message(), "none of the listed nodes has answered");
+
+    let seeded = node("names").topology("default", topology).start().unwrap();
+    wait_until(&seeded, |it| it.up().any(|member| member.name == *peer.name())).await;
 }
 
 #[tokio::test]

@@ -11,6 +11,7 @@ mod connections;
 mod discovery;
 mod membership;
 mod settings;
+mod waits;
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use crate::node;
 #[test]
 fn a_setting_that_cannot_be_honored_is_an_error() {
     let base = || node("settings");
-    let nothing = || ready(Ok::<_, Infallible>(Vec::new()));
+    let nothing = || ready(Ok::<_, Infallible>(Vec::<String>::new()));
     let with = |topology| base().topology("t", topology);
     let second = Duration::from_secs(1);
 
@@ -37,6 +37,10 @@ fn a_setting_that_cannot_be_honored_is_an_error() {
         ),
         (base().discover(nothing).discover(nothing), "topology default: it has two ways"),
         (base().discover(nothing), "topology default: its closures need a tokio runtime"),
+        (base().interface("*").address([127, 0, 0, 1]), "interface: `address` is set too"),
+        (base().interface("no-such-0"), "interface: \"no-such-0\" must select one of"),
+        (with(Topology::new().complete_list(true)), "topology t: `complete_list` needs a strategy"),
+        (with(Topology::new().discover(nothing).complete_list(true)), "topology t: a complete list needs"),
         (with(Topology::new().interval(second)), "topology t: `interval` only applies"),
         (with(Topology::new().connect_timeout(second)), "topology t: `connect_timeout` has no effect"),
         (with(Topology::new().failure_detector(false)), "topology t: seeds need the failure detector"),

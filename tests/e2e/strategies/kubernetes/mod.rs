@@ -57,7 +57,7 @@ impl Site {
     }
 
     /// Returns the options of the strategy for access to the API server.
-    fn access_options(&self) -> String {
+    pub(crate) fn access_options(&self) -> String {
         format!(
             "kubernetes_service_account_path = {:?}\nkubernetes_master = \"{}\"\n",
             self.account.path(),

@@ -117,10 +117,11 @@ fn an_address_that_leads_to_another_machine_is_never_handed_out() {
         let worker = start_worker(lab);
 
         worker.wait_for("the test of the addresses", || {
-            assert!(endpoints(&worker).iter().all(|address| address == "10.88.0.1:80"));
-            worker.log().contains("address of a node is unreachable").then_some(())
+            let is_tested = worker.log().contains("address of a node is unreachable");
+            let listed = endpoints(&worker);
+            assert!(listed.iter().all(|address| address == "10.88.0.1:80"), "{listed:?}");
+            (is_tested && !listed.is_empty()).then_some(())
         });
-        assert_eq!(endpoints(&worker), ["10.88.0.1:80"]);
     });
 }
 
