@@ -95,7 +95,7 @@ fn our_strategies_have_the_same_defaults_and_warnings_under_other_names() {
 
     for (ours, theirs, top, topology, expected) in [
         ("kubernetes", "pods", SERVICE, PODS, "missing_is_leaving: true"),
-        ("kubernetes", "pods", NODE, PODS, "kubernetes_node_basename: is required"),
+        ("kubernetes", "pods", "", PODS, "kubernetes_node_basename: is required"),
         ("kubernetes", "pods", &format!("{SERVICE}ready.min_members = 2\n"), PODS, "may wait for each other"),
         ("gossip", "chatter", NODE, "", "can run code on the Erlang nodes"),
         ("gossip", "chatter", NODE, "connect.tcp.port = 1", "connect to any address"),
