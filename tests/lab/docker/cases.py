@@ -40,21 +40,28 @@ def compose_scales_and_recreates(directory):
 
 
 def a_worker_reaches_instances_that_have_two_networks(directory):
-    with two_networks(directory, STAR) as worker:
-        shared = sorted(f"{addresses(web)['shop_default']}:8080" for web in containers("web"))
-        assert all(name.split("@")[1] + ":8080" not in shared for name in up(worker) if name.startswith("web@"))
+    """Docker creates a container's interfaces in any order, so each of the two networks gets a worker."""
+    with two_networks(directory, STAR) as workers:
 
-        # These are the first queries, so no address has been tested yet.
-        assert endpoints(worker) == shared
-        assert [f"{host}:8080" for host in resolve(worker)] == shared
-        assert "Python sees" in get(worker, "web:8080")
+        def expected(network):
+            return sorted(f"{addresses(web)[network]}:8080" for web in containers("web"))
 
         def do_all_work():
-            return endpoints(worker) == shared and all("Python sees" in get(worker, it) for it in shared)
+            return all(
+                endpoints(worker) == expected(network)
+                and all("Python sees" in get(worker, address) for address in expected(network))
+                for network, worker in workers.items()
+            )
+
+        # These are the first queries, so no address has been tested yet.
+        for network, worker in workers.items():
+            assert endpoints(worker) == expected(network)
+            assert [f"{host}:8080" for host in resolve(worker)] == expected(network)
+            assert "Python sees" in get(worker, "web:8080")
 
         holds("every endpoint answers", do_all_work, 6)
-        assert "no warnings" in inside(worker, "cluster-host", "status")
-        inside(worker, "cluster-host", "doctor")
+        for worker in workers.values():
+            assert "announced addresses" not in inside(worker, "cluster-host", "status")
 
         # A third network comes and goes.
         web = containers("web")[0]
@@ -68,7 +75,8 @@ def a_worker_reaches_instances_that_have_two_networks(directory):
 
 
 def the_wrong_one_of_two_networks_is_reported(directory):
-    with two_networks(directory, 'interface = "10.1.0.0/24"') as worker:
+    with two_networks(directory, 'interface = "10.1.0.0/24"') as workers:
+        worker = workers["shop_default"]
         warning = "at none of their announced addresses"
         wait_for("the warning", lambda: warning in inside(worker, "cluster-host", "status"))
         assert "Python sees" in get(worker, "web:8080")
@@ -152,7 +160,7 @@ def project(*overrides):
 
 @contextmanager
 def two_networks(directory, interface):
-    """Puts `web` on a proxy's network too. Yields a worker that is only on the project's, once it lists them as `up`."""
+    """Puts `web` on a proxy's network too. Yields a worker for each network, once it lists the instances as `up`."""
     (directory / "worker.toml").write_text(WORKER_CONFIG)
     web = {
         "networks": {"a_proxy": {"priority": 1}, "default": {}},
@@ -167,15 +175,17 @@ def two_networks(directory, interface):
     }
     networks = {"a_proxy": {"ipam": {"config": [{"subnet": "10.1.0.0/24"}]}}}
     override = directory / "override.yaml"
-    override.write_text(json.dumps({"services": {"web": web, "worker": worker}, "networks": networks}))
+    services = {"web": web, "worker": worker, "proxy": worker | {"networks": ["a_proxy"]}}
+    override.write_text(json.dumps({"services": services, "networks": networks}))
 
     with project(override) as compose:
         compose("up", "--detach", "--no-build", "web")
         wait_for_cluster(containers("web"), 2)
-        compose("up", "--detach", "--no-build", "worker")
-        [container] = containers("worker")
-        wait_for("the worker to join", lambda: len(up(container)) == 3)
-        yield container
+        compose("up", "--detach", "--no-build", "worker", "proxy")
+        workers = {"shop_default": containers("worker")[0], "shop_a_proxy": containers("proxy")[0]}
+        for container in workers.values():
+            wait_for("a worker to join", lambda it=container: sum("web@" in name for name in up(it)) == 2)
+        yield workers
 
 
 def write_config(directory, replacement):
