@@ -42,9 +42,17 @@ pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
     for (witness, daemon) in running() {
         let departures = daemon.rules.departures(witness.clock.at(now).instant);
         for (name, incarnation) in departures.filter(|(name, _)| !runs(name)) {
+            // If the node's clock was set back, a lower incarnation may be a later run, which hasn't said goodbye.
+            let has_run_since = hosts.iter().any(|host| {
+                host.name == *name && !host.is_replaced && Some(host.application.incarnation) < incarnation
+            });
+            let has_left = |member: &Member| {
+                member.incarnation == incarnation || (member.incarnation < incarnation && !has_run_since)
+            };
+
             for (host, other) in running() {
                 let snapshot = other.membership.snapshot();
-                let member = snapshot.members.get(name).filter(|member| member.incarnation <= incarnation);
+                let member = snapshot.members.get(name).filter(|member| has_left(member));
                 if is_in(GOSSIP, member.map(AsRef::as_ref)) {
                     ghosts.push(format!(
                         "{} knows that {name} has left, but {} has {member:?}",
