@@ -127,7 +127,9 @@ class Daemon(Setup):
         config.write_text(self.config(node))
         run = [self.options.program, "run", "--config", config, "--plugins", self.options.plugins]
         # `node updated` has the level debug.
-        return [[*run, "--listen", self.api(node), "--log-level", "info,libcluster::engine::controller::event_log=debug"]]
+        return [
+            [*run, "--listen", self.api(node), "--log-level", "info,libcluster::engine::controller::event_log=debug"]
+        ]
 
     def config(self, node):
         settings = self.nodes[node]
