@@ -127,7 +127,7 @@ fn an_address_that_leads_to_another_machine_is_never_handed_out() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn an_instance_that_only_answers_through_a_witness_is_reported_and_left_out() {
+fn an_instance_that_only_answers_through_a_witness_is_reported() {
     lab::run(3, |lab| {
         add_second_network(lab);
         let node = "node = { service = 'web', port = 80, interface = '*' }";
@@ -140,7 +140,6 @@ fn an_instance_that_only_answers_through_a_witness_is_reported_and_left_out() {
         lab.filter(2, "ip saddr 10.88.0.3 drop");
         lab.filter(WORKER, "ip saddr 10.88.0.2 drop");
         wait_status(&worker, &["at none of their announced addresses: web@10.77.0.2"]);
-        worker.wait_for("one instance", || (endpoints(&worker) == ["10.88.0.1:80"]).then_some(()));
     });
 }
 

@@ -191,8 +191,12 @@ impl AddressTests {
         paths.progress = Progress::Tested;
         let mut tested = match outcome {
             Outcome::Tested(tested) => tested,
-            Outcome::Silence if is_relayed => paths.addresses.keys().map(|ip| (*ip, false)).collect(),
-            Outcome::Silence | Outcome::Inconclusive => return None,
+            // That's worth a warning. But it may be only our path that is broken, so the member stays an endpoint.
+            Outcome::Silence => {
+                paths.are_all_silent = paths.are_endpoints && is_relayed;
+                return None;
+            }
+            Outcome::Inconclusive => return None,
         };
 
         // Skip any addresses that the member has dropped since.
