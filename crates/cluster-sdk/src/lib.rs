@@ -128,7 +128,7 @@ mod macros;
 mod mutex;
 #[cfg(feature = "watch")]
 mod platform;
-#[cfg(feature = "process")]
+#[cfg(all(feature = "process", unix))]
 pub mod process;
 mod properties;
 #[cfg(feature = "abi")]

@@ -1,4 +1,4 @@
-//! Differences between Linux and macOS.
+//! Differences between Linux and other systems.
 
 use notify::EventKindMask;
 

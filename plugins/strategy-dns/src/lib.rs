@@ -31,6 +31,7 @@ mod knot_tests;
 mod nameserver;
 mod naming;
 mod options;
+mod platform;
 mod poll;
 mod query;
 mod resolv_conf;

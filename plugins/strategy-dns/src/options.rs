@@ -41,7 +41,8 @@ macro_rules! dns_options {
             pub nameservers: Option<Vec<crate::nameserver::Nameserver>>,
             /// File with the name servers and search list, re-read before each lookup. As in libcluster, a
             /// name with a dot is first tried as written. For a custom port, write
-            /// `nameserver [127.0.0.1]:5353`. /etc/hosts is not used. Default: "/etc/resolv.conf".
+            /// `nameserver [127.0.0.1]:5353`. /etc/hosts is not used. Default: "/etc/resolv.conf",
+            /// or on Windows, the settings of the network adapters.
             pub resolv_conf: Option<std::path::PathBuf>,
             /// Time limit per query and server. Default: from `resolv_conf`, or "2s" as in libcluster.
             pub timeout: Option<cluster_sdk::ConfigDuration>,

@@ -1,12 +1,14 @@
 //! Parses `resolv.conf`: name servers, search list and options.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{fs::File, io::Read as _, net::SocketAddr, path::Path, time::Duration};
 
 use cluster_sdk::Reason;
 use hickory_resolver::proto::rr::Name;
 
 use crate::{nameserver::Nameserver, search_list::SearchList};
 
+/// The maximum size of the file, in bytes.
+const FILE_BYTES_MAX: u64 = 64 * 1024;
 /// The maximum number of servers; any others are ignored. resolv.conf(5) only allows three.
 const SERVERS_MAX: usize = 8;
 /// The maximum length of the search list.
@@ -30,10 +32,27 @@ pub(crate) struct ResolvConf {
 }
 
 impl ResolvConf {
-    /// Creates the settings for these servers, without a search list.
-    pub(crate) fn new(servers: Vec<SocketAddr>) -> Self {
-        let timeout = Duration::from_secs(TIMEOUT_SECS_DEFAULT);
-        Self { servers, search: SearchList::default(), timeout, attempts: ATTEMPTS_DEFAULT }
+    /// Creates the settings for these servers and search domains.
+    pub(crate) fn new(servers: Vec<SocketAddr>, search: &[String]) -> Self {
+        let domains = search.iter().filter_map(|name| domain(name)).take(SEARCH_MAX).collect();
+        Self {
+            servers,
+            search: SearchList { domains, ..SearchList::default() },
+            timeout: Duration::from_secs(TIMEOUT_SECS_DEFAULT),
+            attempts: ATTEMPTS_DEFAULT,
+        }
+    }
+
+    /// Reads and parses a file.
+    pub(crate) fn read(path: &Path) -> Result<Self, Reason> {
+        const HELP: &str = "correct the file, or set nameservers";
+
+        let mut bytes = Vec::new();
+        File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)).map_err(
+            |error| Reason::new(format!("cannot read {}: {error}", path.display())).with_help(HELP),
+        )?;
+        Self::parse(&String::from_utf8_lossy(&bytes))
+            .map_err(|reason| reason.context(path.display()).with_help(HELP))
     }
 
     /// Parses the file's text. Like every resolver, this ignores invalid lines, unless that leaves no server.

@@ -74,11 +74,7 @@ impl OpenSocket {
 
     /// Receives one datagram, truncated to the size of the buffer, and the address of its sender.
     pub(super) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Option<(usize, Ipv4Addr)>> {
-        match self.socket.try_recv_from(buffer) {
-            Ok((bytes, SocketAddr::V4(from))) => Ok(Some((bytes, *from.ip()))),
-            Err(err) if !matches!(err.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Err(err),
-            _ => Ok(None),
-        }
+        received(self.socket.try_recv_from(buffer))
     }
 
     /// Sends a datagram to a group, without waiting. Returns `false` if the kernel has no room at the moment.
@@ -94,6 +90,18 @@ impl OpenSocket {
     /// Returns the error for a socket that does not receive any more.
     pub(super) fn receive_error(source: io::Error) -> SocketError {
         error("receive", source, |_| "cluster-host opens the socket again")
+    }
+}
+
+/// Interprets the result of `recv_from`. An error means that the socket has to be replaced.
+fn received(result: io::Result<(usize, SocketAddr)>) -> io::Result<Option<(usize, Ipv4Addr)>> {
+    match result {
+        Ok((bytes, SocketAddr::V4(from))) => Ok(Some((bytes, *from.ip()))),
+        Ok((_, SocketAddr::V6(_))) => Ok(None),
+        Err(err) if matches!(err.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(None),
+        // The socket stays readable, so we come back for the next datagram.
+        Err(err) if platform::concerns_one_datagram(&err) => Ok(None),
+        Err(err) => Err(err),
     }
 }
 
@@ -167,6 +175,15 @@ mod tests {
             assert_eq!(str::from_utf8(&buffer[..bytes]).unwrap(), expected);
             assert_eq!(open.try_receive(&mut buffer).unwrap(), None);
         }
+    }
+
+    /// Wine reports neither error, so this plays the part of Windows.
+    #[test]
+    fn the_socket_is_kept_if_windows_reports_a_closed_port_or_an_oversized_datagram() {
+        for code in [10_054, 10_040] {
+            assert_eq!(received(Err(io::Error::from_raw_os_error(code))).unwrap(), None);
+        }
+        assert!(received(Err(ErrorKind::NetworkDown.into())).is_err());
     }
 
     #[tokio::test]

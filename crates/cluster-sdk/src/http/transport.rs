@@ -224,13 +224,21 @@ impl Transport {
         };
         tls.alpn_protocols = vec![b"http/1.1".to_vec()];
 
-        let mut builder = reqwest::Client::builder()
+        let builder = reqwest::Client::builder()
             .redirect(redirect::Policy::none())
             .http1_only()
             .tls_backend_preconfigured(tls);
-        if let Some(path) = self.options.unix_socket.as_deref() {
-            builder = builder.unix_socket(path).no_proxy();
-        }
+        let builder = match self.options.unix_socket.as_deref() {
+            None => builder,
+            #[cfg(unix)]
+            Some(path) => builder.unix_socket(path).no_proxy(),
+            #[cfg(not(unix))]
+            Some(_) => {
+                let failure =
+                    Failure::new(HttpErrorKind::Request, "Unix sockets aren't supported on Windows");
+                return Err(failure.with_help("remove unix_socket, and give the server's address in the URL"));
+            }
+        };
         builder.build().map_err(Failure::of_client)
     }
 }

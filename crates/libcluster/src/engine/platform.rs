@@ -1,12 +1,82 @@
-//! Differences between Linux and macOS.
+//! Differences between Linux, macOS and Windows.
 
-use std::{
-    io,
-    os::fd::{AsFd, OwnedFd},
-    time::Duration,
-};
+use std::{io, time::Duration};
 
-/// Lets a socket be bound to an address that the machine doesn't have yet (`IP_FREEBIND`). macOS can't do that.
+use ipnet::IpNet;
+use tokio::net::TcpSocket;
+
+/// Returns the addresses of the interfaces that are up, each with its interface's name.
+///
+/// if-addrs would only tell us which interfaces have a carrier, and a node must keep its address while a cable is
+/// unplugged.
+#[cfg(unix)]
+pub(crate) fn interface_addresses() -> Vec<(String, IpNet)> {
+    use std::net::IpAddr;
+
+    use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrStorage};
+
+    /// Entries can have other kinds of addresses too, such as hardware addresses.
+    fn ip_address(address: SockaddrStorage) -> Option<IpAddr> {
+        let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+        v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
+    }
+
+    let up = getifaddrs().into_iter().flatten().filter(|it| it.flags.contains(InterfaceFlags::IFF_UP));
+    up.filter_map(|found| {
+        let address = IpNet::with_netmask(ip_address(found.address?)?, ip_address(found.netmask?)?).ok()?;
+        Some((found.interface_name, address))
+    })
+    .collect()
+}
+
+/// Returns the addresses of the interfaces that are up, each with its interface's name.
+#[cfg(windows)]
+pub(crate) fn interface_addresses() -> Vec<(String, IpNet)> {
+    use if_addrs::{IfAddr, Interface, get_if_addrs};
+
+    let up = get_if_addrs().into_iter().flatten().filter(Interface::is_oper_up);
+    up.filter_map(|found| {
+        let prefix = match &found.addr {
+            IfAddr::V4(address) => address.prefixlen,
+            IfAddr::V6(address) => address.prefixlen,
+        };
+        let address = IpNet::new(found.ip(), prefix).ok()?;
+        Some((found.name, address))
+    })
+    .collect()
+}
+
+/// Returns how many files this process may open, or `None` if there's no limit.
+pub(crate) fn open_files_max() -> Option<usize> {
+    #[cfg(unix)]
+    return rustix::process::getrlimit(rustix::process::Resource::Nofile).current?.try_into().ok();
+    #[cfg(windows)]
+    None
+}
+
+/// Lets a listener take a port on which an earlier process's connections are still closing.
+///
+/// Windows allows that anyway. There, `SO_REUSEADDR` would let two listeners share the port.
+pub(crate) fn ignore_closed_connections(socket: &socket2::Socket) -> io::Result<()> {
+    socket.set_reuse_address(cfg!(unix))
+}
+
+/// Whether an error of `recv_from` concerns just one datagram, so that others may be waiting behind it.
+///
+/// Only Windows has such errors, and no other system uses their numbers. See
+/// <https://learn.microsoft.com/en-us/windows/win32/api/winsock/nf-winsock-recvfrom>.
+pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
+    /// The datagram didn't fit in the buffer.
+    const WSAEMSGSIZE: i32 = 10_040;
+    /// A datagram that we sent earlier ran out of hops.
+    const WSAENETRESET: i32 = 10_052;
+    /// A datagram that we sent earlier went to a closed port, as those to a killed peer do.
+    const WSAECONNRESET: i32 = 10_054;
+
+    matches!(error.raw_os_error(), Some(WSAEMSGSIZE | WSAENETRESET | WSAECONNRESET))
+}
+
+/// Lets a socket be bound to an address that the machine doesn't have yet (`IP_FREEBIND`). Only Linux can do that.
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "needs Linux"))]
 pub(crate) fn allow_absent_address(socket: &socket2::Socket, is_ipv6: bool) -> io::Result<()> {
     #[cfg(target_os = "linux")]
@@ -19,7 +89,7 @@ pub(crate) fn allow_absent_address(socket: &socket2::Socket, is_ipv6: bool) -> i
 ///
 /// On Linux, the reset replaces the handshake's final packet, so the connection never enters the listen queue. Errors
 /// are ignored, because they only cost this effect.
-pub(crate) fn keep_half_open(socket: &impl AsFd) {
+pub(crate) fn keep_half_open(socket: &TcpSocket) {
     let socket = socket2::SockRef::from(socket);
     drop(socket.set_linger(Some(Duration::ZERO)));
     #[cfg(target_os = "linux")]
@@ -28,15 +98,16 @@ pub(crate) fn keep_half_open(socket: &impl AsFd) {
 
 /// ICMP errors that a socket has received. `connect` returns the same error for "port unreachable" as for a reset.
 #[derive(Debug)]
-pub(crate) struct IcmpErrors(
-    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "needs Linux"))] OwnedFd,
-);
+pub(crate) struct IcmpErrors(#[cfg(target_os = "linux")] std::os::fd::OwnedFd);
 
 #[cfg(target_os = "linux")]
 impl IcmpErrors {
     /// Starts collecting errors. For TCP, this needs Linux 5.8.
-    pub(crate) fn of(socket: &impl AsFd, is_ipv6: bool) -> Option<Self> {
+    pub(crate) fn of(socket: &TcpSocket, is_ipv6: bool) -> Option<Self> {
+        use std::os::fd::AsFd as _;
+
         use nix::sys::socket::{setsockopt, sockopt};
+
         if is_ipv6 {
             setsockopt(socket, sockopt::Ipv6RecvErr, &true).ok()?;
         } else {
@@ -53,7 +124,7 @@ impl IcmpErrors {
 
 #[cfg(not(target_os = "linux"))]
 impl IcmpErrors {
-    pub(crate) fn of(_socket: &impl AsFd, _is_ipv6: bool) -> Option<Self> {
+    pub(crate) fn of(_socket: &TcpSocket, _is_ipv6: bool) -> Option<Self> {
         None
     }
 
@@ -62,7 +133,7 @@ impl IcmpErrors {
     }
 }
 
-/// Returns the machine's temporary IPv6 addresses (RFC 8981). On macOS, the list is always empty.
+/// Returns the machine's temporary IPv6 addresses (RFC 8981). Outside Linux, the list is always empty.
 pub(crate) fn temporary_addresses() -> Vec<std::net::IpAddr> {
     const IFA_F_TEMPORARY: u32 = 0x01;
 

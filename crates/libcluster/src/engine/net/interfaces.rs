@@ -3,14 +3,28 @@
 use std::{collections::BTreeSet, fmt, net::IpAddr};
 
 use ipnet::IpNet;
-use nix::{ifaddrs::getifaddrs, net::if_::InterfaceFlags, sys::socket::SockaddrStorage};
+
+use crate::engine::platform;
 
 /// The selector with which a node announces all of its addresses.
 pub const ALL_INTERFACES: &str = "*";
 
 /// Prefixes of the default names for interfaces that only lead to containers or virtual machines.
-const LOCAL_BRIDGES: [&str; 9] =
-    ["docker", "podman", "cni", "flannel", "kube-", "virbr", "lxcbr", "lxdbr", "incusbr"];
+const LOCAL_BRIDGES: [&str; 12] = [
+    "docker",
+    "podman",
+    "cni",
+    "flannel",
+    "kube-",
+    "virbr",
+    "lxcbr",
+    "lxdbr",
+    "incusbr",
+    // Windows creates these for WSL, Hyper-V and containers.
+    "vEthernet (WSL",
+    "vEthernet (Default Switch)",
+    "vEthernet (nat)",
+];
 /// Docker names an additional network's bridge `br-`, followed by this many hex digits.
 const DOCKER_ID_CHARS: usize = 12;
 
@@ -26,13 +40,8 @@ pub struct InterfaceAddress {
 impl InterfaceAddress {
     /// Returns this machine's addresses. An interface's primary address comes before its others.
     pub fn all() -> Vec<Self> {
-        let up = getifaddrs().into_iter().flatten().filter(|it| it.flags.contains(InterfaceFlags::IFF_UP));
-        up.filter_map(|found| {
-            let address =
-                IpNet::with_netmask(ip_address(found.address?)?, ip_address(found.netmask?)?).ok()?;
-            Some(Self { interface: found.interface_name, address })
-        })
-        .collect()
+        let addresses = platform::interface_addresses().into_iter();
+        addresses.map(|(interface, address)| Self { interface, address }).collect()
     }
 
     /// Returns the candidates for a node's address. A `selector` is an interface, a subnet, an address or
@@ -53,7 +62,7 @@ impl InterfaceAddress {
     pub fn matches(&self, selector: Option<&str>) -> bool {
         let ip = self.address.addr();
         let is_usual = matches!(ip, IpAddr::V4(ip) if !ip.is_link_local());
-        let is_shared = is_usual && !ip.is_loopback() && !self.is_local();
+        let is_shared = is_usual && !self.is_local();
         let Some(selector) = selector else { return is_shared };
         if selector == ALL_INTERFACES {
             return is_shared || self.is_routable_ipv6();
@@ -68,12 +77,13 @@ impl InterfaceAddress {
     /// Whether this is an IPv6 address that other machines may use.
     pub fn is_routable_ipv6(&self) -> bool {
         let IpAddr::V6(ip) = self.address.addr() else { return false };
-        !ip.is_loopback() && !ip.is_unicast_link_local() && !self.is_local()
+        !ip.is_unicast_link_local() && !self.is_local()
     }
 
     fn is_local(&self) -> bool {
         let is_id = |id: &str| id.len() == DOCKER_ID_CHARS && id.chars().all(|it| it.is_ascii_hexdigit());
         self.interface == "lo"
+            || self.address.addr().is_loopback()
             || LOCAL_BRIDGES.iter().any(|prefix| self.interface.starts_with(prefix))
             || self.interface.strip_prefix("br-").is_some_and(is_id)
     }
@@ -91,14 +101,8 @@ impl InterfaceAddress {
 pub fn local_hosts() -> BTreeSet<String> {
     // Every machine with Docker has 172.17.0.1.
     let addresses = InterfaceAddress::all().into_iter().filter(|address| !address.is_local());
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let name = gethostname::gethostname().to_string_lossy().into_owned();
     addresses.map(|it| it.address.addr().to_string()).chain([name]).collect()
-}
-
-/// Returns the IP address in an entry of `getifaddrs`, unless it has another kind, such as a hardware address.
-fn ip_address(address: SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
-    v4.or_else(|| address.as_sockaddr_in6().map(|it| IpAddr::V6(it.ip())))
 }
 
 impl fmt::Display for InterfaceAddress {
@@ -133,5 +137,21 @@ mod tests {
             let found = Vec::from_iter(found.iter().map(|it| it.address.addr().to_string()));
             assert_eq!(found.join(" "), expected, "{machine} {selector:?}");
         }
+    }
+
+    #[test]
+    fn a_windows_laptop_with_wsl_has_one_candidate() {
+        let all = [
+            ("Loopback Pseudo-Interface 1", "127.0.0.1/8"),
+            ("vEthernet (Default Switch)", "172.27.16.1/20"),
+            ("vEthernet (WSL (Hyper-V firewall))", "172.22.0.1/20"),
+            ("Wi-Fi", "192.168.1.5/24"),
+        ]
+        .map(|(name, address)| InterfaceAddress {
+            interface: name.to_owned(),
+            address: address.parse().unwrap(),
+        });
+
+        assert_eq!(InterfaceAddress::candidates(&all, None), [&all[3]]);
     }
 }

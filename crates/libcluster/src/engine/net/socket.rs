@@ -5,8 +5,9 @@ use std::{
     net::{IpAddr, SocketAddr, TcpListener, UdpSocket},
 };
 
-use rustix::process::{Resource, getrlimit};
 use socket2::{Domain, Type};
+
+use crate::engine::platform;
 
 /// How many connections the kernel queues while the process is busy or paused.
 pub const BACKLOG: i32 = 1024;
@@ -44,11 +45,12 @@ pub fn bind_socket(address: SocketAddr, kind: Type) -> io::Result<socket2::Socke
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // The previous daemon's closed connections must not block the port. For UDP, the option would share the port.
-    socket.set_reuse_address(kind == Type::STREAM)?;
+    if kind == Type::STREAM {
+        platform::ignore_closed_connections(&socket)?;
+    }
     socket.set_nonblocking(true)?;
     if is_absent(address.ip()) {
-        crate::engine::platform::allow_absent_address(&socket, address.is_ipv6())?;
+        platform::allow_absent_address(&socket, address.is_ipv6())?;
         if kind == Type::STREAM {
             tracing::warn!(%address, "the address doesn't exist yet; listening as soon as it does");
         }
@@ -63,6 +65,5 @@ pub fn bind_socket(address: SocketAddr, kind: Type) -> io::Result<socket2::Socke
 /// checks and plugins need.
 #[must_use]
 pub fn connection_limit(wanted: usize, share: usize) -> usize {
-    let files_max = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
-    files_max.map_or(wanted, |max| wanted.min(max / share))
+    platform::open_files_max().map_or(wanted, |max| wanted.min(max / share))
 }

@@ -5,6 +5,7 @@ use std::{io, net::SocketAddr};
 use cluster_detector::{DATAGRAM_BYTES_MAX, Endpoint, Transmit, Transport};
 
 use super::{socket::Sockets, streams::Streams};
+use crate::engine::platform;
 
 /// How many datagrams are read before their answers are sent.
 pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
@@ -44,13 +45,7 @@ impl Network {
             handle(Endpoint::tcp(from), &datagram);
         }
 
-        // The extra byte makes an oversized datagram recognizable, instead of silently cutting it off.
-        let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
-        for _ in 0..BATCH_DATAGRAMS_MAX {
-            let Ok((bytes, from)) = self.sockets.udp.try_recv_from(&mut buffer) else { return false };
-            handle(Endpoint::udp(from), buffer.get(..bytes).unwrap_or_default());
-        }
-        true
+        receive_batch(|buffer| self.sockets.udp.try_recv_from(buffer), handle)
     }
 
     /// Sends a datagram without blocking, and returns whether that worked. If the main socket's buffer is full,
@@ -75,5 +70,47 @@ impl Network {
     /// Accepts connections again after an error. Call it every few seconds.
     pub(super) fn resume_accepting(&mut self) {
         self.is_accepting = true;
+    }
+}
+
+/// Passes a batch of UDP datagrams to `handle`, and returns whether there may be more.
+fn receive_batch(
+    mut try_recv_from: impl FnMut(&mut [u8]) -> io::Result<(usize, SocketAddr)>,
+    mut handle: impl FnMut(Endpoint, &[u8]),
+) -> bool {
+    // The extra byte makes an oversized datagram recognizable, instead of silently cutting it off.
+    let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
+    for _ in 0..BATCH_DATAGRAMS_MAX {
+        match try_recv_from(&mut buffer) {
+            Ok((bytes, from)) => handle(Endpoint::udp(from), buffer.get(..bytes).unwrap_or_default()),
+            // If we stopped here, the timers would run before we had read the acks that are queued behind it.
+            Err(error) if platform::concerns_one_datagram(&error) => {}
+            Err(_) => return false,
+        }
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Wine reports neither error, so this plays the part of Windows.
+    #[test]
+    fn an_ack_is_read_even_if_windows_reports_a_closed_port_or_an_oversized_datagram_first() {
+        let peer = SocketAddr::from(([10, 0, 0, 2], 7950));
+        let mut results = [
+            Err(io::Error::from_raw_os_error(10_054)),
+            Err(io::Error::from_raw_os_error(10_040)),
+            Ok((3, peer)),
+            Err(io::ErrorKind::WouldBlock.into()),
+        ]
+        .into_iter();
+
+        let mut senders = Vec::new();
+        let has_more = receive_batch(|_| results.next().unwrap(), |from, _| senders.push(from));
+
+        assert_eq!(senders, [Endpoint::udp(peer)]);
+        assert!(!has_more);
     }
 }

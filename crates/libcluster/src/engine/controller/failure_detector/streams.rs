@@ -159,7 +159,7 @@ pub(super) async fn test_port(address: SocketAddr, limit: Duration) -> Option<Po
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, unix))]
 mod tests {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     use tokio::net::TcpListener;
