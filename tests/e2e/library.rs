@@ -1,10 +1,10 @@
 //! A Rust program's node next to the rest of the project: the daemon, its command line, and plugins.
 
-use std::error::Error;
+use std::{error::Error, fs};
 
 use cluster_host::{ApiServer, Listener};
-use cluster_loader::{ExportKind, from_file};
-use libcluster::{Cluster, ClusterBuilder, Secret, Topology, TopologyConfig};
+use cluster_loader::{ExportKind, connectors, from_file};
+use libcluster::{Cluster, ClusterBuilder, Configured, Secret, Topology, TopologyConfig};
 use serde_json::json;
 use strategy_epmd::EpmdOptions;
 use test_support::{Process, free_port, tied, wait_for, write_file};
@@ -71,6 +71,34 @@ fn an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
             let error = with_seed("192.0.2.1").service("cache", 8003).start().unwrap_err();
             assert!(error.to_string().contains("pass one to `address`"), "{error}");
         });
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn exec_disconnects_an_unreachable_member_unless_it_is_to_keep_it() {
+    lab::run(4, |lab| {
+        let start = |machine, keeps: bool| {
+            let journal = |word| json!(["sh", "-c", format!("echo {word} $0 >> /run/journal-{machine}")]);
+            let options = json!({ "connect": ["true"], "disconnect": journal("disconnect"), "keep_unreachable": keeps });
+            let exec = Configured::linked(connectors::plugin(), ExportKind::Connector, "exec", options);
+            let node = Cluster::builder("library", Secret::inline(SECRET)).service("cache", 8080);
+            lab.within(machine, || node.seeds([lab.address(1).to_string()]).connector(exec).start().unwrap())
+        };
+        let closing = start(1, false);
+        let keeping = start(2, true);
+        let _beyond_the_trunk = start(3, true);
+        wait_up(&closing, 3);
+        wait_up(&keeping, 3);
+
+        lab.partition();
+        wait_up(&keeping, 2);
+        let expected = format!("disconnect cache@{}\n", lab.address(3));
+        wait_for("the disconnect", || fs::read_to_string("/run/journal-1").ok().filter(|it| *it == expected));
+
+        lab.heal();
+        wait_up(&keeping, 3);
+        assert!(!fs::exists("/run/journal-2").unwrap());
     });
 }
 

@@ -2,6 +2,7 @@
 
 mod access;
 mod discovery;
+mod library;
 mod outages;
 
 use serde_json::Value;
