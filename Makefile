@@ -15,8 +15,9 @@ PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
+IS_MAC := $(filter Darwin,$(shell uname))
 # Extension of plugin files.
-SO := $(if $(filter Darwin,$(shell uname)),dylib,so)
+SO := $(if $(IS_MAC),dylib,so)
 PLUGIN_FILES = $(PLUGINS:%="$(LIBRARIES)/libstrategy_%.$(SO)")
 # The shell does not expand `PREFIX=~/opt` in all cases.
 ROOT := $(DESTDIR)$(patsubst ~/%,$(HOME)/%,$(PREFIX))
@@ -25,7 +26,7 @@ ifeq ($(shell uname -sm),Linux x86_64)
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
-include scripts/make/tests.mk scripts/make/lint.mk scripts/make/reliability.mk scripts/make/bench.mk scripts/make/release.mk
+include scripts/make/tests.mk scripts/make/lint.mk scripts/make/platforms.mk scripts/make/reliability.mk scripts/make/bench.mk scripts/make/release.mk
 
 # The README goes on to use this build.
 .PHONY: demo
@@ -63,7 +64,7 @@ elixir: ## Build the package for Elixir and Erlang, into dist/cluster_host/
 	scripts/elixir-package.sh dist/cluster_host "$(PROGRAM)-bundle"
 
 .PHONY: test
-test: test-unmarked test-demo test-smoke ## Run the tests for each commit
+test: $(if $(IS_MAC),test-portable demo,test-unmarked test-demo test-smoke) ## Run the tests for each commit
 
 .PHONY: lint
 lint: fmt erlang-format clippy doc deny ## Check the format, Clippy, rustdoc and licences

@@ -30,7 +30,8 @@ jobs:
           - test-pods
           - test-plugin-release ec2
           - semver
-          - clippy-macos
+          - platforms test-wine
+          - macos
           - test-elixir
           - test-upgrade
     runs-on: ubuntu-24.04
@@ -54,8 +55,19 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with: { persist-credentials: false }
       - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
-      - run: make test-portable
-      - run: make demo
+      - run: make test
+
+  windows:
+    runs-on: windows-2025
+    # The library has only run under Wine, so a failure here doesn't hold up a release for Linux.
+    continue-on-error: true
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with: { persist-credentials: false }
+      - uses: Swatinem/rust-cache@779680da715d629ac1d338a641029a2f4372abb5 # v2.8.2
+      - run: cargo test --locked --package portable-node
+      - run: cargo check --locked --package strategy-k8s
 
   oldest-rust:
     runs-on: ubuntu-24.04

@@ -17,13 +17,6 @@ clippy: ## Check the code with Clippy, including the benchmarks
 	$(CARGO) clippy --package cluster-host --lib --no-default-features -- --deny warnings
 	$(CARGO) clippy --package cluster-client --package cluster-sdk --package libcluster --no-default-features --features cluster-sdk/host -- --deny warnings
 
-# Zig compiles the C code of dependencies. Another compiler would invalidate the results in the usual directory.
-.PHONY: clippy-macos
-clippy-macos: ## Check the programs and plugins with Clippy for macOS. Needs micromamba or rustup
-	scripts/setup/cross.sh
-	PATH=$$(realpath "$(TARGET)/cross/bin"):$$PATH cargo-zigbuild clippy --locked --target aarch64-apple-darwin \
-	    --target-dir "$(TARGET)/macos" --package 'cluster-*' --package 'strategy-*' -- --deny warnings
-
 .PHONY: doc
 doc: ## Build the Rust documentation
 	RUSTDOCFLAGS=--deny=warnings $(CARGO) doc --no-deps

@@ -11,7 +11,7 @@ RECIPES := recipes::
 REAL := strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
 PLUGIN_RELEASE := authoring::release::
 # `make test-long` runs all other tests, so each test is in a set.
-NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(RECIPES) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability::
+NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(RECIPES) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability:: wine::
 
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
@@ -37,6 +37,11 @@ RUST_TESTS = $(CARGO) $(if $(shell command -v cargo-nextest),nextest run --test-
 debug:
 	$(CARGO) test --no-run
 
+# nextest reads every crate's manifest, and can't download any once it's in a namespace.
+.PHONY: fetch
+fetch:
+	$(CARGO) fetch --locked --quiet
+
 .PHONY: setup-tests
 setup-tests: ## Unpack the missing tools of `make test` below target/
 	scripts/setup/tests.sh
@@ -46,7 +51,7 @@ setup-test-all: setup-tests ## Install the Debian packages that `make test-all` 
 	scripts/setup/tests.sh all
 
 .PHONY: setup-real
-setup-real: setup-tests
+setup-real: fetch setup-tests
 	scripts/setup/tests.sh real
 
 # Steps of `make test`.
@@ -149,8 +154,7 @@ test-recipes: debug setup-real ## Run the guides' recipes for proxies, Consul, N
 
 # This compiles the SDK for x86-64 and ARM, which takes minutes, so `.ci/run` leaves it out.
 .PHONY: test-plugin-release
-test-plugin-release: debug setup-tests ## Release a new plugin, and upgrade a running cluster with it. Needs micromamba or rustup
-	$(CARGO) fetch --locked
+test-plugin-release: debug fetch setup-tests ## Release a new plugin, and upgrade a running cluster with it. Needs micromamba or rustup
 	scripts/setup/cross.sh
 	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(PLUGIN_RELEASE)
 
@@ -232,8 +236,3 @@ test-each-crate: ## Run `cargo test --package` for each crate on its own
 	for crate in libcluster cluster-{core,client,sdk,detector,loader,host,host-bundle} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
 	    $(CARGO) test --quiet --package "$$crate"; \
 	done
-
-.PHONY: test-portable
-test-portable: ## Run the tests that need no Linux, such as on macOS
-	$(CARGO) test --locked --no-fail-fast --lib --test strategies --package cluster-host-bundle \
-	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-loader libcluster strategy-gossip)

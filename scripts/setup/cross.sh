@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the tools that build for other platforms into target/cross/: Rust with the standard libraries of
-# these platforms, the linker Zig, and cargo-zigbuild. To use the tools, put target/cross/bin first on the
-# PATH.
+# these platforms and their source, the linker Zig, and cargo-zigbuild. To use the tools, put target/cross/bin
+# first on the PATH.
 #
 # Rust comes from conda-forge if micromamba is installed, and otherwise from rustup. The other tools come from
 # PyPI.
@@ -9,7 +9,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 rust=1.94.0
-targets=(x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin)
+targets=(x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu aarch64-apple-darwin x86_64-pc-windows-msvc)
 wheels=(ziglang==0.15.2 cargo-zigbuild==0.24.1)
 
 prefix=$(realpath -m "${CARGO_TARGET_DIR:-target}/cross")
@@ -24,11 +24,11 @@ if command -v micromamba >/dev/null; then
     libraries=("${targets[@]/#/rust-std-}")
     # The dependencies are a C compiler and its libraries. The compiler of the system does that work.
     micromamba create --quiet --yes --no-deps --root-prefix "$prefix/cache" --prefix "$prefix/rust" \
-        --override-channels --channel conda-forge "rust=$rust" "${libraries[@]/%/=$rust}"
+        --override-channels --channel conda-forge "rust=$rust" "rust-src=$rust" "${libraries[@]/%/=$rust}"
     rm -r "$prefix/cache"
     sysroot=$prefix/rust
 elif command -v rustup >/dev/null; then
-    rustup toolchain install "$rust" --no-self-update --profile default "${targets[@]/#/--target=}"
+    rustup toolchain install "$rust" --no-self-update --profile default --component rust-src "${targets[@]/#/--target=}"
     sysroot=$(rustup run "$rust" rustc --print sysroot)
 else
     echo "error: cannot install Rust for other platforms: rustup and micromamba are missing; install one of them" >&2

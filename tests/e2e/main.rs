@@ -19,3 +19,4 @@ mod recipes;
 mod reliability;
 mod strategies;
 mod upgrades;
+mod wine;

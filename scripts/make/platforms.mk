@@ -1,0 +1,57 @@
+# Other platforms, from Linux. docs/operations/platforms.md says what each target shows.
+
+# These builds use another compiler, which would invalidate the results in the usual directory.
+PLATFORMS := $(abspath $(TARGET))/platforms
+CROSS := PATH=$(abspath $(TARGET))/cross/bin:$$PATH
+FOR_MACOS := --target aarch64-apple-darwin --target-dir "$(PLATFORMS)"
+WINDOWS_PACKAGES := $(addprefix --package ,libcluster cluster-sdk strategy-gossip strategy-dns strategy-k8s)
+
+.PHONY: setup-platforms
+setup-platforms:
+	scripts/setup/cross.sh
+	scripts/setup/tests.sh windows
+
+.PHONY: platforms
+platforms: windows-build check-windows check-armv7 link-macos-example ## Build the library for Windows, ARMv7 and macOS. Needs micromamba or rustup
+
+.PHONY: windows-build
+windows-build: setup-platforms
+	scripts/cross/windows.sh build --package portable-node
+
+.PHONY: check-windows
+check-windows: setup-platforms
+	scripts/cross/windows.sh clippy $(WINDOWS_PACKAGES) --features cluster-sdk/http,cluster-sdk/testing,cluster-sdk/tls-lenient,cluster-sdk/watch -- --deny warnings
+
+# conda-forge has no standard library for this target, so Cargo builds one.
+.PHONY: check-armv7
+check-armv7: setup-platforms
+	$(CROSS) RUSTC_BOOTSTRAP=1 cargo-zigbuild check -Zbuild-std=std --locked --target armv7-unknown-linux-gnueabihf \
+	    --target-dir "$(PLATFORMS)/armv7" --package libcluster
+
+# Zig has stubs for macOS's C library, so this needs no SDK from Apple.
+.PHONY: link-macos-example
+link-macos-example: setup-platforms
+	$(CROSS) cargo-zigbuild build $(FOR_MACOS) --manifest-path examples/Cargo.toml --package cache-example
+
+# The daemon also uses three of Apple's frameworks. scripts/cross/frameworks lists the symbols that it takes from them.
+.PHONY: macos
+macos: setup-platforms ## Check the programs and plugins with Clippy for Apple silicon, and link the daemon. Needs micromamba or rustup
+	$(CROSS) cargo-zigbuild clippy --locked $(FOR_MACOS) --package 'cluster-*' --package 'strategy-*' -- --deny warnings
+	$(CROSS) cargo-zigbuild rustc --locked $(FOR_MACOS) --package cluster-host --bin cluster-host -- \
+	    -L "framework=$(CURDIR)/scripts/cross/frameworks"
+
+# The tests share Wine's prefix, so they take turns. The DLL is the one that Wine 8 lacks.
+.PHONY: test-wine
+test-wine: RUST_TEST_THREADS = 1
+test-wine: export WINDOWS_NODE = $(PLATFORMS)/x86_64-pc-windows-msvc/debug/portable-node.exe
+test-wine: export WINEPREFIX = $(PLATFORMS)/wine
+test-wine: export WINEDEBUG = -all
+test-wine: debug fetch setup-tests windows-build ## Run three Windows nodes under Wine, with a Linux daemon. Needs micromamba or rustup
+	$(WITH) namespaces ip -- scripts/isolated.sh sh -c 'wineboot --init && wineserver --wait'
+	cp "$(PLATFORMS)/windows-shims/bcryptprimitives.dll" "$(dir $(WINDOWS_NODE))"
+	$(WITH) namespaces ip nft -- scripts/isolated.sh $(RUST_TESTS) --ignored wine::
+
+.PHONY: test-portable
+test-portable: ## Run the tests that need no Linux, such as on macOS
+	$(CARGO) test --locked --no-fail-fast --lib --test strategies --test portable --package cluster-host-bundle \
+	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-loader libcluster strategy-gossip portable-node)
