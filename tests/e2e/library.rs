@@ -76,6 +76,25 @@ fn an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
+fn gossip_uses_the_network_of_the_given_address_although_a_vpn_has_the_routes() {
+    lab::run(2, |lab| {
+        let vpn = "link add vpn up type bridge\naddress add 100.64.0.1/24 dev vpn\nroute replace 224.0.0.0/4 dev vpn";
+        let config: TopologyConfig = toml::from_str("strategy = 'authenticated_gossip'").unwrap();
+
+        let nodes = [1, 2].map(|machine| {
+            lab::tool("ip", &["-netns", &format!("n{machine}"), "-batch", "-"], vpn);
+            let topology = config.clone().resolve(&[strategy_gossip::plugin()]).unwrap();
+            let node = Cluster::builder("library", Secret::inline(SECRET)).address(lab.address(machine));
+            lab.within(machine, || node.topology("default", topology).start().unwrap())
+        });
+        for node in &nodes {
+            wait_up(node, 2);
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn exec_disconnects_an_unreachable_member_unless_it_is_to_keep_it() {
     lab::run(4, |lab| {
         let start = |machine, keeps: bool| {

@@ -23,7 +23,8 @@ use crate::{
         desired::{DesiredNode, DesiredState, DetectorOptions},
         limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
         net::{
-            ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, pod_address,
+            ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, is_absent,
+            pod_address,
         },
         writer::EventWriter,
     },
@@ -100,7 +101,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Sets the address at which other machines reach this one.
+    /// Sets the address at which other machines reach this one. Gossip uses that address's network.
     ///
     /// By default, it's taken from `advertise`, `bind`, `name` or `$POD_IP`, in that order. Failing that, it's the machine's
     /// only address, the one with the route to the seeds, or loopback if all seeds are written that way.
@@ -342,6 +343,10 @@ impl ClusterBuilder {
 
         let chosen = choose_address(&all, selector, &self.all_seeds(), None);
         chosen.map(|chosen| chosen.address.addr()).map_err(|_candidates| {
+            if all.is_empty() {
+                return StartError::invalid("address", "the system lists no addresses; pass one to `address`");
+            }
+
             let list = Vec::from_iter(all.iter().map(ToString::to_string)).join(", ");
             if let Some(selector) = selector {
                 let problem = format!("{selector:?} must select one of [{list}]; pass that address's subnet");
@@ -407,17 +412,26 @@ impl ClusterBuilder {
             None if detector_port == PORT_DEFAULT.get() => format!("{basename}@{address}"),
             None => format!("{basename}-{detector_port}@{address}"),
         };
-        let bound_ip = self.bind.map(|it| it.ip()).filter(|ip| !ip.is_unspecified());
-        let selects_one = self.interface.as_ref().is_some_and(|selector| selector != ALL_INTERFACES);
 
         Ok(DesiredNode {
             name: NodeName::try_new(&name).map_err(|error| StartError::invalid("name", error.to_string()))?,
             addresses,
             attributes,
-            interface: if selects_one { Some(address) } else { bound_ip },
+            interface: self.chosen_interface(address),
             check: None,
             roles: BTreeMap::new(),
         })
+    }
+
+    /// Returns the address of the interface that the program has chosen, if it has. Gossip then uses that network.
+    fn chosen_interface(&self, own: IpAddr) -> Option<IpAddr> {
+        if self.interface.as_ref().is_some_and(|selector| selector != ALL_INTERFACES) {
+            return Some(own);
+        }
+
+        let bound = self.bind.map(|it| it.ip()).filter(|ip| !ip.is_unspecified());
+        // Behind NAT, `address` belongs to another machine.
+        bound.or_else(|| self.address.filter(|address| !is_absent(*address)))
     }
 
     fn checked_service(&self) -> Result<Option<&(String, u16)>, String> {

@@ -34,7 +34,9 @@ pub(crate) fn interface_addresses() -> Vec<(String, IpNet)> {
 pub(crate) fn interface_addresses() -> Vec<(String, IpNet)> {
     use if_addrs::{IfAddr, Interface, get_if_addrs};
 
-    let up = get_if_addrs().into_iter().flatten().filter(Interface::is_oper_up);
+    let all =
+        get_if_addrs().inspect_err(|error| tracing::warn!(%error, "cannot list the network interfaces"));
+    let up = all.into_iter().flatten().filter(Interface::is_oper_up);
     up.filter_map(|found| {
         let prefix = match &found.addr {
             IfAddr::V4(address) => address.prefixlen,
