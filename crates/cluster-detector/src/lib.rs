@@ -102,6 +102,7 @@ mod peers;
 mod ping_number;
 mod probe;
 mod protocol;
+mod round;
 mod route;
 mod secret_survey;
 mod subscribers;

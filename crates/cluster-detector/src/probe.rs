@@ -1,4 +1,4 @@
-//! A probe of one peer: the evidence so far, what to send in each round, and the verdict.
+//! A probe of one peer: the evidence so far, and the verdict. [`crate::round`] decides what to send.
 //!
 //! A missing ack may be a lost packet, a broken link, a paused process, a dead machine or a fault on our own side. To
 //! tell them apart, a probe pings in *rounds*: first directly, then also through witnesses, while testing the peer's
@@ -16,7 +16,6 @@ use crate::{
     budget::Priority,
     message::{Departure, ProbeResult},
     peer::Peer,
-    route::Search,
 };
 
 /// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
@@ -28,8 +27,6 @@ pub(crate) const DIRECT_ROUNDS: u32 = 2;
 const VERIFICATION_ROUNDS: u32 = 2;
 /// Witnessed rounds after which the peers that a suspect observes are probed too.
 const WIDENING_ROUNDS: u32 = 4;
-/// Rounds between the pings of a probe that is backing off.
-const SPARSE_ROUNDS: u32 = 4;
 /// Maximum number of witnesses in a [`Suspicion`].
 const SHOWN_WITNESSES_MAX: usize = 4;
 
@@ -42,21 +39,6 @@ pub(crate) enum Purpose {
     Contact(Priority),
     /// Whether the machine of a frozen or stopped peer still runs.
     Machine,
-}
-
-/// What to send in one round.
-#[derive(Debug, Clone, Copy)]
-#[expect(clippy::struct_excessive_bools, reason = "independent parts of a round")]
-pub(crate) struct Round {
-    pub(crate) search: Search,
-    /// Whether the peer's best address is left out, because the round is only there to try other ports.
-    pub(crate) only_searches: bool,
-    /// Number of destinations that are pinged by TCP too.
-    pub(crate) by_tcp: usize,
-    pub(crate) has_witnesses: bool,
-    /// Whether the round waits for [`Budget::retry_time`](crate::budget::Budget::retry_time).
-    pub(crate) can_wait: bool,
-    pub(crate) tests_port: bool,
 }
 
 /// The probe's counters when the port last answered.
@@ -180,76 +162,6 @@ impl Probe {
         }
     }
 
-    /// Plans a round, or returns `None` if the probe sits this one out. A peer whose port is open is usually just slow,
-    /// and more pings would add to its load. But if it `shares_machine` with another node, the open port may not be its
-    /// own.
-    pub(crate) fn plan(&self, round: u32, peer: &Peer, shares_machine: bool) -> Option<Round> {
-        let distance =
-            if self.is_port_open() && !self.verifies_alert() { 2 * SPARSE_ROUNDS } else { SPARSE_ROUNDS };
-        let is_sparse = round % distance == DIRECT_ROUNDS;
-        let is_urgent = self.priority() == Priority::Urgent
-            || self.is_reported()
-            || (peer.is_restored && !self.has_port() && round >= SPARSE_ROUNDS);
-
-        // Every further port costs a handshake, so we only search on a machine that is known to be up.
-        let searches_ports = self.has_port()
-            && match self.purpose {
-                _ if shares_machine => true,
-                // The port is closed, so the daemon may have restarted on another one.
-                Purpose::Check => !self.is_port_open() && !peer.has_left,
-                // A daemon of another cluster may have the first port.
-                _ if peer.is_restored => (2 * ROUNDS - SPARSE_ROUNDS..2 * ROUNDS).contains(&round),
-                Purpose::Contact(_) | Purpose::Machine => self.is_port_open() && round == ROUNDS - 1,
-            };
-
-        // A dense probe pings in every round, but only for twice the timeout. After that it backs off too.
-        let is_dense = searches_ports || (is_urgent && !self.is_port_open());
-        let is_port_old = self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS);
-        let is_regular = round == 0 || is_sparse || is_port_old;
-        if !(is_regular || (is_dense && round < 2 * ROUNDS)) {
-            return None;
-        }
-
-        // If the open port does belong to the peer, the search must not add to its load.
-        let only_searches = !is_regular && self.is_port_open();
-
-        // Once the ack is late, we bring in the witnesses and the peer's other addresses.
-        let direct_rounds = if is_urgent || shares_machine { DIRECT_ROUNDS } else { SPARSE_ROUNDS };
-        let is_late = self.is_reported() || (round >= direct_rounds && (is_urgent || is_sparse));
-        let search = match self.purpose {
-            _ if searches_ports => Search::Ports { round },
-            Purpose::Check | Purpose::Machine if !is_late => Search::None,
-            _ => Search::Addresses,
-        };
-
-        // Early on, a late UDP ack is more likely than blocked UDP, so TCP waits for half the probe.
-        let by_tcp = match round {
-            _ if round < ROUNDS / 2 => usize::from(peer.is_alive() && peer.route.may_lack_udp()),
-            ..ROUNDS if searches_ports && shares_machine => usize::MAX,
-            _ => usize::from(self.is_port_open()),
-        };
-
-        let tests_port = if self.is_reported() {
-            // A machine that answers us would refute another daemon's claim that it's unreachable.
-            let is_due = round <= DIRECT_ROUNDS || self.has_port() || is_sparse;
-            is_due && self.is_reported_unreachable() && !self.is_report_refuted && peer.was_answering()
-        } else {
-            // The kernel repeats a lost attempt only after a second. At 30 % loss, the attempts of all rounds miss a
-            // paused daemon in about one of 10^4 probes.
-            let is_due = is_sparse || (!self.has_port() && round < ROUNDS);
-            is_due && !self.is_port_open() && (is_late || self.purpose == Purpose::Machine)
-        };
-
-        Some(Round {
-            search,
-            only_searches,
-            by_tcp,
-            has_witnesses: is_late && !only_searches,
-            tests_port: tests_port || is_port_old,
-            can_wait: round > 0 && !is_urgent && !shares_machine,
-        })
-    }
-
     pub(crate) fn priority(&self) -> Priority {
         if let Purpose::Contact(priority) = self.purpose { priority } else { Priority::Urgent }
     }
@@ -347,6 +259,16 @@ impl Probe {
                 incarnation,
             }),
         }
+    }
+
+    /// Whether another daemon couldn't reach the machine, and we haven't reached it since.
+    pub(crate) fn is_machine_in_doubt(&self) -> bool {
+        self.is_reported_unreachable() && !self.is_report_refuted
+    }
+
+    /// Whether the port has answered, but a whole timeout ago or more.
+    pub(crate) fn is_port_answer_old(&self, round: u32) -> bool {
+        self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS)
     }
 
     fn is_reported_unreachable(&self) -> bool {

@@ -86,11 +86,13 @@ impl Detector {
         }
 
         for id in due {
-            match self.peers.get(id) {
-                // One attempt can show that a machine is back, but it takes a whole probe to show that it's gone.
-                Some(peer) if peer.is_unreachable() => self.test_port_of_unreachable(id, peer.connection),
-                _ if self.probes.contains_key(&id) => {}
-                _ => self.start_probe(id, Probe::new(Purpose::Machine, now), now),
+            // One attempt can show that a machine is back, but it takes a whole probe to show that it's gone.
+            if let Some(peer) = self.peers.get(id)
+                && peer.is_unreachable()
+            {
+                self.test_port_of_unreachable(id, peer.connection);
+            } else if !self.probes.contains_key(&id) {
+                self.start_probe(id, Probe::new(Purpose::Machine, now), now);
             }
         }
     }

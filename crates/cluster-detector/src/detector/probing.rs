@@ -17,7 +17,8 @@ use crate::{
     output::{Output, SuspicionEvent},
     peer::{BACKLOG_TIME, GRACE_PERIOD},
     peers::{WITNESSES, around},
-    probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS, Round},
+    probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS},
+    round::{Round, RoundKind, TcpPings},
 };
 
 /// How many more peers are probed along with a suspect. The search grows by this factor, so that even a mass failure
@@ -30,8 +31,11 @@ const VERIFIED_PORTS_MAX: u32 = 32;
 impl Detector {
     /// Probes a peer, unless a probe is already running. A peer that isn't alive has to wait for the budget.
     pub(super) fn probe(&mut self, id: NodeId, now: Instant) {
+        if self.probes.contains_key(&id) {
+            return;
+        }
+
         match self.peers.get(id) {
-            _ if self.probes.contains_key(&id) => {}
             Some(peer) if peer.is_alive() => self.start_probe(id, Probe::new(Purpose::Check, now), now),
             Some(peer) if peer.has_backlog(now) => self.ping_once(&[id], false, now),
             Some(_) => {
@@ -195,7 +199,7 @@ impl Detector {
             // If its ping doesn't come, ours goes out with the usual retry.
             return;
         }
-        let plan = probe.plan(round, peer, shares_machine);
+        let plan = Round::plan(probe, round, peer, shares_machine);
 
         // While other new peers' first acks keep arriving, this peer's is probably queued behind them, and another ping
         // would only add to the load. The clamp keeps a steady stream of newcomers from delaying that ping forever.
@@ -228,7 +232,7 @@ impl Detector {
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), self.peers.get(id)) else { return };
         let mut destinations = peer.route.destinations(self.options.port, round.search);
         let Some(&address) = destinations.first() else { return };
-        if round.only_searches {
+        if round.kind == RoundKind::SearchOnly {
             destinations.remove(0);
         }
 
@@ -242,15 +246,18 @@ impl Detector {
         }
 
         // While UDP is failing, also use TCP for any peer that has a chance of answering.
-        let by_tcp =
-            round.by_tcp.max(usize::from(has_udp_failed && (peer.was_answering() || probe.has_port())));
-        let by_tcp = Vec::from_iter(destinations.iter().take(by_tcp).copied().map(Endpoint::tcp));
+        let mut tcp = round.tcp;
+        if has_udp_failed && (peer.was_answering() || probe.has_port()) {
+            tcp = tcp.max(TcpPings::First);
+        }
+        let by_tcp = Vec::from_iter(tcp.select(&destinations).iter().copied().map(Endpoint::tcp));
 
-        if round.has_witnesses && self.peers.alive().iter().any(|other| *other != id) {
+        let asks_witnesses = round.kind == RoundKind::Indirect;
+        if asks_witnesses && self.peers.alive().iter().any(|other| *other != id) {
             // Without an address, a witness only pings a peer that is answering it.
             let address = (peer.was_answering() && !probe.verifies_alert()).then_some(address);
             self.requests.push(Target { id, address });
-        } else if round.has_witnesses && !matches!(probe.purpose, Purpose::Contact(_)) {
+        } else if asks_witnesses && !matches!(probe.purpose, Purpose::Contact(_)) {
             // In a cluster of two, further direct pings replace the witnesses. There is nobody to send a nack, so we
             // count one ourselves.
             destinations.extend([address; WITNESSES]);

@@ -122,9 +122,12 @@ impl Detector {
 
     /// Records a message's sender if another daemon holds its name.
     fn notice_namesake(&mut self, from: Endpoint, header: &Message, now: Instant) {
+        // The source of a TCP connection is not the address of a daemon.
+        if from.transport == Transport::Tcp {
+            return;
+        }
+
         let (name, member) = match self.peers.get(header.sender) {
-            // The source of a TCP connection is not the address of a daemon.
-            _ if from.transport == Transport::Tcp => return,
             Some(peer) if peer.is_alive() && header.revision.run != peer.revision.run => {
                 (&peer.name, peer.route.address())
             }
@@ -169,17 +172,18 @@ impl Detector {
 
         let is_current = peer.is_alive() && !header.revision.is_news_for(peer.revision);
         let is_elsewhere = peer.is_alive() && peer.route.address() != Some(from.address);
-        let needs_ping = match self.probes.get_mut(&id) {
-            _ if peer.route.is_inbound(from, port) => false,
+        let needs_ping = if peer.route.is_inbound(from, port) {
+            false
+        } else if is_current {
             // All is well, but the new address is worth a try.
-            _ if is_current => is_candidate == Some(true),
-            Some(probe) => {
-                // The peer is evidently running, so it's worth one ping ahead of the next round.
-                let is_extra = (probe.round > 0 || probe.suspicion.pings == 0) && !probe.has_extra_ping;
-                probe.has_extra_ping |= is_extra;
-                is_extra || is_elsewhere
-            }
-            None => is_elsewhere,
+            is_candidate == Some(true)
+        } else if let Some(probe) = self.probes.get_mut(&id) {
+            // The peer is evidently running, so it's worth one ping ahead of the next round.
+            let is_extra = (probe.round > 0 || probe.suspicion.pings == 0) && !probe.has_extra_ping;
+            probe.has_extra_ping |= is_extra;
+            is_extra || is_elsewhere
+        } else {
+            is_elsewhere
         };
 
         if needs_ping {
@@ -421,17 +425,18 @@ impl Detector {
 
         for Opinion { target, result, .. } in nack.opinions {
             let news = result.filter(|result| self.peers.applies(target, *result, now));
-            match (self.probes.get_mut(&target), self.peers.get(witness)) {
-                (Some(probe), Some(witness)) if probe.began <= sent_at => {
-                    probe.handle_nack(sent_at, rounds.unwrap_or(u32::MAX));
-                    probe.add_witness(&witness.name, result.map(|it| it.liveness));
-                    if let Some(result) = news {
-                        probe.handle_opinion(result);
-                    }
+            if let Some(probe) = self.probes.get_mut(&target)
+                && let Some(witness) = self.peers.get(witness)
+                && probe.began <= sent_at
+            {
+                probe.handle_nack(sent_at, rounds.unwrap_or(u32::MAX));
+                probe.add_witness(&witness.name, result.map(|it| it.liveness));
+                if let Some(result) = news {
+                    probe.handle_opinion(result);
                 }
+            } else if news.is_some() && self.peers.unwatched().contains(&target) {
                 // This answers the question that `repair` asked, and we've missed an alert.
-                _ if news.is_some() && self.peers.unwatched().contains(&target) => self.probe(target, now),
-                _ => {}
+                self.probe(target, now);
             }
         }
     }

@@ -180,8 +180,11 @@ impl Guard {
         now: Instant,
     ) {
         let (sender, Some(Body::Guard(body))) = (message.sender, &message.body) else { return };
+        if sender == detector.id {
+            return;
+        }
+
         match *body {
-            _ if sender == detector.id => {}
             GuardMessage::Request { poll, is_vote } => {
                 if is_vote {
                     // Another daemon is leading a vote, so hold ours back until that one is over.

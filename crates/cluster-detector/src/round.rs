@@ -1,0 +1,246 @@
+//! What a [`Probe`] sends in each of its rounds.
+//!
+//! A round lasts a sixteenth of the timeout, which is 50 ms by default. [`Round::plan`] first asks whether the probe
+//! sends anything in it, and then makes each of the round's choices in a function of its own.
+//!
+//! This is the usual case, in which a living peer has just lost power, so nothing answers:
+//!
+//! | Rounds | [`Phase`] | Pings | Asks witnesses | Tests the TCP port |
+//! |---|---|---|---|---|
+//! | 0 and 1 | `Early` | the best address | no | no |
+//! | 2 to 15 | `Late` | all addresses | yes | yes |
+//! | 16 to 31 | `Late` | all addresses | yes | in every fourth round |
+//! | 34, 38, 42 … | `BackingOff` | all addresses | yes | yes |
+//!
+//! If witnesses reply, the verdict comes at the end of round 15, so only a daemon without any gets further. Two things
+//! slow a probe down to every fourth round or less: a peer that wasn't alive to begin with, and an open TCP port, which
+//! shows that the peer is merely slow.
+
+use crate::{
+    budget::Priority,
+    peer::Peer,
+    probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS},
+    route::Search,
+};
+
+/// Rounds from one checkpoint to the next.
+const CHECKPOINT_ROUNDS: u32 = 4;
+/// The round in which a probe starts to back off, after twice the timeout.
+const BACKOFF_ROUND: u32 = 2 * ROUNDS;
+
+/// What to send in one round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Round {
+    pub(crate) kind: RoundKind,
+    /// The peer's addresses that get a ping by UDP.
+    pub(crate) search: Search,
+    /// Which of those get one by TCP too.
+    pub(crate) tcp: TcpPings,
+    /// Whether to find out if the peer's TCP port is open, closed or silent.
+    pub(crate) tests_port: bool,
+    /// Whether the round waits for [`Budget::retry_time`](crate::budget::Budget::retry_time).
+    pub(crate) can_wait: bool,
+}
+
+/// Who pings the peer in a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RoundKind {
+    /// Only we do.
+    Direct,
+    /// We do, and we ask witnesses to do the same.
+    Indirect,
+    /// Nobody pings its best address. We only look for it at the others, and on its machine's other ports.
+    SearchOnly,
+}
+
+/// Which of a round's destinations are pinged by TCP as well as by UDP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TcpPings {
+    None,
+    First,
+    All,
+}
+
+/// How far a probe has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The ack may simply have been lost, so the probe involves nobody else. This lasts two rounds, or four for a
+    /// peer that isn't urgent. It ends as soon as another daemon reports the peer dead.
+    Early,
+    /// The ack is overdue, so the probe brings in the witnesses and the port test.
+    Late,
+    /// Twice the timeout has passed, and pinging in every round would no longer tell us anything.
+    BackingOff,
+}
+
+/// Everything that a round's choices depend on.
+struct Planner<'a> {
+    probe: &'a Probe,
+    peer: &'a Peer,
+    /// The round's number, from 0.
+    number: u32,
+    /// Whether another node runs on the peer's machine, so that an open port may not be the peer's own.
+    shares_machine: bool,
+}
+
+impl Round {
+    /// Plans the round with this `number`, or returns `None` if the probe sits it out.
+    pub(crate) fn plan(probe: &Probe, number: u32, peer: &Peer, shares_machine: bool) -> Option<Self> {
+        let planner = Planner { probe, peer, number, shares_machine };
+        if !planner.is_scheduled() && !planner.pings_in_every_round() {
+            return None;
+        }
+
+        Some(Self {
+            kind: planner.kind(),
+            search: planner.search(),
+            tcp: planner.tcp(),
+            tests_port: planner.tests_port(),
+            can_wait: number > 0 && !planner.is_urgent() && !shares_machine,
+        })
+    }
+}
+
+impl TcpPings {
+    /// Returns the ones among a round's `destinations` that get a ping by TCP.
+    pub(crate) fn select<T>(self, destinations: &[T]) -> &[T] {
+        match self {
+            Self::None => &[],
+            Self::First => destinations.get(..1).unwrap_or_default(),
+            Self::All => destinations,
+        }
+    }
+}
+
+impl Planner<'_> {
+    /// Whether every probe sends in this round, however relaxed it is.
+    fn is_scheduled(&self) -> bool {
+        self.number == 0 || self.is_checkpoint() || self.probe.is_port_answer_old(self.number)
+    }
+
+    /// Whether the probe also uses the rounds between the scheduled ones.
+    fn pings_in_every_round(&self) -> bool {
+        if self.phase() == Phase::BackingOff {
+            return false;
+        }
+
+        // A peer whose port is open is usually just slow, and more pings would add to its load.
+        self.searches_ports() || (self.is_urgent() && !self.probe.is_port_open())
+    }
+
+    fn kind(&self) -> RoundKind {
+        // We only get here between checkpoints in order to search, and a slow peer mustn't pay for that.
+        if self.probe.is_port_open() && !self.is_scheduled() {
+            return RoundKind::SearchOnly;
+        }
+
+        if self.escalates() { RoundKind::Indirect } else { RoundKind::Direct }
+    }
+
+    fn search(&self) -> Search {
+        if self.searches_ports() {
+            return Search::Ports { round: self.number };
+        }
+
+        // At first contact, we don't know yet which address works.
+        let is_contact = matches!(self.probe.purpose, Purpose::Contact(_));
+        if is_contact || self.escalates() { Search::Addresses } else { Search::None }
+    }
+
+    fn tcp(&self) -> TcpPings {
+        // In the first half of the timeout, a late ack is more likely than blocked UDP, unless the peer has needed TCP before.
+        if self.number < ROUNDS / 2 {
+            let has_needed_tcp = self.peer.is_alive() && self.peer.route.may_lack_udp();
+            return if has_needed_tcp { TcpPings::First } else { TcpPings::None };
+        }
+
+        // If UDP is blocked, only TCP can show which of a shared machine's ports is the peer's.
+        if self.number < ROUNDS && self.shares_machine && self.searches_ports() {
+            return TcpPings::All;
+        }
+
+        if self.probe.is_port_open() { TcpPings::First } else { TcpPings::None }
+    }
+
+    fn tests_port(&self) -> bool {
+        let probe = self.probe;
+
+        // The machine may have died since it answered.
+        if probe.is_port_answer_old(self.number) {
+            return true;
+        }
+
+        // Another daemon has tested the port already. We only do so to refute its claim that the machine is unreachable.
+        if probe.is_reported() {
+            let is_due = self.number <= DIRECT_ROUNDS || probe.has_port() || self.is_checkpoint();
+            return is_due && probe.is_machine_in_doubt() && self.peer.was_answering();
+        }
+
+        // An open port has told us all that it can.
+        if probe.is_port_open() {
+            return false;
+        }
+
+        // Until the port answers, test it in each round of the first timeout, because the kernel repeats a lost attempt
+        // only after a second. At 30 % loss, all those attempts miss a paused daemon in about one of 10^4 probes.
+        let is_due = self.is_checkpoint() || (!probe.has_port() && self.number < ROUNDS);
+        is_due && (self.escalates() || probe.purpose == Purpose::Machine)
+    }
+
+    /// Whether this round goes beyond a plain ping. An urgent probe does so in each round once the ack is late, and
+    /// any other only at checkpoints.
+    fn escalates(&self) -> bool {
+        self.phase() != Phase::Early && (self.is_urgent() || self.is_checkpoint())
+    }
+
+    /// Whether to look for the peer's daemon on its machine's other ports.
+    fn searches_ports(&self) -> bool {
+        let probe = self.probe;
+
+        // Every further port costs a handshake, so we only search a machine that is known to be up.
+        if !probe.has_port() {
+            return false;
+        }
+        if self.shares_machine {
+            return true;
+        }
+
+        // If the port is closed, the daemon may have restarted on another one.
+        if probe.purpose == Purpose::Check {
+            return !probe.is_port_open() && !self.peer.has_left;
+        }
+
+        // A daemon of another cluster may have the first port. That's rare, so we only look as a last resort.
+        if self.peer.is_restored {
+            (BACKOFF_ROUND - CHECKPOINT_ROUNDS..BACKOFF_ROUND).contains(&self.number)
+        } else {
+            probe.is_port_open() && self.number == ROUNDS - 1
+        }
+    }
+
+    fn phase(&self) -> Phase {
+        if self.number >= BACKOFF_ROUND {
+            return Phase::BackingOff;
+        }
+
+        let early_rounds =
+            if self.is_urgent() || self.shares_machine { DIRECT_ROUNDS } else { CHECKPOINT_ROUNDS };
+        if self.number < early_rounds && !self.probe.is_reported() { Phase::Early } else { Phase::Late }
+    }
+
+    /// Whether the peer may just have died, so that somebody is waiting for the verdict.
+    fn is_urgent(&self) -> bool {
+        // It was up before we restarted, and so far nothing shows that its machine still is.
+        let is_missed = self.peer.is_restored && !self.probe.has_port() && self.number >= CHECKPOINT_ROUNDS;
+
+        self.probe.priority() == Priority::Urgent || self.probe.is_reported() || is_missed
+    }
+
+    /// Whether this is one of the rounds 2, 6, 10 and so on. For a slow peer, only 2, 10, 18 and so on count, unless
+    /// we're verifying an alert.
+    fn is_checkpoint(&self) -> bool {
+        let is_slow = self.probe.is_port_open() && !self.probe.verifies_alert();
+        let distance = if is_slow { 2 * CHECKPOINT_ROUNDS } else { CHECKPOINT_ROUNDS };
+        self.number % distance == DIRECT_ROUNDS
+    }
+}
