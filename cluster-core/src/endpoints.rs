@@ -60,6 +60,69 @@ pub struct Selected<'a> {
     pub is_complete: bool,
 }
 
+/// The instances that could become endpoints, from best to worst.
+struct Candidates<'a> {
+    up: Vec<&'a Member>,
+    /// They answer again, and only flap damping keeps them down.
+    recovering: Vec<&'a Member>,
+    /// As in kube-proxy, instances that are about to end are better than none.
+    terminating: Vec<&'a Member>,
+    cut_off: Vec<&'a Member>,
+    last_lost: Vec<&'a Member>,
+    /// Whether the wanted tag or role may have moved while the daemon didn't run.
+    may_have_moved: bool,
+}
+
+impl<'a> Candidates<'a> {
+    /// Chooses a role's holders. Those that we have lost don't count, because a former holder must not get requests.
+    fn of_role(self, unknown: Option<&Unknown>) -> Result<Vec<&'a Member>, Unknown> {
+        if let Some(holders) = first_with_members([self.up, self.recovering, self.terminating]) {
+            return Ok(holders);
+        }
+
+        // Answer with an empty list where we can, because after an error a proxy would keep using the former primary.
+        if matches!(unknown, None | Some(Unknown::Isolated)) && !self.may_have_moved {
+            return Ok(Vec::new());
+        }
+        Err(Unknown::Pending)
+    }
+
+    /// Chooses a service's instances.
+    fn of_service(self, unknown: Option<Unknown>) -> Result<Vec<&'a Member>, Unknown> {
+        // Contact has just been made, and the instances are returning one by one. Keep those that were cut off, or the
+        // first one back would get all the requests.
+        if unknown == Some(Unknown::Pending) && !self.cut_off.is_empty() {
+            return Ok([self.up, self.cut_off].concat());
+        }
+
+        if !self.up.is_empty() {
+            return match unknown {
+                None | Some(Unknown::Isolated) => Ok(self.up),
+                // A successor is up, so switch to it without waiting for the others.
+                Some(Unknown::Pending) if !self.terminating.is_empty() => Ok(self.up),
+                Some(unknown) => Err(unknown),
+            };
+        }
+
+        // The last two are there because a network fault must not empty a service.
+        if let Some(instances) =
+            first_with_members([self.recovering, self.terminating, self.cut_off, self.last_lost])
+        {
+            return Ok(instances);
+        }
+
+        match unknown {
+            Some(unknown) => Err(unknown),
+            None if self.may_have_moved => Err(Unknown::Pending),
+            None => Ok(Vec::new()),
+        }
+    }
+}
+
+fn first_with_members<'a>(groups: impl IntoIterator<Item = Vec<&'a Member>>) -> Option<Vec<&'a Member>> {
+    groups.into_iter().find(|group| !group.is_empty())
+}
+
 /// The instances of one query, grouped by what the daemon knows about them.
 #[derive(Default)]
 struct Groups<'a> {
@@ -131,34 +194,9 @@ impl<'a> Selected<'a> {
             terminating.retain(|member| !is_dropped(snapshot, member));
         }
 
-        let chosen = match unknown {
-            // Contact has just been made, and the instances are returning one by one. Keep those that were cut off, or
-            // the first one back would get all the requests.
-            Some(Unknown::Pending) if !is_role && !cut_off.is_empty() => [up, cut_off].concat(),
-
-            // Some instances are known to work.
-            None | Some(Unknown::Isolated) if !up.is_empty() => up,
-            _ if is_role && !up.is_empty() => up,
-            _ if up.is_empty() && !recovering.is_empty() => recovering,
-
-            // As in kube-proxy, instances that are about to end are better than none.
-            _ if up.is_empty() && !terminating.is_empty() => terminating,
-            // A successor is up, so switch to it without waiting for the others.
-            Some(Unknown::Pending) if !terminating.is_empty() => up,
-
-            // Nobody is known to hold the role, and a former holder must not get requests. Answer with an empty list
-            // where we can, because after an error a proxy would keep using the former primary.
-            None | Some(Unknown::Isolated) if is_role && !may_have_moved => Vec::new(),
-            _ if is_role => return Err(Unknown::Pending),
-
-            // A network fault must not empty a service.
-            _ if up.is_empty() && !cut_off.is_empty() => cut_off,
-            _ if up.is_empty() && !last_lost.is_empty() => last_lost,
-
-            Some(unknown) => return Err(unknown),
-            None if may_have_moved => return Err(Unknown::Pending),
-            None => Vec::new(),
-        };
+        let candidates = Candidates { up, recovering, terminating, cut_off, last_lost, may_have_moved };
+        let chosen =
+            if is_role { candidates.of_role(unknown.as_ref())? } else { candidates.of_service(unknown)? };
         Ok(Self { is_complete, ..Self::with_addresses(snapshot, chosen, is_role) })
     }
 

@@ -213,9 +213,14 @@ impl Member {
             return answers;
         }
 
+        if self.is_self || self.is_up() {
+            return true;
+        }
+        if self.evidence.liveness.is_some() {
+            return false;
+        }
+
         match self.reason_code() {
-            _ if self.is_self || self.is_up() => true,
-            _ if self.evidence.liveness.is_some() => false,
             // A member only has these reasons while it shows signs of life, which may be heartbeats.
             Some(ReasonCode::CheckFailed | ReasonCode::Draining) => true,
             Some(ReasonCode::Left | ReasonCode::Unanswered | ReasonCode::Silent) => false,

@@ -71,15 +71,19 @@ impl Scope<'_> {
                 && member.topologies.iter().any(|topology| (self.is_source)(&topology.name))
         }));
         for outage in self.members.iter().chain(&undescribed).filter_map(|member| reach.outage(member)) {
-            match outage.kind {
-                // It answers, so we know all about it.
-                OutageKind::Recovering => {}
-                OutageKind::Awaited => return Some(Unknown::Pending),
-                _ if reach.is_returning(outage, now) => return Some(Unknown::Pending),
-                _ if reach.is_cut_off_from(outage) => return Some(Unknown::Isolated),
-                // Heartbeats time out one by one, so this may be the first sign of an isolation.
-                OutageKind::Silent if now < outage.since + LOSS_SPREAD_MAX => return Some(Unknown::Isolated),
-                _ => {}
+            // It answers, so we know all about it.
+            if outage.kind == OutageKind::Recovering {
+                continue;
+            }
+            if outage.kind == OutageKind::Awaited || reach.is_returning(outage, now) {
+                return Some(Unknown::Pending);
+            }
+
+            // Heartbeats time out one by one, so a silent member may be the first sign of an isolation.
+            let has_just_gone_silent =
+                outage.kind == OutageKind::Silent && now < outage.since + LOSS_SPREAD_MAX;
+            if reach.is_cut_off_from(outage) || has_just_gone_silent {
+                return Some(Unknown::Isolated);
             }
         }
 

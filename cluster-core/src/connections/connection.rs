@@ -338,22 +338,21 @@ impl Connection {
         // The demand may no longer require a heartbeat. `start` checks again when the attempt is due.
         self.resume(|_| true);
 
-        match self.state {
-            _ if recovery == Recovery::None => {}
-            // The backoff was earned while the node was down, so it no longer applies.
-            State::Down { .. } => {
-                self.state = State::Down { due: now.instant };
-                self.failures = 0;
-            }
-            // The attempt may be stuck on retransmitting a packet that was lost while the node was down.
-            State::Connecting => self.abort(now),
-            // The old connection is all that stands in the way of a new one.
-            State::Disconnecting { .. } if self.is_presumed_dead() => {
-                self.state = State::Disconnecting { due: now.instant };
-            }
-            _ => {}
-        }
         if recovery != Recovery::None {
+            match self.state {
+                // The backoff was earned while the node was down, so it no longer applies.
+                State::Down { .. } => {
+                    self.state = State::Down { due: now.instant };
+                    self.failures = 0;
+                }
+                // The attempt may be stuck on retransmitting a packet that was lost while the node was down.
+                State::Connecting => self.abort(now),
+                // The old connection is all that stands in the way of a new one.
+                State::Disconnecting { .. } if self.is_presumed_dead() => {
+                    self.state = State::Disconnecting { due: now.instant };
+                }
+                _ => {}
+            }
             self.lost_at = None;
         }
         if recovery >= Recovery::Ready {
@@ -662,8 +661,11 @@ impl Connection {
     }
 
     pub(crate) fn reachability(&self) -> Reachability {
+        if self.is_up() {
+            return Reachability::Up;
+        }
+
         match self.down_since {
-            _ if self.is_up() => Reachability::Up,
             Some(since) => Reachability::Down { since },
             None => Reachability::Unknown,
         }
@@ -708,11 +710,14 @@ impl Connection {
     }
 
     fn shown_state(&self) -> ConnectionState {
-        match self.state {
-            State::Unknown { is_restored: false, .. } => ConnectionState::Unknown,
-            _ if self.is_up() && !self.is_damped => ConnectionState::Up,
-            _ if !self.is_up() && self.reason.is_none() && self.is_dialled() => ConnectionState::Connecting,
-            _ => ConnectionState::Down,
+        if matches!(self.state, State::Unknown { is_restored: false, .. }) {
+            ConnectionState::Unknown
+        } else if self.is_up() && !self.is_damped {
+            ConnectionState::Up
+        } else if !self.is_up() && self.reason.is_none() && self.is_dialled() {
+            ConnectionState::Connecting
+        } else {
+            ConnectionState::Down
         }
     }
 

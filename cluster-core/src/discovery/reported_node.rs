@@ -90,11 +90,14 @@ impl Absence {
             Self::Restored => "its strategy has not reported it since the daemon restarted",
             Self::Replaced => "its strategy has not reported it since the strategy restarted",
         };
-        let stays = match self {
-            _ if is_planned => "",
-            Self::Restored | Self::Replaced => "; it stays until the strategy has answered",
-            _ if prune.never => "; it stays because `prune` is \"never\"",
-            _ => "; it stays while it answers the failure detector, or its connection is up",
+        let stays = if is_planned {
+            ""
+        } else if matches!(self, Self::Restored | Self::Replaced) {
+            "; it stays until the strategy has answered"
+        } else if prune.never {
+            "; it stays because `prune` is \"never\""
+        } else {
+            "; it stays while it answers the failure detector, or its connection is up"
         };
         let code = if self == Self::Silent { ReasonCode::Silent } else { ReasonCode::Missing };
         code.because(format!("{reason}{stays}"))

@@ -178,11 +178,11 @@ impl Membership {
 
         let incarnation = record.incarnation();
         let was_impaired = is_impaired(&record);
-        match observation {
+        if !is_watched {
             // Only heartbeats keep this record, so the failure detector's results no longer count.
-            _ if !is_watched => record.unwatch(),
-            Some(observation) => record.handle_observation(observation, now),
-            None => {}
+            record.unwatch();
+        } else if let Some(observation) = observation {
+            record.handle_observation(observation, now);
         }
         let needs_confirmation = record.handle_timeout(now.instant);
         if needs_confirmation {
@@ -197,10 +197,13 @@ impl Membership {
         let newest = current.min_by_key(|it| Reverse((!record.overrules(it), it.node.incarnation())));
         record.describe(newest);
 
-        let recovery = match incarnation.zip(record.incarnation()) {
-            Some((old, new)) if old != new => Recovery::Started,
-            _ if was_impaired && !is_impaired(&record) => Recovery::Ready,
-            _ => Recovery::None,
+        let has_restarted = incarnation.zip(record.incarnation()).is_some_and(|(old, new)| old != new);
+        let recovery = if has_restarted {
+            Recovery::Started
+        } else if was_impaired && !is_impaired(&record) {
+            Recovery::Ready
+        } else {
+            Recovery::None
         };
 
         self.releases.reschedule(name, None, record.poll_timeout());
@@ -437,12 +440,16 @@ impl Membership {
                     self.emit(EventKind::NodeUp, Some(Member { since: now.wall, ..new }), change);
                     return;
                 }
-                let kind = match (was_up, new.is_up()) {
-                    (false, true) => EventKind::NodeUp,
-                    (true, false) => EventKind::NodeDown,
-                    _ if cause.has_failed => EventKind::ConnectFailed,
-                    _ if *old != new => EventKind::NodeUpdated,
-                    _ => return,
+                let kind = if !was_up && new.is_up() {
+                    EventKind::NodeUp
+                } else if was_up && !new.is_up() {
+                    EventKind::NodeDown
+                } else if cause.has_failed {
+                    EventKind::ConnectFailed
+                } else if *old != new {
+                    EventKind::NodeUpdated
+                } else {
+                    return;
                 };
                 self.emit(kind, Some(new), change);
             }

@@ -73,22 +73,58 @@ enum Life {
     Supported,
 }
 
+/// A member's state, and why it isn't up.
+struct Standing {
+    state: MemberState,
+    reason: Option<Reason>,
+}
+
+impl Standing {
+    const UP: Self = Self { state: MemberState::Up, reason: None };
+
+    fn leaving(reason: Reason) -> Self {
+        Self { state: MemberState::Leaving, reason: Some(reason) }
+    }
+
+    /// A member is only `down` if it has been up before. Otherwise, it stays `discovered`.
+    fn not_up(evidence: &Evidence<'_>, reason: Option<Reason>) -> Self {
+        let state = if evidence.has_been_up { MemberState::Down } else { MemberState::Discovered };
+        Self { state, reason }
+    }
+
+    /// A damped member keeps the same reason whether it answers or not, so that its flaps cause no events.
+    fn dead(evidence: &Evidence<'_>, death: Liveness) -> Self {
+        let is_damped = matches!(
+            evidence.probe,
+            ProbeStatus::Alive { is_damped: true } | ProbeStatus::Dead { is_damped: true, .. }
+        );
+        if !is_damped {
+            return Self::not_up(evidence, death.reason());
+        }
+
+        let reason = "the failure detector could not reach its machine more than once within a minute";
+        let help = "check its network; it is up again when it has answered for 10 s";
+        Self::not_up(evidence, Some(ReasonCode::Unreachable.because(reason).with_help(help)))
+    }
+}
+
 /// Applies the rules to the evidence about a member.
 pub(super) fn decide(evidence: &Evidence<'_>) -> Decision {
     let sources: Vec<_> = evidence.sources.iter().map(|source| decide_source(evidence, source)).collect();
     let death = death(evidence);
     let of_sources = sources.iter().find_map(|source| source.reason.clone());
-    let (state, reason) = state(evidence, death, of_sources);
+    let Standing { state, reason } = state(evidence, death, of_sources);
     let is_unconfirmed = state == MemberState::Up && !is_confirmed(evidence);
     let contact = contact(evidence, death);
 
     // An outage means that the member is down for a reason that a network fault could explain, so it may still serve as
     // an endpoint for a while.
-    let outage = match state {
-        MemberState::Up | MemberState::Leaving => None,
-        _ if is_withdrawn(evidence) => None,
-        MemberState::Discovered if reason.is_none() => Some(OutageKind::Awaited),
-        _ => outage(evidence, death, &sources),
+    let outage = if matches!(state, MemberState::Up | MemberState::Leaving) || is_withdrawn(evidence) {
+        None
+    } else if state == MemberState::Discovered && reason.is_none() {
+        Some(OutageKind::Awaited)
+    } else {
+        outage(evidence, death, &sources)
     };
 
     let is_last_resort = state == MemberState::Leaving && still_serves(evidence);
@@ -104,7 +140,7 @@ fn still_serves(evidence: &Evidence<'_>) -> bool {
             source.service.readiness = Readiness::Ready;
         }
     }
-    state(&staying, death(&staying), None).0 == MemberState::Up
+    state(&staying, death(&staying), None).state == MemberState::Up
 }
 
 fn is_listed_as_serving(source: &Source<'_>) -> bool {
@@ -130,23 +166,27 @@ fn outage(
     death: Option<Liveness>,
     sources: &[SourceDecision],
 ) -> Option<OutageKind> {
-    let is_up_without_damping = || {
+    if let Some(death) = death {
         let undamped = Evidence { probe: ProbeStatus::Alive { is_damped: false }, ..evidence.clone() };
-        state(&undamped, None, None).0 == MemberState::Up
-    };
-    let has_lost_connection =
-        evidence.sources.iter().any(|source| source.connection.is_some_and(|it| it.reason.is_some()));
-    match (death, evidence.probe) {
-        (Some(_), ProbeStatus::Alive { .. }) if is_up_without_damping() => Some(OutageKind::Recovering),
-        (Some(Liveness::Stopped), _) => Some(OutageKind::Stopped),
-        (Some(_), _) => Some(OutageKind::Unreachable),
-        _ if has_lost_connection => Some(OutageKind::Unreachable),
-        // The member may have left while the daemon didn't run.
-        (_, ProbeStatus::UnansweredSinceRestart) => Some(OutageKind::Stopped),
-        _ if sources.iter().any(|source| source.is_silent) => Some(OutageKind::Silent),
-        (_, ProbeStatus::Unanswered) => Some(OutageKind::Stopped),
-        _ => None,
+        if evidence.probe.answers() && state(&undamped, None, None).state == MemberState::Up {
+            return Some(OutageKind::Recovering);
+        }
+        return Some(if death == Liveness::Stopped { OutageKind::Stopped } else { OutageKind::Unreachable });
     }
+
+    if evidence.sources.iter().any(|source| source.connection.is_some_and(|it| it.reason.is_some())) {
+        return Some(OutageKind::Unreachable);
+    }
+
+    // The member may have left while the daemon didn't run.
+    if evidence.probe == ProbeStatus::UnansweredSinceRestart {
+        return Some(OutageKind::Stopped);
+    }
+    if sources.iter().any(|source| source.is_silent) {
+        return Some(OutageKind::Silent);
+    }
+
+    (evidence.probe == ProbeStatus::Unanswered).then_some(OutageKind::Stopped)
 }
 
 /// Returns the reason for a drain, with the operator's own words if there are any.
@@ -157,57 +197,109 @@ fn draining(maintenance: Option<&str>) -> Reason {
     }
 }
 
-/// Rule 4: decides the state. The first arm that matches wins, so their order matters.
-fn state(
+/// Decides a member's state. `death` is the failure detector's [verdict](death), and `of_sources` is what its sources
+/// or connections have against it.
+fn state(evidence: &Evidence<'_>, death: Option<Liveness>, of_sources: Option<Reason>) -> Standing {
+    // Rule 1: the node has said goodbye.
+    if evidence.description.readiness == Readiness::Left {
+        return state_after_goodbye(evidence, death, of_sources);
+    }
+
+    // Rule 2: a source says that it's about to stop, or has dropped it.
+    if is_terminating(evidence) {
+        return state_while_terminating(evidence, death);
+    }
+
+    // Rule 4: to be up, it has to be alive, …
+    if let Some(death) = death
+        && !evidence.probe.answers()
+    {
+        return Standing::dead(evidence, death);
+    }
+    if strongest_life(evidence) == Life::Unsupported {
+        return Standing::not_up(evidence, of_sources);
+    }
+
+    // While we wait for evidence, it keeps its state. If that's `up`, the steps below may still take it down.
+    let (previous_state, previous_reason) = evidence.previous;
+    if is_awaited(evidence) && previous_state != MemberState::Up {
+        return Standing { state: previous_state, reason: previous_reason.cloned() };
+    }
+
+    // … pass its health check, …
+    let source_failure = evidence.sources.iter().find_map(|source| source.service.failure);
+    if let Some(failure) = source_failure.or(evidence.description.failure) {
+        return Standing::not_up(evidence, Some(ReasonCode::CheckFailed.because(failure)));
+    }
+
+    // … and not be draining.
+    if evidence.description.readiness == Readiness::Leaving {
+        return Standing::leaving(draining(evidence.description.maintenance));
+    }
+
+    // Rule 9: a verdict that still stands although the member answers is flap damping.
+    if let Some(death) = death {
+        return Standing::dead(evidence, death);
+    }
+
+    // Rule 4 again: with a connector it must be connected, and without one, ready.
+    let is_usable = if evidence.has_connector() { is_connection_up } else { is_ready_and_alive };
+    if evidence.sources.iter().any(|source| is_usable(evidence, source)) {
+        Standing::UP
+    } else {
+        Standing::not_up(evidence, of_sources)
+    }
+}
+
+/// Rule 1: a node that has said goodbye is only still a member because some list contains it.
+fn state_after_goodbye(
     evidence: &Evidence<'_>,
     death: Option<Liveness>,
     of_sources: Option<Reason>,
-) -> (MemberState, Option<Reason>) {
-    let Evidence { sources, description, probe, previous, .. } = evidence;
-    let not_up = if evidence.has_been_up { MemberState::Down } else { MemberState::Discovered };
-    let life = sources.iter().map(|source| life(evidence, source)).max().unwrap_or(Life::Unsupported);
-    let has_connector = evidence.has_connector();
-    let failure = sources.iter().find_map(|source| source.service.failure).or(description.failure);
-    let has_left = description.readiness == Readiness::Left;
+) -> Standing {
+    if is_terminating(evidence) {
+        return Standing::leaving(terminating());
+    }
+
+    // If it went away after its goodbye, it has left rather than failed.
+    let left = ReasonCode::Left.because("the node left");
+    if death.is_some() {
+        return Standing::not_up(evidence, Some(left));
+    }
+    if strongest_life(evidence) == Life::Unsupported {
+        return Standing::not_up(evidence, of_sources);
+    }
+
+    Standing::leaving(left)
+}
+
+/// Rule 2: a terminating member is `leaving`, unless its machine is dead.
+///
+/// Kubernetes marks the pods of a dead machine as terminating, but they aren't handing over any work. `Stopped` doesn't
+/// count here, because a daemon also stops in an ordinary termination.
+fn state_while_terminating(evidence: &Evidence<'_>, death: Option<Liveness>) -> Standing {
+    if let Some(death @ (Liveness::Unreachable | Liveness::Frozen)) = death
+        && !evidence.probe.answers()
+    {
+        return Standing::dead(evidence, death);
+    }
+
+    Standing::leaving(terminating())
+}
+
+/// Whether the evidence that decides about a member is still on its way.
+fn is_awaited(evidence: &Evidence<'_>) -> bool {
+    if !evidence.has_connector() {
+        return strongest_life(evidence) == Life::Awaited;
+    }
+
     // A connection can come up before the first answer, which tells us whether the node serves. Wait for it, or a node
     // that is failing its check would briefly be up.
-    let is_awaited = if has_connector {
-        *probe == ProbeStatus::Pending && is_connected(evidence) && !is_sending(evidence)
-    } else {
-        life == Life::Awaited
-    };
-    let left = || Some(ReasonCode::Left.because("the node left"));
+    evidence.probe == ProbeStatus::Pending && is_connected(evidence) && !is_sending(evidence)
+}
 
-    match (death, failure) {
-        // Kubernetes marks the pods of a dead machine as terminating. They aren't handing over any work, so they must
-        // show as down rather than `leaving`. `Stopped` is left out, because a daemon also stops in an ordinary
-        // termination.
-        (Some(death @ (Liveness::Unreachable | Liveness::Frozen)), _) if !probe.answers() && !has_left => {
-            (not_up, death_reason(*probe, death))
-        }
-        _ if is_terminating(evidence) => (MemberState::Leaving, Some(terminating())),
-        // A daemon that said goodbye and then went away has left, not failed.
-        (Some(_), _) if has_left => (not_up, left()),
-        (Some(death), _) if !probe.answers() => (not_up, death_reason(*probe, death)),
-        _ if life == Life::Unsupported => (not_up, of_sources),
-        // It has said goodbye, but is still around.
-        _ if has_left => (MemberState::Leaving, left()),
-        // A member that is up skips this, because the arms below must be able to take it down.
-        _ if is_awaited && previous.0 != MemberState::Up => (previous.0, previous.1.cloned()),
-        (_, Some(failure)) => (not_up, Some(ReasonCode::CheckFailed.because(failure))),
-        _ if description.readiness == Readiness::Leaving => {
-            (MemberState::Leaving, Some(draining(description.maintenance)))
-        }
-        // It answers again, and only flap damping keeps it down.
-        (Some(death), _) => (not_up, death_reason(*probe, death)),
-        _ if has_connector && sources.iter().any(|source| is_connection_up(evidence, source)) => {
-            (MemberState::Up, None)
-        }
-        _ if !has_connector && sources.iter().any(|source| is_ready_and_alive(evidence, source)) => {
-            (MemberState::Up, None)
-        }
-        _ => (not_up, of_sources),
-    }
+fn strongest_life(evidence: &Evidence<'_>) -> Life {
+    evidence.sources.iter().map(|source| life(evidence, source)).max().unwrap_or(Life::Unsupported)
 }
 
 fn terminating() -> Reason {
@@ -230,25 +322,21 @@ fn death(evidence: &Evidence<'_>) -> Option<Liveness> {
     }
 }
 
-/// A damped member keeps the same reason whether it answers or not, so that its flaps cause no events.
-fn death_reason(probe: ProbeStatus, death: Liveness) -> Option<Reason> {
-    if matches!(probe, ProbeStatus::Alive { is_damped: true } | ProbeStatus::Dead { is_damped: true, .. }) {
-        let reason = "the failure detector could not reach its machine more than once within a minute";
-        let help = "check its network; it is up again when it has answered for 10 s";
-        return Some(ReasonCode::Unreachable.because(reason).with_help(help));
-    }
-    death.reason()
-}
-
 /// Weighs the evidence that a member is alive: the failure detector, one source, and that source's connection.
 fn life(evidence: &Evidence<'_>, source: &Source<'_>) -> Life {
     if evidence.probe.answers() || connection(evidence, source).is_some_and(|it| !it.is_restored) {
         return Life::Supported;
     }
+    if matches!(source.claim, Claim::Listed | Claim::Heartbeat) && source.status.absence().is_none() {
+        return Life::Supported;
+    }
+
+    // Only a restored connection gets here, and its connector has yet to confirm it.
+    if connection(evidence, source).is_some() {
+        return Life::Awaited;
+    }
+
     match (source.claim, source.status.absence(), evidence.probe) {
-        (Claim::Listed | Claim::Heartbeat, None, _) => Life::Supported,
-        // Only a restored connection gets here, and its connector has yet to confirm it.
-        _ if connection(evidence, source).is_some() => Life::Awaited,
         (_, Some(Absence::Silent), _) => Life::Unsupported,
         (_, _, ProbeStatus::Pending) => Life::Awaited,
         (Claim::Exists, ..) | (Claim::Heartbeat, _, ProbeStatus::UnansweredSinceRestart) => Life::Unsupported,
@@ -273,7 +361,7 @@ fn is_ready_and_alive(evidence: &Evidence<'_>, source: &Source<'_>) -> bool {
         && match life(evidence, source) {
             Life::Supported => true,
             // Waiting for evidence keeps a member up, but never brings it up.
-            Life::Awaited => evidence.previous.0 == MemberState::Up,
+            Life::Awaited => matches!(evidence.previous, (MemberState::Up, _)),
             Life::Unsupported => false,
         }
 }
@@ -303,24 +391,43 @@ fn is_confirmed(evidence: &Evidence<'_>) -> bool {
 /// Returns what a member tells us about the daemon's own connectivity, or `None` if it tells us nothing. This is how
 /// isolation is detected.
 fn contact(evidence: &Evidence<'_>, death: Option<Liveness>) -> Option<Contact> {
-    let of_source = |source: &Source<'_>| match (source.connection.map(|it| it.reachability), source.claim) {
-        _ if connection(evidence, source).is_some() => Some(Contact::Reached),
-        // A list says nothing about the network between us and the node.
-        (None, Claim::Listed) => None,
-        _ if !evidence.has_been_up => None,
-        (Some(Reachability::Down { .. }), _) => Some(Contact::Lost),
-        _ if life(evidence, source) == Life::Unsupported => Some(Contact::Lost),
-        _ => (dial(evidence, source) >= Wanted::AfterHeartbeat).then_some(Contact::Reached),
-    };
-    let mut of_sources = evidence.sources.iter().filter_map(of_source);
+    if is_terminating(evidence) || evidence.description.readiness == Readiness::Left {
+        return None;
+    }
+    if death.is_some() {
+        return Some(Contact::Lost);
+    }
 
-    match death {
-        _ if is_terminating(evidence) || evidence.description.readiness == Readiness::Left => None,
-        Some(_) => Some(Contact::Lost),
-        None if is_sending(evidence) || of_sources.clone().any(|it| it == Contact::Reached) => {
-            Some(Contact::Reached)
-        }
-        None => of_sources.next(),
+    let mut of_sources = evidence.sources.iter().filter_map(|source| contact_through(evidence, source));
+    if is_sending(evidence) || of_sources.clone().any(|it| it == Contact::Reached) {
+        return Some(Contact::Reached);
+    }
+    of_sources.next()
+}
+
+/// Returns what one topology tells us about our contact with a member.
+fn contact_through(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Contact> {
+    if connection(evidence, source).is_some() {
+        return Some(Contact::Reached);
+    }
+
+    // A list says nothing about the network between us and the node.
+    let is_only_listed = source.connection.is_none() && source.claim == Claim::Listed;
+    if is_only_listed || !evidence.has_been_up {
+        return None;
+    }
+
+    if down_since(source).is_some() || life(evidence, source) == Life::Unsupported {
+        return Some(Contact::Lost);
+    }
+    (dial(evidence, source) >= Wanted::AfterHeartbeat).then_some(Contact::Reached)
+}
+
+/// Returns since when a source's connection has been down.
+fn down_since(source: &Source<'_>) -> Option<Now> {
+    match source.connection?.reachability {
+        Reachability::Down { since } => Some(since),
+        Reachability::Up | Reachability::Unknown => None,
     }
 }
 
@@ -334,12 +441,15 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
         // A restart or a reload of the daemon must not cause events.
         Absence::Restored | Absence::Replaced => false,
     });
-    let not_ready = match (source.service.readiness, evidence.description.readiness) {
+    let not_ready = if source.connection.is_some() {
         // With a connector, the connection decides whether a node that isn't ready counts as up.
-        _ if source.connection.is_some() => None,
-        (Readiness::NotReady, _) => Some("its source reports it as not ready"),
-        (_, Readiness::NotReady) if life != Life::Unsupported => Some("its daemon reports it as not ready"),
-        _ => None,
+        None
+    } else if source.service.readiness == Readiness::NotReady {
+        Some("its source reports it as not ready")
+    } else if evidence.description.readiness == Readiness::NotReady && life != Life::Unsupported {
+        Some("its daemon reports it as not ready")
+    } else {
+        None
     };
 
     let unanswered = evidence.probe.is_unanswered() && life == Life::Unsupported;
@@ -374,10 +484,16 @@ fn is_connected(evidence: &Evidence<'_>) -> bool {
 fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
     let is_refused = evidence.sources.iter().any(|source| source.service.readiness != Readiness::Ready)
         || (evidence.description.readiness != Readiness::Ready && is_sending(evidence));
+    if is_refused {
+        return Wanted::Keep;
+    }
+
+    // An answer proves that the node has the secret, so its name was not reused by another cluster.
+    if evidence.probe.answers() {
+        return Wanted::Yes;
+    }
+
     match (source.claim, source.status.absence()) {
-        _ if is_refused => Wanted::Keep,
-        // An answer proves that the node has the secret, so its name was not reused by another cluster.
-        _ if evidence.probe.answers() => Wanted::Yes,
         (_, Some(Absence::Silent)) => Wanted::Restore,
         (Claim::Heartbeat, _) => Wanted::AfterHeartbeat,
         (Claim::Exists | Claim::Listed, _) => Wanted::Yes,
@@ -387,25 +503,26 @@ fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
 /// Rules 1, 2 and 5: returns when a topology removes the member, unless its source reports it again.
 fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
     let Status::Unconfirmed { absence, since } = source.status else { return None };
-    let down_since = |source: &Source<'_>| match source.connection?.reachability {
-        Reachability::Down { since } => Some(since),
-        Reachability::Up | Reachability::Unknown => None,
-    };
-    match (absence, evidence.probe) {
+    let has_left = evidence.description.readiness == Readiness::Left;
+
+    match absence {
         // The source hasn't had its say yet.
-        (Absence::Restored | Absence::Replaced, _) => None,
-        _ if evidence.description.readiness == Readiness::Left => Some(since),
-        (Absence::Silent, probe) if probe.answers() || is_connected(evidence) => None,
-        _ if source.prune.never => None,
-        (Absence::Silent, probe) => {
+        Absence::Restored | Absence::Replaced => None,
+        Absence::Silent | Absence::Missing { .. } if has_left => Some(since),
+        Absence::Silent | Absence::Missing { .. } if source.prune.never => None,
+
+        Absence::Silent if evidence.probe.answers() || is_connected(evidence) => None,
+        Absence::Silent => {
             // The hour runs from the last sign of life of any kind.
-            let dead_since = if let ProbeStatus::Dead { since, .. } = probe { Some(since) } else { None };
+            let dead_since =
+                if let ProbeStatus::Dead { since, .. } = evidence.probe { Some(since) } else { None };
             let ends = evidence.sources.iter().filter_map(down_since).chain(dead_since).chain([since]);
             ends.max_by_key(|end| end.instant).map(|end| end.later(FORGET_AFTER))
         }
+
         // The source and the connection agree that the node is gone, so there is nothing to wait for.
-        (Absence::Missing { .. }, _) if down_since(source).is_some() => Some(since),
-        (Absence::Missing { others_since }, _) => {
+        Absence::Missing { .. } if down_since(source).is_some() => Some(since),
+        Absence::Missing { others_since } => {
             let after_others = others_since.map(|since| since.later(source.prune.after));
             after_others.into_iter().chain([since.later(source.prune.hold)]).min_by_key(|at| at.instant)
         }

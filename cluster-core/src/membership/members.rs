@@ -238,12 +238,10 @@ impl Membership {
             None => (ConnectionState::None, reported.since),
         };
 
-        let readiness = match self.stated_readiness(topology, reported) {
-            _ if reported.is_heartbeat => Readiness::Ready,
-            // With a connector, `NotReady` doesn't affect the state. Storing it would only cause a needless event.
-            Readiness::NotReady if connection != ConnectionState::None => Readiness::Ready,
-            readiness => readiness,
-        };
+        let stated = self.stated_readiness(topology, reported);
+        // With a connector, `NotReady` doesn't affect the state. Storing it would only cause a needless event.
+        let is_moot = stated == Readiness::NotReady && connection != ConnectionState::None;
+        let readiness = if reported.is_heartbeat || is_moot { Readiness::Ready } else { stated };
         MemberTopology {
             name: topology.spec.name.clone(),
             connection,

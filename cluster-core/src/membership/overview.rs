@@ -103,15 +103,15 @@ impl Overview {
         }
 
         let is_none_lost = self.remote.lost.is_empty() && self.nearby.lost.is_empty();
-        let is_isolated = match contact {
-            _ if self.has_contact() => false,
-            // Only a fresh loss begins an isolation. Otherwise, any update to a long-dead member would begin one after
-            // the others have left cleanly.
-            Some(Contact::Lost) if !was_lost => true,
-            // The last lost member has left after all, or an operator has removed it.
-            None if was_lost && is_none_lost && !has_expired => false,
-            _ => self.is_isolated,
-        };
+        let is_isolated = !self.has_contact()
+            && match contact {
+                // Only a fresh loss begins an isolation. Otherwise, any update to a long-dead member would begin one after
+                // the others have left cleanly.
+                Some(Contact::Lost) if !was_lost => true,
+                // The last lost member has left after all, or an operator has removed it.
+                None if was_lost && is_none_lost && !has_expired => false,
+                _ => self.is_isolated,
+            };
         if is_isolated != self.is_isolated {
             debug!(is_isolated, "isolation changed");
             self.is_isolated = is_isolated;

@@ -262,8 +262,11 @@ impl Record {
     /// Returns the result of the failure detector for a member that it watches.
     pub(super) fn probe(&self) -> ProbeStatus {
         let is_damped = self.damping.is_damped();
+        if self.answers() {
+            return ProbeStatus::Alive { is_damped };
+        }
+
         match self.last {
-            _ if self.answers() => ProbeStatus::Alive { is_damped },
             LastResult::None | LastResult::Answered => ProbeStatus::Pending,
             LastResult::Unanswered => ProbeStatus::Unanswered,
             LastResult::UnansweredSinceRestart => ProbeStatus::UnansweredSinceRestart,
