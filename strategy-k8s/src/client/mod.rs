@@ -199,7 +199,7 @@ impl ClientConfig {
             return kube.rustls_https_connector_with_connector(connector).map_err(failed);
         };
         let mut tls = kube.rustls_client_config().map_err(failed)?;
-        let verifier = PinnedVerifier::read(path, Arc::clone(tls.crypto_provider()))
+        let verifier = PinnedVerifier::read(path)
             .map_err(|err| format!("cannot read kubernetes_trusted_peer_cert_file {path:?}: {err}"))?;
         tls.dangerous().set_certificate_verifier(Arc::new(verifier));
         let https = HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1();

@@ -1,37 +1,32 @@
 //! Certificate pinning for `kubernetes_trusted_peer_cert_file`: the API server must present one of the
 //! certificates in that file.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, path::Path};
 
+use cluster_sdk::tls::LenientVerifier;
 use rustls::{
-    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    client::{
-        WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
-    },
-    crypto::CryptoProvider,
+    CertificateError, DigitallySignedStruct, Error, SignatureScheme,
+    client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     pki_types::{CertificateDer, ServerName, UnixTime, pem::PemObject as _},
-    server::ParsedCertificate,
 };
 
-/// Verifier that accepts only certificates of a file.
+/// A verifier that accepts only the certificates in a file, as long as they're current and name the server.
 #[derive(Debug)]
 pub(super) struct PinnedVerifier {
     certificates: Vec<CertificateDer<'static>>,
-    inner: Arc<WebPkiServerVerifier>,
+    /// `openssl req -x509` marks its certificates as CAs, and rustls's own verifier refuses those from a server.
+    inner: LenientVerifier,
 }
 
 impl PinnedVerifier {
-    pub(super) fn read(path: &Path, provider: Arc<CryptoProvider>) -> io::Result<Self> {
+    pub(super) fn read(path: &Path) -> io::Result<Self> {
         let certificates = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
         let certificates: Vec<_> = certificates.map_err(io::Error::other)?;
-        let mut roots = RootCertStore::empty();
-        for certificate in &certificates {
-            roots.add(certificate.clone()).map_err(io::Error::other)?;
+        if certificates.is_empty() {
+            return Err(io::Error::other("it contains no PEM certificate"));
         }
-        let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
-        Ok(Self { certificates, inner: inner.build().map_err(io::Error::other)? })
+
+        Ok(Self { inner: LenientVerifier::new(certificates.clone()), certificates })
     }
 }
 
@@ -44,20 +39,11 @@ impl ServerCertVerifier for PinnedVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        // The inner verifier would also accept any certificate that one of these has signed.
         if !self.certificates.contains(certificate) {
             return Err(CertificateError::UnknownIssuer.into());
         }
-        match self.inner.verify_server_cert(certificate, intermediates, name, ocsp_response, now) {
-            // `openssl req -x509` marks its certificates as CAs. By this point webpki has checked the dates,
-            // but not the name.
-            Err(Error::InvalidCertificate(CertificateError::Other(reason)))
-                if reason.to_string().contains("CaUsedAsEndEntity") =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            result => result,
-        }
+        self.inner.verify_server_cert(certificate, intermediates, name, ocsp_response, now)
     }
 
     fn verify_tls12_signature(
