@@ -3,7 +3,7 @@
 %% Options that cannot be translated throw `{invalid, Text}`. cluster-host finds all other errors.
 -module(cluster_host_config).
 -export([options/1, program/1, dynamic_program/0, start_message/1, functions/1, warnings/1, delegated/1]).
--export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1, supervisor_options/0]).
+-export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1]).
 -export([instance_options/0, uses_cookie/1, is_alone/1, needs_outage_rule/1]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
@@ -152,12 +152,6 @@ check_environment(Given) ->
         _ ->
             ok
     end.
-
-
-%% Returns the options of `Cluster.Supervisor` that are not ours.
--spec supervisor_options() -> [atom()].
-supervisor_options() ->
-    [name | ?SUPERVISOR_OPTIONS].
 
 
 %% Returns the options that belong to `ClusterHost`, and not to one of its topologies.

@@ -250,11 +250,6 @@ defmodule CustomStrategyTest do
 
     test "an option that libcluster would drop is an error" do
       a = TestLibcluster.start("a")
-      start_child(a, supervisor(ours([], failure_detector: true), readiness: true))
-      wait_for_log(a, "topologies.shop.failure_detector: Cluster.Supervisor drops this option")
-      wait_for_log(a, "cluster-host: readiness: Cluster.Supervisor drops this option")
-
-      # The start can fail only for what the strategy can see.
       configured = ours([], failure_detector: true)
       :ok = call(a, :application, :set_env, [:libcluster, :topologies, configured])
 

@@ -14,7 +14,7 @@ defmodule ClusterHost.Strategy do
 
   libcluster passes nothing else to a strategy, so `ClusterHost`'s own options also go into `config`: `failure_detector`,
   `readiness`, `start_timeout`, `await_peer`, `name`, `cluster`, `secret`, `node`, `api`, `dns`, `plugins`, `program` and
-  `plugin_directory`. Anywhere else, they are an error. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`,
+  `plugin_directory`. libcluster drops them anywhere else. `disconnect_after` needs `ClusterHost` in place of `Cluster.Supervisor`,
   whose other topologies would connect nodes too early after an outage.
 
   To join through seeds, write `config: [cluster: "production", seeds: ["10.0.0.2"], failure_detector: true]`. Name the topology
@@ -33,11 +33,7 @@ defmodule ClusterHost.Strategy do
 
     case unsupported(name, config) ++ dropped_from_topology(configured, state) do
       [] ->
-        with {:ok, _} = started <-
-               ClusterHost.start_link([topologies: [{name, topology ++ functions}]] ++ options) do
-          report_dropped_options(state)
-          started
-        end
+        ClusterHost.start_link([topologies: [{name, topology ++ functions}]] ++ options)
 
       errors ->
         exception =
@@ -60,29 +56,7 @@ defmodule ClusterHost.Strategy do
     end
   end
 
-  # A strategy doesn't receive its supervisor's arguments, and can't ask for them before the supervisor has finished
-  # starting. By then it's too late to fail the start, so these errors are logged.
-  defp report_dropped_options(state) do
-    supervisor = self()
-
-    if match?({:supervisor, Cluster.Supervisor, _}, :proc_lib.translate_initial_call(supervisor)) do
-      spawn(fn ->
-        for [topologies, options] <- Tuple.to_list(:sys.get_state(supervisor, :infinity)),
-            Keyword.keyword?(options),
-            error <- dropped_from_topology(topologies, state) ++ dropped_from_supervisor(options),
-            do: log_error(error, state)
-      end)
-    end
-  end
-
-  # This respects the package's log level as Logger's macros would, without a dependency on Logger.
-  defp log_error(error, state) do
-    if :logger.allow(:error, __MODULE__) do
-      metadata = %{mfa: {__MODULE__, :log_error, 2}, topology: text(state.topology)}
-      :logger.error("cluster-host: ~ts", [error], metadata)
-    end
-  end
-
+  # A strategy receives only its `config`, so this looks for misplaced options where topologies are usually kept.
   defp dropped_from_topology(topologies, %{topology: name, config: config}) do
     for true <- [is_list(topologies) or is_map(topologies)],
         {^name, topology} <- topologies,
@@ -90,12 +64,6 @@ defmodule ClusterHost.Strategy do
         {key, value} <- Keyword.take(topology, @topology_keys ++ :cluster_host_config.instance_options()),
         value != nil do
       "topologies.#{text(name)}.#{key}: Cluster.Supervisor drops this option; move it into `config`, or #{replace_supervisor()}"
-    end
-  end
-
-  defp dropped_from_supervisor(options) do
-    for {key, value} <- Keyword.drop(options, :cluster_host_config.supervisor_options()), value != nil do
-      "#{key}: Cluster.Supervisor drops this option; move it into the topology's `config`, or #{replace_supervisor()}"
     end
   end
 
