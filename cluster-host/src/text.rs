@@ -4,9 +4,9 @@ use std::fmt::Display;
 
 /// Formats a count with its noun: `1 member`, `2 members`.
 pub(crate) fn count(number: usize, noun: &str) -> String {
-    match noun {
-        _ if number == 1 => format!("1 {noun}"),
-        "topology" => format!("{number} topologies"),
+    match (number, noun) {
+        (1, _) => format!("1 {noun}"),
+        (_, "topology") => format!("{number} topologies"),
         _ => format!("{number} {noun}s"),
     }
 }

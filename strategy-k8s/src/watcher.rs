@@ -415,11 +415,12 @@ impl<H: ReportSink> NamespaceWatcher<H> {
     /// Handles an error of the watch. Returns how the watch ends, if it does.
     async fn handle_error<O: Object>(&mut self, error: ApiError) -> Option<WatchEnd> {
         self.retry.healthy_at = None;
+        if self.should_recheck_refusal::<O>(&error) {
+            self.wait_before_retry().await;
+            return None;
+        }
+
         match error.kind {
-            _ if self.should_recheck_refusal::<O>(&error) => {
-                self.wait_before_retry().await;
-                None
-            }
             ErrorKind::Expired => {
                 // Expiry is routine, but right after a list it would turn into a tight loop.
                 if !self.retry.may_relist(Instant::now()) {

@@ -98,11 +98,14 @@ impl Outcome {
     }
 
     fn of(status: StatusCode) -> Self {
-        match status {
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Self::Denied,
-            _ if status.is_server_error() => Self::Failed,
-            _ if status.is_client_error() => Self::Rejected,
-            _ => Self::Succeeded,
+        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            Self::Denied
+        } else if status.is_server_error() {
+            Self::Failed
+        } else if status.is_client_error() {
+            Self::Rejected
+        } else {
+            Self::Succeeded
         }
     }
 }

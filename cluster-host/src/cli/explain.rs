@@ -261,12 +261,16 @@ fn summary(known: &Explanation, now: SystemTime) -> String {
     };
 
     let this = if member.is_self { " (this node)" } else { "" };
-    let detail = match member.state {
-        MemberState::Discovered => ", never connected".to_owned(),
-        _ if !member.is_up() || member.is_self => String::new(),
-        _ if !connectors.is_empty() => format!(", connected by {}", joined(connectors, " and ")),
-        _ if known.reported_by.is_empty() => String::new(),
-        _ => format!(", reported by {}", joined(known.reported_by.iter().map(|it| &it.topology), " and ")),
+    let detail = if member.state == MemberState::Discovered {
+        ", never connected".to_owned()
+    } else if !member.is_up() || member.is_self {
+        String::new()
+    } else if !connectors.is_empty() {
+        format!(", connected by {}", joined(connectors, " and "))
+    } else if !known.reported_by.is_empty() {
+        format!(", reported by {}", joined(known.reported_by.iter().map(|it| &it.topology), " and "))
+    } else {
+        String::new()
     };
 
     // Connection attempts only matter while the member isn't up.

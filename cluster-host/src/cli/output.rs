@@ -106,11 +106,12 @@ impl Table {
     pub(super) fn row(&mut self, values: &[&dyn Display]) {
         let cells = values.iter().enumerate().map(|(column, value)| {
             let text = plain(&value.to_string());
-            match colour_of(&text) {
-                Some(colour) if Some(column) == self.coloured_column => Cell::new(text).fg(colour),
-                _ if text.is_empty() => Cell::new("-"),
-                _ => Cell::new(text),
+            if Some(column) == self.coloured_column
+                && let Some(colour) = colour_of(&text)
+            {
+                return Cell::new(text).fg(colour);
             }
+            if text.is_empty() { Cell::new("-") } else { Cell::new(text) }
         });
         self.grid.add_row(cells);
     }

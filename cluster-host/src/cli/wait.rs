@@ -242,12 +242,14 @@ impl WaitResult {
     fn of(list: &Members, args: &WaitArgs, filter: &MemberFilter) -> Self {
         let mut missing = Vec::new();
         for member in &list.members {
-            let (state, reason) = match check_member(member, filter) {
-                Err(obstacle) if !counts(member, args, filter) => obstacle,
-                _ if list.unconfirmed.contains(&member.name) => {
-                    ("saved".to_owned(), Some("it has not answered since the daemon restarted".to_owned()))
-                }
-                _ => continue,
+            let (state, reason) = if let Err(obstacle) = check_member(member, filter)
+                && !counts(member, args, filter)
+            {
+                obstacle
+            } else if list.unconfirmed.contains(&member.name) {
+                ("saved".to_owned(), Some("it has not answered since the daemon restarted".to_owned()))
+            } else {
+                continue;
             };
             missing.push(MissingMember { name: member.name.clone(), state, reason });
         }

@@ -52,14 +52,17 @@ impl AddressHints {
         env: &dyn Fn(&str) -> Option<String>,
     ) -> Self {
         let text = |pointer| config.pointer(pointer).and_then(Value::as_str);
-        let directory = match text("/state/directory") {
-            _ if config.pointer("/state/enabled") == Some(&Value::Bool(false)) => None,
-            Some(directory) => Some(path.with_file_name("").join(directory)),
-            // `check` and `doctor` lack the service's environment, and still have to agree with it.
-            None if env("STATE_DIRECTORY").is_none() => {
-                service_state(path, service).or_else(|| state_home(env))
+        let directory = if config.pointer("/state/enabled") == Some(&Value::Bool(false)) {
+            None
+        } else {
+            match text("/state/directory") {
+                Some(directory) => Some(path.with_file_name("").join(directory)),
+                // `check` and `doctor` lack the service's environment, and still have to agree with it.
+                None if env("STATE_DIRECTORY").is_none() => {
+                    service_state(path, service).or_else(|| state_home(env))
+                }
+                None => state_home(env),
             }
-            None => state_home(env),
         };
         let cluster = text("/cluster").unwrap_or(CLUSTER_DEFAULT);
         let node = text("/node/name").or_else(|| text("/node/service")).unwrap_or_default();

@@ -26,8 +26,11 @@ pub(crate) fn copied(loaded: &LoadedConfig) -> Option<Copied> {
         return None;
     }
     let main = Config::load(&file.with_file_name(MAIN_FILE), &platform::variable).ok()?.config;
+    if loaded.config.cluster != main.cluster {
+        return None;
+    }
+
     match (loaded.config.node.as_ref()?, main.node?) {
-        _ if loaded.config.cluster != main.cluster => None,
         (own, main) if own.name == main.name => Some(Copied::Name),
         (own, main) if own.port.is_some() && own.addresses == main.addresses => Some(Copied::Address),
         _ => None,

@@ -90,14 +90,16 @@ impl Responder {
             response.edns = request.edns.as_ref().map(|_| Edns::new().set_max_payload(own_max).clone());
         }
         let mut addresses = Vec::new();
-        response.metadata.response_code =
+        response.metadata.response_code = if metadata.op_code != OpCode::Query {
+            ResponseCode::NotImp
+        } else {
             match request.as_ref().and_then(|it| Some((it.queries.first()?, it.version()))) {
-                _ if metadata.op_code != OpCode::Query => ResponseCode::NotImp,
                 None => ResponseCode::FormErr,
                 // RFC 6891, section 6.1.3.
                 Some((_, 1..)) => ResponseCode::BADVERS,
                 Some((query, _)) => self.answer(query, directory, &mut response, &mut addresses),
-            };
+            }
+        };
         let result = match response.metadata.response_code {
             ResponseCode::NoError => QueryResult::NoError,
             ResponseCode::NXDomain => QueryResult::NxDomain,

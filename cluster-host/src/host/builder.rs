@@ -296,8 +296,11 @@ fn open_state(config: &Config, default: Option<&Path>) -> Result<Option<Restored
         let key = StoreKey { cluster: config.cluster.clone(), node, boot_id: boot_id.ok() };
         RestoredState::open(directory, key)
     };
+    if !config.state.enabled {
+        return Ok(None);
+    }
+
     match (&config.state.directory, default) {
-        _ if !config.state.enabled => Ok(None),
         (Some(directory), _) => Ok(Some(open(directory)?)),
         (None, Some(default)) => {
             Ok(open(default).inspect_err(|error| warn!(err = %error, "no state is saved")).ok())

@@ -16,10 +16,11 @@ pub(crate) async fn follow_machine(host: HostHandle) {
         apply(&host, hold).await;
 
         let reason = hold.reason();
-        match &reason {
-            _ if reason == logged => {}
-            Some(reason) => info!(reason, "machine held"),
-            None => info!("machine no longer held"),
+        if reason != logged {
+            match &reason {
+                Some(reason) => info!(reason, "machine held"),
+                None => info!("machine no longer held"),
+            }
         }
         logged = reason;
         changed.await;

@@ -46,13 +46,14 @@ impl TlsClient {
 }
 
 fn read_config(options: &TlsOptions, skips_verification: bool) -> Result<ClientConfig, TlsError> {
-    let mut config = match options.ca_certificates()? {
-        _ if skips_verification => {
-            options.client_config_with(Arc::new(LenientVerifier::any_certificate()))?
-        }
+    let authorities = options.ca_certificates()?;
+    let mut config = if skips_verification {
+        options.client_config_with(Arc::new(LenientVerifier::any_certificate()))?
+    } else if let Some(authorities) = authorities {
         // `openssl req` makes its self-signed certificate a CA certificate, which rustls won't accept from a server.
-        Some(authorities) => options.client_config_with(Arc::new(LenientVerifier::new(authorities)))?,
-        None => options.client_config()?,
+        options.client_config_with(Arc::new(LenientVerifier::new(authorities)))?
+    } else {
+        options.client_config()?
     };
     // A resumed session would hide that the certificate has expired.
     config.resumption = Resumption::disabled();

@@ -122,9 +122,14 @@ fn socket_path(
 ) -> PathBuf {
     let (service, of_user) = (service_directory(instance), PathBuf::from(format!("/run/user/{user}")));
     let file = format!("cluster-host{}.sock", suffix(instance));
+    if is_writable(&service) {
+        return service.join(SERVICE_SOCKET);
+    }
+    if user == 0 {
+        return Path::new(RUN_DIRECTORY).join(file);
+    }
+
     match session {
-        _ if is_writable(&service) => service.join(SERVICE_SOCKET),
-        _ if user == 0 => Path::new(RUN_DIRECTORY).join(file),
         Some(directory) => directory.join(file),
         None if is_writable(&of_user) => of_user.join(file),
         None => PathBuf::from(format!("{SHARED_DIRECTORY}/cluster-host{}-{user}.sock", suffix(instance))),

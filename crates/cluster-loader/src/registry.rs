@@ -243,8 +243,11 @@ impl PluginRegistry {
     /// Returns an error if this program is statically linked, but has plugin files or `[plugins]`.
     #[must_use]
     pub fn static_link_error(&self, config: &PluginsConfig) -> Option<Reason> {
+        if !self.is_static {
+            return None;
+        }
+
         let (cause, fix) = match self.files().first() {
-            _ if !self.is_static => return None,
             Some(file) => (format!("{} cannot be used", file.path.display()), "remove the plugin files"),
             None if !config.is_empty() => ("the section has no effect".to_owned(), "remove [plugins]"),
             None => return None,
@@ -572,18 +575,20 @@ impl PluginRegistry {
 
         // A similar name suggests a typo, which is likelier than a problem with some rejected file.
         let rejected_help = rejected.iter().find_map(|rejected| rejected.help());
-        let help = match rejected_help {
-            Some(help) if similar.is_none() => help,
-            _ if kind == ExportKind::Connector && name == CONNECTOR_DEFAULT => {
-                format!(
-                    "add {CONNECTOR_DEFAULT_FILE}{DLL_SUFFIX} to the plugin directory, or set connect = \"none\""
-                )
-            }
-            _ if similar.is_none() && !self.missing_pins().is_empty() => {
-                "if the name is right, copy the pinned file into the plugin directory".to_owned()
-            }
-            _ if names.is_empty() => self.missing_plugin_help(),
-            _ => suggestion(name, &names.into_iter().collect::<Vec<_>>()),
+        let help = if let Some(help) = rejected_help
+            && similar.is_none()
+        {
+            help
+        } else if kind == ExportKind::Connector && name == CONNECTOR_DEFAULT {
+            format!(
+                "add {CONNECTOR_DEFAULT_FILE}{DLL_SUFFIX} to the plugin directory, or set connect = \"none\""
+            )
+        } else if similar.is_none() && !self.missing_pins().is_empty() {
+            "if the name is right, copy the pinned file into the plugin directory".to_owned()
+        } else if names.is_empty() {
+            self.missing_plugin_help()
+        } else {
+            suggestion(name, &names.into_iter().collect::<Vec<_>>())
         };
         let help = match recipe(name) {
             Some(recipe) if kind == ExportKind::Strategy && rejected.is_empty() => recipe.to_owned(),

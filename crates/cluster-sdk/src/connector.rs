@@ -56,6 +56,7 @@ use crate::{
 /// }
 /// cluster_sdk::plugin!(connectors: [LogConnector]);
 /// ```
+#[expect(unused_variables, reason = "the default methods name their arguments for implementors")]
 pub trait Connector: Sized + 'static {
     /// The name that selects this connector in the configuration: `connect = { NAME = { … } }`. It may contain
     /// lowercase letters, digits, `-` and `_`.
@@ -86,7 +87,6 @@ pub trait Connector: Sized + 'static {
     /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
@@ -114,7 +114,6 @@ pub trait Connector: Sized + 'static {
     /// [`Connector::disconnect`]. It calls again half a second after each check, until the node is listed again or the
     /// connection ends, and also after [`Outcome::Retained`].
     fn disconnect_if_dead(&self, node: &NodeName) -> impl Future<Output = ()> {
-        let _: &NodeName = node;
         std::future::ready(())
     }
 
@@ -153,7 +152,6 @@ pub trait Connector: Sized + 'static {
         node: Option<&Node>,
         local: &LocalNode,
     ) -> impl Future<Output = Vec<Check>> {
-        let _: (&Self::Config, Option<&Node>, &LocalNode) = (config, node, local);
         std::future::ready(Vec::new())
     }
 

@@ -47,6 +47,7 @@ use crate::{
 /// }
 /// cluster_sdk::plugin!(discover: [File]);
 /// ```
+#[expect(unused_variables, reason = "the default methods name their arguments for implementors")]
 pub trait Discover: Sized + 'static {
     /// The name that selects this strategy in the configuration: `strategy = "NAME"`. It may contain lowercase letters,
     /// digits, `-` and `_`.
@@ -61,7 +62,6 @@ pub trait Discover: Sized + 'static {
     /// Returns the time between lookups. Override this to make it configurable.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {
-        let _: &Self::Config = config;
         Self::INTERVAL
     }
 
@@ -71,21 +71,18 @@ pub trait Discover: Sized + 'static {
     /// next lookup gets a [new](Discover::new) strategy.
     #[must_use]
     fn timeout(config: &Self::Config) -> Duration {
-        let _: &Self::Config = config;
         Self::TIMEOUT
     }
 
     /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
     /// Same as [`Strategy::properties`](crate::Strategy::properties).
     #[must_use]
     fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         StrategyProperties::default()
     }
 
@@ -113,13 +110,11 @@ pub trait Discover: Sized + 'static {
     /// an error, `default` follows a [`Backoff`] from 500 ms up to 30 s, or up to the interval if that is longer.
     #[must_use]
     fn next_delay(&self, failures: u32, default: Duration) -> Duration {
-        let _: u32 = failures;
         default
     }
 
     /// Same as [`Strategy::diagnose`](crate::Strategy::diagnose).
     fn diagnose(config: &Self::Config, local: &LocalNode) -> impl Future<Output = Vec<Check>> {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         std::future::ready(Vec::new())
     }
 }

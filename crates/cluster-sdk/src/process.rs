@@ -321,8 +321,11 @@ impl Capture {
         loop {
             let read = pipe.read(&mut buffer).await?;
             self.bytes.extend_from_slice(buffer.get(..read).unwrap_or_default());
+            if read == 0 {
+                return Ok(());
+            }
+
             match self.purpose {
-                _ if read == 0 => return Ok(()),
                 Purpose::Output { bytes_max } if self.bytes.len() > bytes_max => {
                     return Err(CommandFailure::TooMuchOutput(bytes_max));
                 }

@@ -76,6 +76,7 @@ use crate::{config::ConfigError, diagnosis::Check, local::LocalNode, properties:
 /// assert_eq!(host.next_view()?.names(), ["b@h"]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[expect(unused_variables, reason = "the default methods name their arguments for implementors")]
 pub trait Registry: Sized + 'static {
     /// The name that selects this strategy in the configuration: `strategy = "NAME"`. It may contain lowercase letters,
     /// digits, `-` and `_`.
@@ -88,21 +89,18 @@ pub trait Registry: Sized + 'static {
     /// Returns the time between renewals. Override this to make it configurable. All nodes must use the same value.
     #[must_use]
     fn interval(config: &Self::Config) -> Duration {
-        let _: &Self::Config = config;
         Self::INTERVAL
     }
 
     /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
     /// Same as [`Strategy::properties`](crate::Strategy::properties).
     #[must_use]
     fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         StrategyProperties::default()
     }
 

@@ -37,6 +37,7 @@ use crate::{
 /// }
 /// cluster_sdk::plugin!(strategies: [Fixed]);
 /// ```
+#[expect(unused_variables, reason = "the default methods name their arguments for implementors")]
 pub trait Strategy: Sized + 'static {
     /// The name that selects this strategy in the configuration: `strategy = "NAME"`. It may contain lowercase letters,
     /// digits, `-` and `_`.
@@ -52,14 +53,12 @@ pub trait Strategy: Sized + 'static {
     /// Checks the config for errors that its types can't rule out.
     #[must_use]
     fn validate(config: &Self::Config, local: &LocalNode) -> Vec<ConfigError> {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         Vec::new()
     }
 
     /// Describes the source for a valid config, and returns any warnings about that config. Don't contact the source.
     #[must_use]
     fn properties(config: &Self::Config, local: &LocalNode) -> StrategyProperties {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         StrategyProperties::default()
     }
 
@@ -81,7 +80,6 @@ pub trait Strategy: Sized + 'static {
     /// Work outwards from the config to the source, or return an empty list if you have nothing to check. This runs
     /// instead of [`Strategy::run`], has a few seconds to finish, and must not announce the local node.
     fn diagnose(config: &Self::Config, local: &LocalNode) -> impl Future<Output = Vec<Check>> {
-        let _: (&Self::Config, &LocalNode) = (config, local);
         std::future::ready(Vec::new())
     }
 }

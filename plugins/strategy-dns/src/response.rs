@@ -72,13 +72,20 @@ pub(crate) fn parse(message: &Message, name: &Name, kind: RecordType) -> Result<
             ttl: alias.ttl.min(ttl),
         }));
     }
-    match code {
-        ResponseCode::NXDomain if alias.count > 0 => Err(ServerError::DanglingAlias(alias.target)),
-        ResponseCode::NXDomain => Ok(Response::NoSuchName),
-        _ if alias.count > 0 => Ok(Response::Alias(alias)),
-        _ if is_referral(message) => Err(ServerError::Referral),
-        _ => Ok(Response::NoData),
+    if code == ResponseCode::NXDomain {
+        return if alias.count > 0 {
+            Err(ServerError::DanglingAlias(alias.target))
+        } else {
+            Ok(Response::NoSuchName)
+        };
     }
+    if alias.count > 0 {
+        return Ok(Response::Alias(alias));
+    }
+    if is_referral(message) {
+        return Err(ServerError::Referral);
+    }
+    Ok(Response::NoData)
 }
 
 /// Follows the aliases within the response.

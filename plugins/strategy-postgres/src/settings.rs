@@ -278,10 +278,12 @@ fn ssl_mode(
         option.is_none() || option >= requested(in_url),
         "the option sslmode is weaker than the mode in url; remove one of them"
     );
-    let default = match value(all, "ssl") {
-        _ if has_system_ca => SslMode::VerifyFull,
-        Some("false") => SslMode::Disable,
-        _ => SslMode::Prefer,
+    let default = if has_system_ca {
+        SslMode::VerifyFull
+    } else if value(all, "ssl") == Some("false") {
+        SslMode::Disable
+    } else {
+        SslMode::Prefer
     };
     let mode = option.or_else(|| requested(all)).unwrap_or(default);
     ensure!(!has_system_ca || mode == SslMode::VerifyFull, "sslrootcert=system requires sslmode verify-full");

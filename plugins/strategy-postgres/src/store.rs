@@ -198,10 +198,12 @@ impl Registry for Postgres {
         let (expects_notification, has_overdue) =
             self.apply(&rows, is_complete || rows.is_empty()).context(reading)?;
         // Renewing an overdue entry wouldn't count as a change.
-        self.partial_lists = match self.partial_lists.checked_sub(1) {
-            _ if has_overdue || rows.is_empty() => 0,
-            Some(lists) if !is_complete => lists,
-            _ => self.entries.len(),
+        self.partial_lists = if has_overdue || rows.is_empty() {
+            0
+        } else if is_complete || self.partial_lists == 0 {
+            self.entries.len()
+        } else {
+            self.partial_lists - 1
         };
         if let Some(row) = rows.first() {
             self.listed_until = Some(row.try_get("now")?);

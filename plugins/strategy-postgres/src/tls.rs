@@ -39,8 +39,8 @@ struct Observed<'a, T> {
 pub(crate) async fn connect(server: &Server, settings: &Settings) -> Result<OpenedConnection, Reason> {
     use config::SslMode::{Disable, Prefer, Require};
     let tls = client_config(settings).map_err(|err| Reason::from_error(&err))?;
-    let attempts: &[_] = match settings.mode {
-        _ if server.is_socket => &[(Disable, "")],
+    let mode = if server.is_socket { SslMode::Disable } else { settings.mode };
+    let attempts: &[_] = match mode {
         SslMode::Disable => &[(Disable, "")],
         SslMode::Allow => &[(Disable, ""), (Require, " with TLS")],
         SslMode::Prefer => &[(Prefer, ""), (Disable, " without TLS")],

@@ -139,10 +139,12 @@ impl TlsConfig {
     pub(crate) fn keyfile_exposed(&self) -> Option<Reason> {
         let (option, path) = self.key()?;
         let mode = small_file::mode(path)?;
-        let what = match mode {
-            _ if mode & 0o022 != 0 => "change",
-            _ if mode & 0o004 != 0 => "read",
-            _ => return None,
+        let what = if mode & 0o022 != 0 {
+            "change"
+        } else if mode & 0o004 != 0 {
+            "read"
+        } else {
+            return None;
         };
         let mode = mode & 0o7777;
         let message =

@@ -35,11 +35,11 @@ pub(super) enum Monitoring {
 impl Monitoring {
     /// Handles [`LocalNode::monitored`](cluster_sdk::LocalNode::monitored).
     pub(super) fn set(&mut self, is_monitored: bool, now: Instant, timeout: Duration) {
-        *self = match *self {
-            _ if is_monitored => Self::Complete,
-            Self::Complete => Self::Delayed { until: now + timeout / DELAY_DIVISOR, deadline: now + timeout },
-            other => other,
-        };
+        if is_monitored {
+            *self = Self::Complete;
+        } else if matches!(self, Self::Complete) {
+            *self = Self::Delayed { until: now + timeout / DELAY_DIVISOR, deadline: now + timeout };
+        }
     }
 
     /// Whether the heartbeats state that all members are watched.

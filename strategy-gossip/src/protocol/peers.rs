@@ -167,17 +167,19 @@ impl Peers {
             Some(known) if known.is_later_than(&peer, now) => return Err(Received::Late),
             Some(known) => {
                 peer.latest = peer.latest.or(known.latest);
-                match (peer.node.incarnation(), known.node.incarnation()) {
-                    _ if self.has_ended(known, now) => PeerUpdate::New,
+                if self.has_ended(known, now) {
+                    PeerUpdate::New
+                } else if peer.node.incarnation().is_none() && known.node.incarnation().is_some() {
                     // A BEAM node and its daemon send heartbeats with the same name. Those of the BEAM node
                     // contain only the name, and must not hide the rest.
-                    (None, Some(_)) => {
-                        peer = Peer { node: known.node.clone(), received_at: now, ..*known };
-                        PeerUpdate::Renewed
-                    }
-                    (new, reported) if new != reported => PeerUpdate::New,
-                    _ if known.node == peer.node => PeerUpdate::Renewed,
-                    _ => PeerUpdate::Changed,
+                    peer = Peer { node: known.node.clone(), received_at: now, ..*known };
+                    PeerUpdate::Renewed
+                } else if peer.node.incarnation() != known.node.incarnation() {
+                    PeerUpdate::New
+                } else if known.node == peer.node {
+                    PeerUpdate::Renewed
+                } else {
+                    PeerUpdate::Changed
                 }
             }
         };

@@ -96,13 +96,15 @@ pub(crate) async fn diagnose(config: &Config, kind: StrategyKind, local: &LocalN
 
     let is_alone = observer.nodes.is_empty();
     for (name, Finding { message, help, is_fatal }) in observer.findings {
-        checks.push(match name {
-            "same name" => Check::fail(name, message, help),
-            _ if is_fatal && is_alone => Check::fail(name, message, help),
+        let check = if name == "same name" || (is_fatal && is_alone) {
+            Check::fail(name, message, help)
+        } else if name == "cluster" {
             // Several clusters may well share a network.
-            "cluster" => Check::pass(name, format!("{message}; they ignore each other")),
-            _ => Check::warn(name, message, help),
-        });
+            Check::pass(name, format!("{message}; they ignore each other"))
+        } else {
+            Check::warn(name, message, help)
+        };
+        checks.push(check);
     }
     if !observer.nodes.is_empty() {
         checks.push(Check::pass("heartbeats", format!("received from {}", shown(observer.nodes.iter()))));

@@ -85,19 +85,23 @@ pub(super) async fn check(
     for (name, known) in explanations {
         let (address, is_alive) = (peers.get(name), known.failure_detector == Some(Liveness::Alive));
         let is_bound = config.bind.is_some_and(|bind| bind.is_loopback());
-        let cause = match results.get(name) {
-            _ if known.is_version_unsupported => known.daemon_version.clone().map(Cause::UnsupportedVersion),
-            _ if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) => Some(Cause::LoopbackBind),
-            Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::WrongAddress),
-            // The members share a machine, and another of them has taken the first port.
-            Some((Paths { other_node: Some(other), .. }, _))
-                if Some(other) == local || explanations.contains_key(other) =>
-            {
-                Some(Cause::NoListener)
+        let cause = if known.is_version_unsupported {
+            known.daemon_version.clone().map(Cause::UnsupportedVersion)
+        } else if is_bound && address.is_some_and(|it| !it.ip().is_loopback()) {
+            Some(Cause::LoopbackBind)
+        } else {
+            match results.get(name) {
+                Some((paths, _)) if is_alive && paths.outbound.is_empty() => Some(Cause::WrongAddress),
+                // The members share a machine, and another of them has taken the first port.
+                Some((Paths { other_node: Some(other), .. }, _))
+                    if Some(other) == local || explanations.contains_key(other) =>
+                {
+                    Some(Cause::NoListener)
+                }
+                Some((paths, port)) => cause(paths, *port, known.failure_detector),
+                None if known.failure_detector.is_some() => Some(Cause::NoAddress),
+                None => continue,
             }
-            Some((paths, port)) => cause(paths, *port, known.failure_detector),
-            None if known.failure_detector.is_some() => Some(Cause::NoAddress),
-            None => continue,
         };
         // A listed node may not have started yet, and a libcluster node has no daemon.
         let is_up = known.member.as_ref().is_some_and(|member| member.is_up());

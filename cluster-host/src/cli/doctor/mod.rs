@@ -131,12 +131,14 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
 
 /// Returns the file to check without `--config`, or `None` if only the running daemon can be checked.
 fn default_config(args: &DoctorArgs, machine: &Machine) -> Result<Option<PathBuf>> {
-    let file = match machine.selected(None) {
-        Some(daemon) if !args.without_daemon => return Ok(daemon.trusted_config().map(Path::to_owned)),
-        _ if machine.has_default_address() => Some(machine.default_file()),
-        // A daemon at another address is hardly this machine's systemd service.
-        _ => local_file(),
-    };
+    if let Some(daemon) = machine.selected(None)
+        && !args.without_daemon
+    {
+        return Ok(daemon.trusted_config().map(Path::to_owned));
+    }
+
+    // A daemon at another address is hardly this machine's systemd service.
+    let file = if machine.has_default_address() { Some(machine.default_file()) } else { local_file() };
 
     if let Some(file) = &file
         && file.exists()

@@ -129,13 +129,19 @@ fn open_regular(path: &Path) -> Result<File, RejectReason> {
 
 /// Checks a file's type and size.
 fn check_regular(metadata: &Metadata) -> Result<(), RejectReason> {
-    match metadata.file_type() {
-        kind if kind.is_dir() => Err(RejectReason::NotRegular("a directory")),
-        kind if kind.is_fifo() => Err(RejectReason::NotRegular("a FIFO")),
-        kind if kind.is_socket() => Err(RejectReason::NotRegular("a socket")),
-        kind if !kind.is_file() => Err(RejectReason::NotRegular("a device")),
-        _ if metadata.len() > PLUGIN_BYTES_MAX => Err(RejectReason::TooLarge(metadata.len())),
-        _ => Ok(()),
+    let kind = metadata.file_type();
+    if kind.is_dir() {
+        Err(RejectReason::NotRegular("a directory"))
+    } else if kind.is_fifo() {
+        Err(RejectReason::NotRegular("a FIFO"))
+    } else if kind.is_socket() {
+        Err(RejectReason::NotRegular("a socket"))
+    } else if !kind.is_file() {
+        Err(RejectReason::NotRegular("a device"))
+    } else if metadata.len() > PLUGIN_BYTES_MAX {
+        Err(RejectReason::TooLarge(metadata.len()))
+    } else {
+        Ok(())
     }
 }
 

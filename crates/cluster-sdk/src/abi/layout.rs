@@ -18,14 +18,6 @@ const ERROR_CHARS_MAX: usize = 300;
 
 /// Checks that a plugin's tables are compatible with this build's.
 ///
-/// # Examples
-///
-/// ```
-/// use cluster_sdk::abi::{handshake::ABI_MINOR, layout};
-///
-/// assert_eq!(layout::check(layout::ours(), ABI_MINOR), Ok(()));
-/// ```
-///
 /// # Errors
 /// Returns a one-line description of the first difference.
 pub fn check(theirs: &'static TypeLayout, their_minor: u32) -> Result<(), String> {

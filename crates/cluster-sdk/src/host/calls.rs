@@ -169,16 +169,14 @@ pub enum Call<'a> {
 /// assert!(calls.calls.load(Relaxed) > 0, "the instance reports at least its end");
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[expect(unused_variables, reason = "the default methods name their arguments for implementors")]
 pub trait RawHostCalls: Send + Sync {
     /// Handles a call. Returns [`Code::OK`] for calls without a result.
     fn call(&self, call: Call<'_>) -> Code;
     /// Registers an operation as in flight. Results for unregistered IDs are ignored.
-    fn expect(&self, op: u64) {
-        let _: u64 = op;
-    }
+    fn expect(&self, op: u64) {}
     /// Unregisters an operation, and returns whether it was in flight.
     fn forget(&self, op: u64) -> bool {
-        let _: u64 = op;
         true
     }
     /// Whether the instance has exited.

@@ -189,10 +189,10 @@ impl Protocol {
     pub(super) fn handle_change(&mut self, now: Instant) {
         self.burst.is_changed = true;
         if let Connection::Open { list_at, listed_at, .. } = &mut self.connection {
-            let earliest = match listed_at {
-                _ if self.burst.lists >= BURST_LISTS_MAX => self.burst.since + BURST_PERIOD,
-                Some(listed_at) => *listed_at + CHANGE_INTERVAL,
-                None => now,
+            let earliest = if self.burst.lists >= BURST_LISTS_MAX {
+                self.burst.since + BURST_PERIOD
+            } else {
+                listed_at.map_or(now, |listed_at| listed_at + CHANGE_INTERVAL)
             };
             *list_at = earliest.max(now).min(*list_at);
         }

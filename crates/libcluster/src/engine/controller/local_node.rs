@@ -141,10 +141,12 @@ impl LocalNodeTracker {
             self.is_drained = saved.evidence.drain.is_some();
             let drain = saved.evidence.drain.as_deref().cloned().unwrap_or_default();
             self.sockets = drain.sockets;
-            self.run = match saved.state {
-                _ if drain.has_ended => Run::Ended,
-                MemberState::Discovered => Run::Unseen,
-                _ => Run::Running,
+            self.run = if drain.has_ended {
+                Run::Ended
+            } else if saved.state == MemberState::Discovered {
+                Run::Unseen
+            } else {
+                Run::Running
             };
         }
         self.refresh();
@@ -454,8 +456,11 @@ impl LocalNodeTracker {
             return Some(reason.clone());
         }
 
+        if self.is_unready {
+            return Some(ReasonCode::CheckFailed.because(UNREADY));
+        }
+
         match &self.check {
-            _ if self.is_unready => Some(ReasonCode::CheckFailed.because(UNREADY)),
             CheckState::Pending { was_up: false } => Some("its check has no result yet".into()),
             CheckState::Done(result) => result.clone().err(),
             CheckState::Unconfigured | CheckState::Pending { was_up: true } => None,
@@ -507,10 +512,12 @@ impl LocalNodeTracker {
             self.sockets.clear();
         }
         self.local.present = (self.reports.is_empty() || self.is_up()) && !self.is_pending();
-        self.local.failure = match &self.check {
-            _ if self.is_unready => Some(UNREADY.to_owned()),
-            CheckState::Done(Err(reason)) => Some(reason.message().to_owned()),
-            _ => None,
+        self.local.failure = if self.is_unready {
+            Some(UNREADY.to_owned())
+        } else if let CheckState::Done(Err(reason)) = &self.check {
+            Some(reason.message().to_owned())
+        } else {
+            None
         };
 
         // A removal is only worth remembering while it hides a configured attribute.

@@ -2,7 +2,7 @@
 //!
 //! Erlang keeps its connections to a dead machine open for about a minute. The guard closes them sooner, once
 //! the remaining nodes agree, and holds back each *dial* (connection attempt) until it's safe. See
-//! `docs/reference/dead-connections.md`.
+//! `docs/guides/dead-machines.md`.
 //!
 //! The Erlang node that started the daemon, its *parent process*, owns the connections. So it tests and
 //! closes them for the guard, as an [`ErlangNode`].
