@@ -26,6 +26,7 @@ jobs:
           - test-servers test-elixir-real
           - sim-small
           - faults
+          - memcheck
           - test-netsplits test-failover
           - test-pods
           - test-plugin-release ec2

@@ -10,6 +10,14 @@ sim-small: export PROPTEST_CASES ?= 50
 sim-small: ## Simulate small clusters for a long time, and 50 clusters with random faults
 	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored --skip sim_large_
 
+# Leaks aren't checked, because a plugin's library and tables are never freed, on purpose.
+.PHONY: memcheck
+memcheck: export VALGRIND_OPTS = --quiet --error-exitcode=99 --leak-check=no --fair-sched=yes
+memcheck: debug setup-tests ## Run the ABI, the loader and a daemon that reloads a C plugin under Valgrind
+	scripts/setup/tests.sh memcheck
+	$(WITH) jq -- scripts/memcheck.sh
+	$(RUST_TESTS) --ignored memcheck::
+
 FUZZ_TARGETS ?= $(notdir $(wildcard tests/fuzz/corpus/*))
 FUZZ_SECONDS ?= 20
 # Sanitizers need a nightly compiler, and the decoders have no `unsafe`.

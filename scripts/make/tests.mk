@@ -11,7 +11,7 @@ RECIPES := recipes::
 REAL := strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
 PLUGIN_RELEASE := authoring::release::
 # `make test-long` runs all other tests, so each test is in a set.
-NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(RECIPES) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability:: wine::
+NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(RECIPES) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability:: memcheck:: wine::
 
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))

@@ -175,6 +175,7 @@ bench)
         golang-go golang-github-hashicorp-memberlist-dev
     ;;
 fuzz) install_packages g++ ;;
+memcheck) install_packages valgrind ;;
 windows) install_packages gcc-mingw-w64-x86-64-win32 python3-venv wine wine64 ;;
-*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, deny, faults, fuzz, windows or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, deny, faults, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
 esac

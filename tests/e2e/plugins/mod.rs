@@ -9,6 +9,7 @@ mod drop_in;
 mod faulty_strategies;
 mod frozen_abi;
 mod isolation;
+mod memcheck;
 mod pins;
 mod third_parties;
 mod trust;
