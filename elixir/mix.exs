@@ -31,7 +31,7 @@ defmodule ClusterHost.MixProject do
   @properties properties
 
   # `scripts/elixir-package.sh` copies these pages.
-  @guides ~w(elixir from-libcluster dead-machines erlang reference dead-connections)
+  @guides ~w(elixir from-libcluster dead-machines erlang reference)
 
   def project do
     [

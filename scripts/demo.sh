@@ -214,4 +214,4 @@ report alice "found dave" node_up dave
 report alice "found erin" node_up erin
 show_members
 
-printf '\n%sThe demo succeeded.%s Next: connect your own nodes, see "Run a cluster" in README.md.\n' "$green" "$plain"
+printf '\n%sThe demo succeeded.%s Next: connect your own nodes, see "Drop in a plugin" in README.md.\n' "$green" "$plain"

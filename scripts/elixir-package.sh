@@ -48,5 +48,4 @@ python3 -B "$root/scripts/site/package.py" "$1/guides" \
     docs/guides/from-libcluster.md=from-libcluster.md \
     docs/guides/dead-machines.md=dead-machines.md \
     docs/guides/erlang.md=erlang.md \
-    docs/reference/elixir.md=reference.md \
-    docs/reference/dead-connections.md=dead-connections.md
+    docs/reference/elixir.md=reference.md

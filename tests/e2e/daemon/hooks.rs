@@ -304,7 +304,8 @@ fn check_reports_errors_in_hooks() {
 
 #[test]
 fn the_nginx_recipe_runs_only_for_its_own_service_and_not_on_the_controllers_thread() {
-    let page = include_str!("../../../docs/guides/nginx.md");
+    let page = include_str!("../../../docs/guides/proxies.md");
+    let (_, page) = page.split_once("\n## nginx\n").unwrap();
     let options = page.split_once("```toml\n").unwrap().1.split_once("command = ").unwrap().0;
     let fixture = Fixture::new();
     fixture.set_nodes(&["web@a"]);

@@ -10,6 +10,7 @@
 //! | `json`, `yaml` | can be parsed. If YAML begins with `scrape_configs:`, Prometheus' promtool checks it. |
 //! | `promql` | can be parsed by promtool |
 //! | `elixir` | can be parsed by Elixir. A `config` is evaluated. |
+//! | `python file: NAME`, `js file: NAME` | is saved under that name, for a later `sh` block to run |
 //! | `ini` | is a valid drop-in of the service: `systemd-analyze verify` |
 //! | `nginx`, `haproxy`, `dnsmasq`, `caddyfile`, `unbound`, `corefile` | runs in `proxies` |
 //! | `rust` | runs as a documentation test of the crate that includes the page |
@@ -129,6 +130,7 @@ fn blocks_with_data_can_be_parsed() {
                 | Language::Rust
                 | Language::Ini
                 | Language::Dockerfile
+                | Language::Script
                 | Language::Proxy => None,
             };
             assert_eq!(error, None, "{}:{}", page.name, block.line);

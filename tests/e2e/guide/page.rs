@@ -19,6 +19,8 @@ pub(super) struct Block {
     pub(super) text: String,
     /// Reason why the block does not run.
     pub(super) no_run: Option<String>,
+    /// The name under which the reader saves the block.
+    pub(super) file: Option<String>,
     /// Whether the block is a `text figure` or a `toml topology`.
     pub(super) is_part: bool,
     /// Whether the block is in a comment, which readers do not see.
@@ -37,6 +39,8 @@ pub(super) enum Language {
     Rust,
     Ini,
     Dockerfile,
+    /// Python or JavaScript, which a later command runs.
+    Script,
     /// Configuration of a proxy or resolver, which `proxies` runs.
     Proxy,
 }
@@ -99,6 +103,7 @@ impl Block {
             "rust" => Language::Rust,
             "ini" => Language::Ini,
             "dockerfile" => Language::Dockerfile,
+            "python" | "js" => Language::Script,
             "nginx" | "haproxy" | "dnsmasq" | "caddyfile" | "unbound" | "corefile" => Language::Proxy,
             _ => panic!("{place}: {word:?} cannot be tested"),
         };
@@ -106,10 +111,17 @@ impl Block {
         let is_part = matches!((language, rest), (Language::Text, "figure") | (Language::Toml, "topology"));
         let is_skipped = no_run.is_some()
             && matches!(language, Language::Sh | Language::Toml | Language::Ini | Language::Dockerfile);
-        assert!(rest.is_empty() || is_part || is_skipped, "{place}: {rest:?} is not a valid option");
+        let file = rest.strip_prefix("file: ").map(str::to_owned);
+        assert_eq!(
+            file.is_some(),
+            language == Language::Script,
+            "{place}: a script needs `file: NAME`, and only a script"
+        );
+        let is_valid = rest.is_empty() || is_part || is_skipped || file.is_some();
+        assert!(is_valid, "{place}: {rest:?} is not a valid option");
         let lacks_reason = language == Language::Dockerfile && no_run.is_none();
         assert!(!lacks_reason, "{place}: {word:?} requires no-run with a reason");
-        Self { language, line, text: String::new(), no_run, is_part, is_hidden }
+        Self { language, line, text: String::new(), no_run, file, is_part, is_hidden }
     }
 }
 

@@ -109,6 +109,9 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
             };
             Some(format!("elixir -e '{expression}'"))
         }
+        Language::Script => {
+            Some(format!("cp '{}' '{}'", write(&block.text, "script").display(), block.file.as_ref()?))
+        }
         Language::Ini => Some(format!("{VERIFY}\nverify '{}'", write(&block.text, "conf").display())),
         Language::Yaml if block.text.starts_with("scrape_configs:") => {
             let file = write(&block.text, "yml");

@@ -1,4 +1,4 @@
-//! The recipes of `docs/guides/proxies.md` and its subpages as they are printed, with the real programs.
+//! The recipes of `docs/guides/proxies.md` as they are printed, with the real programs.
 //!
 //! The proxies run on the machine 1. Each instance answers with its own address.
 
@@ -33,7 +33,6 @@ use crate::harness::{
     recipe,
 };
 
-const PAGES: [&str; 4] = ["proxies.md", "nginx.md", "caddy-envoy.md", "resolvers.md"];
 /// Ports of nginx and `HAProxy`.
 const PORTS: [u16; 2] = [8000, 8001];
 /// Smallest number of consecutive responses of a proxy that show its servers.
@@ -55,9 +54,9 @@ struct Load {
 /// Ends the load, also after a panic.
 struct Running<'a>(&'a Load);
 
-/// Returns the block of the pages with this language and number. Each replacement must apply.
+/// Returns the block of the page with this language and number. Each replacement must apply.
 fn block(language: &str, number: usize, replacements: &[(&str, &str)]) -> String {
-    let mut blocks = PAGES.iter().flat_map(|page| recipe::blocks(&format!("../guides/{page}"), language));
+    let mut blocks = recipe::blocks("../guides/proxies.md", language).into_iter();
     replacements.iter().fold(blocks.nth(number).unwrap(), |text, (old, new)| {
         assert!(text.contains(old), "{old} is not in {text}");
         text.replace(old, new)

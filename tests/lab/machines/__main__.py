@@ -94,7 +94,7 @@ def traffic(proxy):
 def install(machines, files):
     """Install the package, and run three services from one file"""
     config = block("services.md", "[services.web]") + WORKER + block("services.md", "[topologies.hosted]")
-    config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("nginx.md", "[[on_event]]")
+    config += '[dns]\nlisten = "127.0.0.1:8600"\n' + block("proxies.md", "[[on_event]]")
     machines[0].copy(*files)
     machines[0].run(
         "dpkg --extract cluster-host_0.deb unpacked; for it in secret new; do unpacked/usr/bin/cluster-host keygen $it; done"
@@ -129,7 +129,7 @@ def install(machines, files):
 def set_up_nginx(machines):
     """Debian's nginx follows a service"""
     for machine in machines:
-        machine.run(block("nginx.md", "update-nginx.path"))
+        machine.run(block("proxies.md", "update-nginx.path"))
         machine.wait_for("test -e /etc/nginx/conf.d/upstream-web.conf")
         # nginx must not hide a failure by trying another instance.
         site = f"server {{ listen {NGINX_PORT}; location / {{ proxy_pass http://web; proxy_next_upstream off; }} }}\n"
@@ -151,7 +151,7 @@ def check_resolver(machine):
 def set_up_resolver(machines):
     """systemd-resolved finds services, next to a global server"""
     for machine in machines:
-        machine.run(block("resolvers.md", "cluster-dns.service"))
+        machine.run(block("proxies.md", "cluster-dns.service"))
         check_resolver(machine)
 
 

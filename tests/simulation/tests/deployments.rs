@@ -1,5 +1,5 @@
 //! Clusters that change: tiers, rolling restarts, new attributes, and a second fault of the same node. The limits are
-//! those of `docs/reference/detection.md`.
+//! those of `docs/operations/failure-detector.md`.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The failure detector under single faults. The limits are those of `docs/reference/detection.md`.
+//! The failure detector under single faults. The limits are those of `docs/operations/failure-detector.md`.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! `disconnect_after`: the real guards and detectors, with a model of the Erlang connections. The limits are those of
-//! `docs/reference/dead-connections.md`.
+//! `docs/guides/dead-machines.md`.
 
 use std::{ops::Range, time::Duration};
 

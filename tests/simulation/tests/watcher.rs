@@ -5,7 +5,7 @@ use std::time::Duration;
 use cluster_core::Liveness;
 use simulation::{Detectors, Machine};
 
-/// The limit of the members, in `docs/reference/detection.md`.
+/// The limit of the members, in `docs/operations/failure-detector.md`.
 const DETECTION_MAX: Duration = ms(1_500);
 
 const fn ms(milliseconds: u64) -> Duration {
