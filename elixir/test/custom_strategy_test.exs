@@ -250,6 +250,7 @@ defmodule CustomStrategyTest do
 
     test "an option that libcluster would drop is an error" do
       a = TestLibcluster.start("a")
+      start_tree(a, [])
       configured = ours([], failure_detector: true)
       :ok = call(a, :application, :set_env, [:libcluster, :topologies, configured])
 
