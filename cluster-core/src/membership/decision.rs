@@ -197,15 +197,17 @@ fn draining(maintenance: Option<&str>) -> Reason {
     }
 }
 
-/// Decides a member's state. `death` is the failure detector's [verdict](death), and `of_sources` is what its sources
-/// or connections have against it.
+/// Decides a member's state. `of_sources` is what its sources or connections have against it.
+///
+/// `death` is the failure detector's [verdict](death). While a member's flaps are damped, that stands even though the
+/// member answers.
 fn state(evidence: &Evidence<'_>, death: Option<Liveness>, of_sources: Option<Reason>) -> Standing {
     // Rule 1: the node has said goodbye.
     if evidence.description.readiness == Readiness::Left {
         return state_after_goodbye(evidence, death, of_sources);
     }
 
-    // Rule 2: a source says that it's about to stop, or has dropped it.
+    // Rule 2: a source says that it's about to stop. With `prune.leaving`, dropping the node says so too.
     if is_terminating(evidence) {
         return state_while_terminating(evidence, death);
     }
@@ -257,6 +259,7 @@ fn state_after_goodbye(
     death: Option<Liveness>,
     of_sources: Option<Reason>,
 ) -> Standing {
+    // This is an ordinary termination, so it doesn't matter that the node no longer answers.
     if is_terminating(evidence) {
         return Standing::leaving(terminating());
     }
@@ -273,7 +276,7 @@ fn state_after_goodbye(
     Standing::leaving(left)
 }
 
-/// Rule 2: a terminating member is `leaving`, unless its machine is dead.
+/// Rule 2: a terminating member is `leaving`, unless it's unreachable or frozen.
 ///
 /// Kubernetes marks the pods of a dead machine as terminating, but they aren't handing over any work. `Stopped` doesn't
 /// count here, because a daemon also stops in an ordinary termination.
@@ -479,8 +482,8 @@ fn is_connected(evidence: &Evidence<'_>) -> bool {
     evidence.sources.iter().any(|source| connection(evidence, source).is_some())
 }
 
-/// Rule 5: decides whether to dial. Checks and damping play no part, because an application may need its peers in order
-/// to pass its check.
+/// Decides whether to dial. Checks and damping play no part, because an application may need its peers in order to pass
+/// its check.
 fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
     let is_refused = evidence.sources.iter().any(|source| source.service.readiness != Readiness::Ready)
         || (evidence.description.readiness != Readiness::Ready && is_sending(evidence));

@@ -140,12 +140,13 @@ impl Probe {
     pub(crate) fn handle_port(&mut self, port: PortState) {
         // Until we've asked for a test, a result belongs to an earlier probe. And a firewall's rejection doesn't undo
         // an answer from the machine itself.
-        if self.suspicion.port_tests > 0 && (port != PortState::Rejected || !self.has_port()) {
+        if self.suspicion.port_tests > 0 && (port != PortState::Rejected || !self.has_reached_machine()) {
             self.suspicion.port = Some(port);
-            self.is_report_refuted |= self.has_port() && self.is_reported_unreachable();
+            self.is_report_refuted |= self.has_reached_machine() && self.is_reported_unreachable();
             let answer =
                 PortAnswer { round: self.round, tests: self.suspicion.port_tests, witnessed: self.witnessed };
-            self.port_answer = (self.has_port() && self.purpose == Purpose::Check).then_some(answer);
+            self.port_answer =
+                (self.has_reached_machine() && self.purpose == Purpose::Check).then_some(answer);
         }
     }
 
@@ -187,7 +188,7 @@ impl Probe {
     }
 
     /// Whether the machine has accepted or refused a connection.
-    pub(crate) fn has_port(&self) -> bool {
+    pub(crate) fn has_reached_machine(&self) -> bool {
         matches!(self.suspicion.port, Some(PortState::Open | PortState::Closed))
     }
 

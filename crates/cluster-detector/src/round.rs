@@ -12,9 +12,13 @@
 //! | 16 to 31 | `Late` | all addresses | yes | in every fourth round |
 //! | 34, 38, 42 … | `BackingOff` | all addresses | yes | yes |
 //!
-//! If witnesses reply, the verdict comes at the end of round 15, so only a daemon without any gets further. Two things
-//! slow a probe down to every fourth round or less: a peer that wasn't alive to begin with, and an open TCP port, which
-//! shows that the peer is merely slow.
+//! The verdict takes 14 witnessed rounds, so it normally comes at the end of round 15.
+//!
+//! Every fourth round, starting with round 2, is a *checkpoint*. Two kinds of probe only send in those: one of a peer
+//! that wasn't alive to begin with, and one that has found the TCP port open, which shows that the peer is merely slow.
+//!
+//! A plan depends only on the probe and its peer. When the detector sends it, it adds what it knows about the cluster:
+//! it also uses TCP while UDP is failing, limits the port tests, and pings more often itself if it has no witnesses.
 
 use crate::{
     budget::Priority,
@@ -25,6 +29,12 @@ use crate::{
 
 /// Rounds from one checkpoint to the next.
 const CHECKPOINT_ROUNDS: u32 = 4;
+/// The first checkpoint, which is also the first round in which an urgent probe asks witnesses.
+const FIRST_CHECKPOINT: u32 = DIRECT_ROUNDS;
+/// How long the early phase lasts for a peer that we have no reason to miss yet.
+const PATIENT_ROUNDS: u32 = 4;
+/// How long we search the other ports for a peer that was up before we restarted.
+const LAST_SEARCH_ROUNDS: u32 = 4;
 /// The round in which a probe starts to back off, after twice the timeout.
 const BACKOFF_ROUND: u32 = 2 * ROUNDS;
 
@@ -65,7 +75,7 @@ pub(crate) enum TcpPings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// The ack may simply have been lost, so the probe involves nobody else. This lasts two rounds, or four for a
-    /// peer that isn't urgent. It ends as soon as another daemon reports the peer dead.
+    /// peer that is neither urgent nor on a shared machine. It ends as soon as another daemon reports the peer dead.
     Early,
     /// The ack is overdue, so the probe brings in the witnesses and the port test.
     Late,
@@ -129,7 +139,7 @@ impl Planner<'_> {
     }
 
     fn kind(&self) -> RoundKind {
-        // We only get here between checkpoints in order to search, and a slow peer mustn't pay for that.
+        // With an open port, an unscheduled round exists only to search, so spare the slow peer.
         if self.probe.is_port_open() && !self.is_scheduled() {
             return RoundKind::SearchOnly;
         }
@@ -148,7 +158,8 @@ impl Planner<'_> {
     }
 
     fn tcp(&self) -> TcpPings {
-        // In the first half of the timeout, a late ack is more likely than blocked UDP, unless the peer has needed TCP before.
+        // In the first half of the timeout, a late ack is more likely than blocked UDP, unless the peer's last answer came
+        // only by TCP.
         if self.number < ROUNDS / 2 {
             let has_needed_tcp = self.peer.is_alive() && self.peer.route.may_lack_udp();
             return if has_needed_tcp { TcpPings::First } else { TcpPings::None };
@@ -159,6 +170,7 @@ impl Planner<'_> {
             return TcpPings::All;
         }
 
+        // By now the port has been tested, and a ping by TCP can only work if it's open.
         if self.probe.is_port_open() { TcpPings::First } else { TcpPings::None }
     }
 
@@ -172,7 +184,7 @@ impl Planner<'_> {
 
         // Another daemon has tested the port already. We only do so to refute its claim that the machine is unreachable.
         if probe.is_reported() {
-            let is_due = self.number <= DIRECT_ROUNDS || probe.has_port() || self.is_checkpoint();
+            let is_due = self.number <= DIRECT_ROUNDS || probe.has_reached_machine() || self.is_checkpoint();
             return is_due && probe.is_machine_in_doubt() && self.peer.was_answering();
         }
 
@@ -181,9 +193,9 @@ impl Planner<'_> {
             return false;
         }
 
-        // Until the port answers, test it in each round of the first timeout, because the kernel repeats a lost attempt
-        // only after a second. At 30 % loss, all those attempts miss a paused daemon in about one of 10^4 probes.
-        let is_due = self.is_checkpoint() || (!probe.has_port() && self.number < ROUNDS);
+        // Until the port answers, test it in each escalated round of the first timeout, because the kernel repeats a lost
+        // attempt only after a second. At 30 % loss, they all miss a paused daemon in about one of 10^4 probes.
+        let is_due = self.is_checkpoint() || (!probe.has_reached_machine() && self.number < ROUNDS);
         is_due && (self.escalates() || probe.purpose == Purpose::Machine)
     }
 
@@ -198,7 +210,7 @@ impl Planner<'_> {
         let probe = self.probe;
 
         // Every further port costs a handshake, so we only search a machine that is known to be up.
-        if !probe.has_port() {
+        if !probe.has_reached_machine() {
             return false;
         }
         if self.shares_machine {
@@ -210,9 +222,10 @@ impl Planner<'_> {
             return !probe.is_port_open() && !self.peer.has_left;
         }
 
-        // A daemon of another cluster may have the first port. That's rare, so we only look as a last resort.
+        // A daemon of another cluster may have the first port. That's rare, so we only look as a last resort: just before
+        // we back off if the peer was up before our restart, and otherwise once, in the round before its verdict.
         if self.peer.is_restored {
-            (BACKOFF_ROUND - CHECKPOINT_ROUNDS..BACKOFF_ROUND).contains(&self.number)
+            (BACKOFF_ROUND - LAST_SEARCH_ROUNDS..BACKOFF_ROUND).contains(&self.number)
         } else {
             probe.is_port_open() && self.number == ROUNDS - 1
         }
@@ -224,14 +237,15 @@ impl Planner<'_> {
         }
 
         let early_rounds =
-            if self.is_urgent() || self.shares_machine { DIRECT_ROUNDS } else { CHECKPOINT_ROUNDS };
+            if self.is_urgent() || self.shares_machine { DIRECT_ROUNDS } else { PATIENT_ROUNDS };
         if self.number < early_rounds && !self.probe.is_reported() { Phase::Early } else { Phase::Late }
     }
 
     /// Whether the peer may just have died, so that somebody is waiting for the verdict.
     fn is_urgent(&self) -> bool {
         // It was up before we restarted, and so far nothing shows that its machine still is.
-        let is_missed = self.peer.is_restored && !self.probe.has_port() && self.number >= CHECKPOINT_ROUNDS;
+        let is_missed =
+            self.peer.is_restored && !self.probe.has_reached_machine() && self.number >= PATIENT_ROUNDS;
 
         self.probe.priority() == Priority::Urgent || self.probe.is_reported() || is_missed
     }
@@ -241,6 +255,6 @@ impl Planner<'_> {
     fn is_checkpoint(&self) -> bool {
         let is_slow = self.probe.is_port_open() && !self.probe.verifies_alert();
         let distance = if is_slow { 2 * CHECKPOINT_ROUNDS } else { CHECKPOINT_ROUNDS };
-        self.number % distance == DIRECT_ROUNDS
+        self.number % distance == FIRST_CHECKPOINT
     }
 }

@@ -40,7 +40,7 @@ impl Detector {
         if let Some(probe) = self.probes.get_mut(&id) {
             probe.handle_port(port);
             // The machine has answered, which is all that this probe wanted to know.
-            if probe.purpose == Purpose::Machine && probe.has_port() {
+            if probe.purpose == Purpose::Machine && probe.has_reached_machine() {
                 self.probes.remove(&id);
                 self.budget.refund();
             }

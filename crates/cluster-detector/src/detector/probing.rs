@@ -1,6 +1,6 @@
 //! Starts probes, runs their rounds, and reports their results.
 //!
-//! [`Probe`] decides what each round sends and what the verdict is. This file carries that out for all running probes,
+//! [`Round::plan`] decides what each round sends and what the verdict is. This file carries that out for all running probes,
 //! within the [budget](crate::budget). The [crate documentation](crate#terms) defines probes, rounds, witnesses and
 //! alerts.
 
@@ -57,7 +57,7 @@ impl Detector {
 
     /// Whether a peer's machine has answered the current probe.
     pub(crate) fn has_reached_machine(&self, id: NodeId) -> bool {
-        self.probes.get(&id).is_some_and(Probe::has_port)
+        self.probes.get(&id).is_some_and(Probe::has_reached_machine)
     }
 
     pub(super) fn start_probe(&mut self, id: NodeId, probe: Probe, now: Instant) {
@@ -110,7 +110,7 @@ impl Detector {
             // Our pings are probably waiting in its receive buffer, and another probe would only add to them.
             peer.backlog_until = Some(now + BACKLOG_TIME);
         }
-        if probe.has_port() && !peer.is_alive() {
+        if probe.has_reached_machine() && !peer.is_alive() {
             // The machine is up, so its daemon may be listening on another port.
             peer.route.begin_port_search();
         }
@@ -247,7 +247,7 @@ impl Detector {
 
         // While UDP is failing, also use TCP for any peer that has a chance of answering.
         let mut tcp = round.tcp;
-        if has_udp_failed && (peer.was_answering() || probe.has_port()) {
+        if has_udp_failed && (peer.was_answering() || probe.has_reached_machine()) {
             tcp = tcp.max(TcpPings::First);
         }
         let by_tcp = Vec::from_iter(tcp.select(&destinations).iter().copied().map(Endpoint::tcp));
