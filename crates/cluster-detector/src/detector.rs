@@ -66,6 +66,8 @@ pub struct Detector {
     pub(crate) subscribers: Subscribers,
     /// The peers that we ping in every interval.
     observed: BTreeSet<NodeId>,
+    /// Peers that have just replaced us with another observer, and for how many more intervals we ping them.
+    handovers: BTreeMap<NodeId, u32>,
     /// Intervals since our own observer last pinged us.
     unobserved_intervals: u32,
     /// Number of peers whose first ack has arrived in this interval.
@@ -121,6 +123,7 @@ impl Detector {
             peers: Peers::default(),
             subscribers: Subscribers::default(),
             observed: BTreeSet::new(),
+            handovers: BTreeMap::new(),
             unobserved_intervals: 0,
             newcomers: 0,
             newcomer_at: now,

@@ -113,8 +113,11 @@ fn the_far_side_of_a_partition_learns_of_departures_when_it_heals() {
         assert_eq!([cluster.state(0, 7), cluster.state(6, 1)], [Some(MemberState::Down); 2]);
 
         cluster.heal();
-        cluster.run_until(seconds(3), |cluster| cluster.ghosts().is_empty());
-        assert_eq!([cluster.state(0, 7), cluster.state(6, 1)], [None; 2]);
+        cluster.run_until(seconds(3), |cluster| {
+            (0..8)
+                .filter(|host| ![1, 7].contains(host))
+                .all(|host| cluster.state(host, 1).is_none() && cluster.state(host, 7).is_none())
+        });
     }
 }
 

@@ -30,6 +30,9 @@ const INDIRECT_RENEWAL: Duration = Duration::from_secs(10);
 const RENEWALS_MAX: usize = 16;
 /// After this many intervals without a ping, our observer has missed one.
 const MISSED_INTERVALS: u32 = 2;
+/// For how many intervals we keep pinging a peer that has named another observer. By the last of them, it has told
+/// that observer a second time.
+const HANDOVER_INTERVALS: u32 = 2;
 
 impl Detector {
     /// Pings the observed peers, and renews some subscriptions.
@@ -64,9 +67,22 @@ impl Detector {
             is_due,
         ));
 
+        self.handovers.retain(|id, _| self.peers.get(*id).is_some_and(|it| it.is_alive() && !it.has_left));
+        for (id, intervals) in &mut self.handovers {
+            due.push(*id);
+            *intervals -= 1;
+        }
+        self.handovers.retain(|_, intervals| *intervals > 0);
+
         for id in due {
             self.probe(id, now);
         }
+    }
+
+    /// Handles a peer that has replaced us with another observer. If it died before that one heard the news, each of us
+    /// would rely on the other, and nobody would ever report it.
+    pub(super) fn begin_handover(&mut self, id: NodeId) {
+        self.handovers.insert(id, HANDOVER_INTERVALS);
     }
 
     /// Reminds an observer that has stopped pinging us, and eventually replaces it. It may be paused, or behind a

@@ -379,6 +379,10 @@ impl Detector {
         if has_restarted {
             self.peers.forget_observer(id);
         }
+        if was_observer && !is_observer {
+            self.begin_handover(id);
+        }
+
         // A restarted daemon has forgotten its subscribers, and its observer is the first to notice. Tell them, so that
         // they subscribe again.
         if was_observer && has_restarted {

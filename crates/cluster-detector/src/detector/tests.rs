@@ -83,6 +83,35 @@ fn of_two_daemons_that_hear_each_other_only_one_pings_at_once_and_the_other_foll
     }
 }
 
+/// The peer may have died or frozen halfway through sending that news, so that its new observer never got it.
+#[test]
+fn a_peer_is_still_pinged_for_two_intervals_after_it_has_named_another_observer() {
+    let (mut detector, mut now) = cluster(3);
+    let name_observer = |detector: &mut Detector, peer, observer, now| {
+        let mut description = describe(peer);
+        description.revision = detector.peers.get(id(peer)).unwrap().revision;
+        description.revision.advance();
+        description.observer = Some(id(observer));
+        receive(detector, peer, Body::Description(description), now);
+    };
+    name_observer(&mut detector, 1, 0, now);
+    name_observer(&mut detector, 2, 0, now);
+    name_observer(&mut detector, 1, 2, now);
+
+    let mut is_pinged = Vec::new();
+    for _interval in 0..3 {
+        now += PROBE_INTERVAL;
+        detector.handle_timeout(now);
+        is_pinged.push(detector.probes.contains_key(&id(1)));
+
+        for peer in [1, 2] {
+            let ack = ack(&detector, peer, now);
+            receive(&mut detector, peer, Body::Ack(ack), now);
+        }
+    }
+    assert_eq!(is_pinged, [true, true, false]);
+}
+
 /// By default, macOS allows a process 256 descriptors.
 #[test]
 fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
