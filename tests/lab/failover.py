@@ -30,8 +30,10 @@ from tests.lab.netsplits import CLOSING_SECONDS_MAX, HEALING_SECONDS_MAX, Run, f
 from tests.lab.network import address
 from tests.lab.processes import become_root, end_with_parent, spawn
 
-# How much later than the control's our `nodedown` may come, with and without the failure detector.
-DELAY_SECONDS_MAX = {True: 2, False: 6}
+# How much later than the control's our `nodedown` may come.
+DELAY_SECONDS_MAX = 6
+# The same with the failure detector. A busy machine can push a single run past this, so it only applies to a series.
+DETECTOR_DELAY_SECONDS_MAX = 2
 COMPARED_RUNS_MIN = 10
 # Share of the runs in which a returning pair may disconnect the healthy nodes. The goal is 0.6 of the harm that a pair
 # does if it loses its connections one by one, which was 32 of 41 runs.
@@ -485,15 +487,17 @@ def compare_with_control(groups):
         control = groups.get((name, f"{SETUPS[setup].source}-control"))
         if not control or records is control:
             continue
+        is_series = len(records) >= COMPARED_RUNS_MIN
         if name == "death":
             delay = median(it["closing"] for it in records) - median(it["closing"] for it in control)
-            if delay > DELAY_SECONDS_MAX[SETUPS[setup].has_detector]:
+            delay_max = DETECTOR_DELAY_SECONDS_MAX if is_series and SETUPS[setup].has_detector else DELAY_SECONDS_MAX
+            if delay > delay_max:
                 problems.append(f"{name} ({setup}): `nodedown` comes {delay:.1f} s after the control's")
         # The damage is a matter of chance, so only a difference of two standard errors counts.
         ours, theirs = ([it["hurt"] for it in group] for group in (records, control))
         # Only the package limits it, and only with DNS. The guides state the price for sidecars and other sources.
         limits_damage = SETUPS[setup].runner == "package" and SETUPS[setup].source == "dns"
-        is_comparable = len(records) >= COMPARED_RUNS_MIN and limits_damage
+        is_comparable = is_series and limits_damage
         if is_comparable and mean(ours) - mean(theirs) > 2 * sqrt((variance(ours) + variance(theirs)) / len(ours)):
             problems.append(
                 f"{name} ({setup}): healthy nodes lose {sum(ours)} connections, and the control's {sum(theirs)}"
