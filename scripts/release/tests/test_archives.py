@@ -4,6 +4,8 @@ import pathlib
 import re
 import shutil
 import subprocess
+import threading
+from http.server import BaseHTTPRequestHandler, HTTPServer
 
 from lab import FOREIGN, NATIVE, REPOSITORY, Lab, run, up, write
 
@@ -33,6 +35,29 @@ nodes 5 A 127.0.0.3
 RESOLV_CONF = "nameserver 127.0.0.1\n"
 NODES = {NATIVE: "app@127.0.0.2", FOREIGN: "app@127.0.0.3"}
 SERVER_USER = {"user": 65534, "group": 65534, "cwd": "/"}
+EC2_CONFIG = """
+[topologies.aws]
+strategy = "ec2"
+config = { auto_scaling_groups = ["shop"], name = "shop@{ip}", regions = ["eu-west-1"], endpoint = "ENDPOINT" }
+connect = "none"
+"""
+# The elements are those of https://docs.aws.amazon.com/AWSEC2/latest/APIReference/API_DescribeInstances.html.
+EC2_RESPONSE = b"""<DescribeInstancesResponse><reservationSet><item><instancesSet><item>
+    <instanceId>i-1</instanceId>
+    <instanceState><name>running</name></instanceState>
+    <privateIpAddress>10.0.0.1</privateIpAddress>
+</item></instancesSet></item></reservationSet></DescribeInstancesResponse>"""
+
+
+class Ec2Api(BaseHTTPRequestHandler):
+    """Lists one instance, whatever the request. `make ec2` tests the requests."""
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(EC2_RESPONSE)))
+        self.end_headers()
+        self.wfile.write(EC2_RESPONSE)
 
 
 class Archives(Lab):
@@ -100,6 +125,21 @@ class Archives(Lab):
         subprocess.run(
             [program, "plugins", "test", plugins / "libstrategy_epmd.so", "epmd", "--config", config], check=True
         )
+
+    def test_the_daemon_loads_the_ec2_plugin_although_it_has_a_build_of_its_own(self):
+        api = HTTPServer(("127.0.0.1", 0), Ec2Api)
+        threading.Thread(target=api.serve_forever).start()
+        self.addCleanup(api.server_close)
+        self.addCleanup(api.shutdown)
+
+        archive = self.unpack(f"cluster-host-*-{NATIVE}-unknown-linux-gnu")
+        program = archive / "bin/cluster-host"
+        config = write(archive / "cluster.toml", EC2_CONFIG.replace("ENDPOINT", f"http://127.0.0.1:{api.server_port}"))
+        socket = f"unix:{archive}/api.sock"
+        credentials = ["AWS_ACCESS_KEY_ID=a", "AWS_SECRET_ACCESS_KEY=a"]
+        self.start("daemon", "env", *credentials, program, "run", "--config", config, "--listen", socket)
+
+        self.wait_for({"shop@10.0.0.1"}, lambda: up(program, "members", "--api", socket))
 
     def static_root(self, arch):
         """Returns a root with the static program and /etc, and the command that runs the program there."""
