@@ -20,7 +20,7 @@ memcheck: debug setup-tests ## Run the ABI, the loader and a daemon that reloads
 
 FUZZ_TARGETS ?= $(notdir $(wildcard tests/fuzz/corpus/*))
 FUZZ_SECONDS ?= 20
-# Sanitizers need a nightly compiler, and the decoders have no `unsafe`.
+# No fuzzer reaches our `unsafe` code, so a sanitizer would only slow them down. `make memcheck` covers that code.
 FUZZ_OPTIONS := --fuzz-dir tests/fuzz --target-dir "$(TARGET)/fuzz" --features libfuzzer --sanitizer none --release
 FUZZ_LOGS := $(TARGET)/reliability/fuzz
 
