@@ -100,6 +100,9 @@ pub struct SavedEvidence {
     /// The first of the member's IP addresses that the failure detector has heard it at, unless that's its first one anyway.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub preferred_host: Option<IpAddr>,
+    /// Whether every report of the member is a heartbeat, rather than an entry in a list.
+    #[serde(skip_serializing_if = "crate::json::is_default")]
+    pub heartbeats_only: bool,
     /// Present if the addresses and attributes have several origins.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origins: Option<Arc<Origins>>,

@@ -171,6 +171,7 @@ impl Membership {
         // What the node says about itself takes precedence over any list.
         let (heartbeats, lists): (Vec<_>, Vec<_>) =
             self.reports(name).map(|(_, reported)| reported).partition(|reported| reported.is_heartbeat);
+        let heartbeats_only = lists.is_empty() && !heartbeats.is_empty();
         // A description has replaced the heartbeats, which may be older.
         let heartbeats = if description.is_some() { &[][..] } else { &heartbeats };
         let reported = heartbeats.iter().chain(&lists).map(|reported| &reported.node);
@@ -201,6 +202,7 @@ impl Membership {
         member.evidence.never_up = member.state == MemberState::Leaving && !has_been_up;
         member.evidence.answered = record.is_some_and(Record::has_answered);
         member.evidence.liveness = decision.death;
+        member.evidence.heartbeats_only = heartbeats_only;
         if let Some(Record { paths, .. }) = record {
             member.evidence.unreachable_hosts = Arc::clone(&paths.tested.unreachable);
             member.evidence.preferred_host = paths.preferred_host(&member);

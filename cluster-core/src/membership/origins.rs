@@ -6,10 +6,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    discovery::TopologySpec,
-    member::{Member, MemberTopology, Origins},
+    member::{Member, Origins},
     name::TopologyName,
-    node::{Node, Readiness},
+    node::Node,
 };
 
 /// Works out what to save for a member, given its list entries and its heartbeats' addresses. Returns `None` if
@@ -53,18 +52,15 @@ pub(super) fn listed_local(member: &Member) -> Node {
 
 /// Returns a saved member as a topology has reported it, and whether that report was a heartbeat.
 ///
-/// The topology may have another strategy now. So its configuration decides only if the member has one origin,
-/// and was ready there.
-pub(super) fn reported(member: &Member, saved: &MemberTopology, topology: &TopologySpec) -> (Node, bool) {
+/// The topology's configuration has no say in this, because it may name another strategy now.
+pub(super) fn reported(member: &Member, topology: &TopologyName) -> (Node, bool) {
     let Some(origins) = &member.evidence.origins else {
-        // Only a list gives a topology another readiness, which a heartbeat would lose.
-        let is_heartbeat = topology.has_heartbeats && saved.readiness == Readiness::Ready;
-        return (node(member, &member.addresses, |_| true), is_heartbeat);
+        return (node(member, &member.addresses, |_| true), member.evidence.heartbeats_only);
     };
-    if let Some(addresses) = origins.heartbeat_addresses.get(&topology.name) {
+    if let Some(addresses) = origins.heartbeat_addresses.get(topology) {
         return (node(member, addresses, |key| is_own(origins, key)), true);
     }
-    let addresses = origins.listed_addresses.get(&topology.name).map_or(&*member.addresses, Vec::as_slice);
+    let addresses = origins.listed_addresses.get(topology).map_or(&*member.addresses, Vec::as_slice);
     (node(member, addresses, |key| !is_own(origins, key)), false)
 }
 

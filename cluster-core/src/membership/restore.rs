@@ -62,7 +62,7 @@ impl Membership {
             if topology.spec.has_seeds && is_unheard(member) {
                 continue;
             }
-            let (node, is_heartbeat) = origins::reported(member, report, &topology.spec);
+            let (node, is_heartbeat) = origins::reported(member, &report.name);
             is_listed &= !is_heartbeat;
             topology.restore(node, is_heartbeat, report, now);
             if let Some(connector) = topology.spec.connector.and_then(|id| self.connectors.get_mut(&id)) {

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::{
     scenario::{Connect, Scenario},
-    script::{Op, name, topology},
+    script::{ERL, Op, accept_all, name, topology},
     world::World,
 };
 use crate::{Liveness, MemberState, ReasonCode};
@@ -100,6 +100,29 @@ fn a_restart_with_another_kind_of_strategy_keeps_the_state() {
                 assert_eq!(world.membership.members[&name("a")].state, state, "{}", world.output);
             }
         }
+    }
+}
+
+/// The connection outlives the daemon, so only the node's last heartbeat keeps it from being up.
+#[test]
+fn a_connected_node_that_does_not_serve_keeps_its_state_when_a_restart_switches_to_a_list() {
+    for (heartbeat, state) in [("a!", MemberState::Leaving), ("a#", MemberState::Down)] {
+        let mut world = World::new();
+        world.run(&topology("t", ERL));
+        world.run(&accept_all(ERL));
+        world.run(&Op::Heartbeats("t", true));
+        world.run(&Op::Partial("t", "a".into(), None));
+        world.run(&Op::Partial("t", heartbeat.into(), None));
+        world.run(&Op::Heartbeats("t", false));
+
+        for _ in 0..2 {
+            world.run(&Op::Restart(&[]));
+            assert_eq!(world.membership.members[&name("a")].state, state, "{}", world.output);
+        }
+
+        // No heartbeat will ever say that the node serves again, so the list takes over.
+        world.run(&Op::Complete("t", "a".into(), None));
+        assert_eq!(world.membership.members[&name("a")].state, MemberState::Up, "{}", world.output);
     }
 }
 
