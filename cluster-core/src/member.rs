@@ -103,7 +103,7 @@ pub struct SavedEvidence {
     /// Whether every report of the member is a heartbeat, rather than an entry in a list.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub heartbeats_only: bool,
-    /// Present if the addresses and attributes have several origins.
+    /// Present if the addresses and attributes have several origins, or a list reports a failing check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origins: Option<Arc<Origins>>,
 }
@@ -123,6 +123,9 @@ pub struct SavedDrain {
 pub struct Origins {
     /// Addresses in each list that does not have all addresses of the member.
     pub listed_addresses: BTreeMap<TopologyName, Vec<String>>,
+    /// Why the node fails its check, according to each list that says so.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listed_failures: BTreeMap<TopologyName, String>,
     /// Addresses in the heartbeats of each topology that has heartbeats in place of a list.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub heartbeat_addresses: BTreeMap<TopologyName, Vec<String>>,

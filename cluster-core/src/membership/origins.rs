@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Works out what to save for a member, given its list entries and its heartbeats' addresses. Returns `None` if
-/// everything has the same origin.
+/// everything has the same origin, and no list reports a failing check.
 pub(super) fn save<'a>(
     member: &Member,
     lists: impl Iterator<Item = (&'a TopologyName, &'a Node)> + Clone,
@@ -21,9 +21,11 @@ pub(super) fn save<'a>(
 ) -> Option<Arc<Origins>> {
     // Without a list, it all comes from the node itself.
     lists.clone().next()?;
-    let partial = lists.filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
+    let partial = lists.clone().filter(|(_, node)| !node.addresses().eq(member.addresses.iter()));
+    let failures = lists.filter_map(|(name, node)| Some((name.clone(), node.failure()?.to_owned())));
     let origins = Origins {
         listed_addresses: BTreeMap::from_iter(partial.map(|(name, node)| (name.clone(), addresses(node)))),
+        listed_failures: failures.collect(),
         heartbeat_addresses: heartbeats.collect(),
         ..own(description)
     };
@@ -60,8 +62,13 @@ pub(super) fn reported(member: &Member, topology: &TopologyName) -> (Node, bool)
     if let Some(addresses) = origins.heartbeat_addresses.get(topology) {
         return (node(member, addresses, |key| is_own(origins, key)), true);
     }
+
     let addresses = origins.listed_addresses.get(topology).map_or(&*member.addresses, Vec::as_slice);
-    (node(member, addresses, |key| !is_own(origins, key)), false)
+    let mut listed = node(member, addresses, |key| !is_own(origins, key));
+    if let Some(failure) = origins.listed_failures.get(topology) {
+        listed = listed.with_failure(failure);
+    }
+    (listed, false)
 }
 
 /// Returns a saved member as it has described itself. `is_listed` is whether only lists report it.

@@ -21,6 +21,7 @@ use crate::{
     discovery::Absence,
     member::{Member, MemberState},
     name::NodeName,
+    reason::ReasonCode,
 };
 
 const TOPOLOGIES: [&str; 5] = ["n", "t", "u", "v", "p"];
@@ -42,9 +43,13 @@ fn node() -> impl Strategy<Value = String> {
     let address = prop_oneof![3 => Just(""), 1 => Just(":1.1"), 1 => Just(":1.2"), 1 => Just(":1.1:1.2")];
     let zone = prop_oneof![4 => Just(""), 1 => Just("~eu"), 1 => Just("~us")];
     let leaving = prop_oneof![16 => Just(""), 2 => Just("!"), 2 => Just("?"), 1 => Just("!?")];
-    (select(&NAMES[..]), incarnation, address, zone, leaving).prop_map(
+    let any_node = (select(&NAMES[..]), incarnation, address, zone, leaving).prop_map(
         |(name, incarnation, address, zone, leaving)| [name, incarnation, address, zone, leaving].concat(),
-    )
+    );
+
+    // None of these ever becomes the local node, which goes by its own check until its lists answer after a restart.
+    let failing = select(&["c#", "d/2#", "e:1.1#"][..]).prop_map(str::to_owned);
+    prop_oneof![12 => any_node, 1 => failing]
 }
 
 fn nodes() -> impl Strategy<Value = String> {
@@ -160,7 +165,13 @@ fn check_connections(world: &World) {
         for node in remote.filter(|node| !is_kept(world, node) && !is_silent(node)) {
             let reachability = membership.connectors[&id].connections()[node].reachability();
             assert_eq!(reachability, Reachability::Up, "{node} is reported and not connected");
-            assert_eq!(membership.members[node].state, MemberState::Up, "{node}");
+
+            let member = &membership.members[node];
+            if is_failing(world, node) {
+                assert_eq!(member.reason_code(), Some(ReasonCode::CheckFailed), "{node}");
+            } else {
+                assert_eq!(member.state, MemberState::Up, "{node}");
+            }
         }
     }
     for (id, connector) in &membership.connectors {
@@ -183,6 +194,13 @@ fn is_kept(world: &World, node: &NodeName) -> bool {
     let is_kept = |node: &crate::Node| node.is_leaving() || !node.is_ready();
     world.membership.records.get(node).and_then(|record| record.description()).is_some_and(is_kept)
         || topologies.any(|topology| topology.get(node).is_some_and(|reported| is_kept(&reported.node)))
+}
+
+/// Whether the node or a list says that it fails its check. Only its newest description speaks for the node.
+fn is_failing(world: &World, node: &NodeName) -> bool {
+    let description = world.membership.records.get(node).and_then(|record| record.description());
+    let lists = world.membership.reports(node).filter(|(_, reported)| !reported.is_heartbeat);
+    description.into_iter().chain(lists.map(|(_, reported)| &reported.node)).any(|it| it.failure().is_some())
 }
 
 proptest! {

@@ -126,6 +126,26 @@ fn a_connected_node_that_does_not_serve_keeps_its_state_when_a_restart_switches_
     }
 }
 
+/// Without a failure detector, the list may be the only way to learn that a node fails its check.
+#[test]
+fn a_connected_node_that_a_list_reports_as_failing_stays_down_across_a_restart() {
+    let mut world = World::new();
+    world.run(&topology("t", ERL));
+    world.run(&accept_all(ERL));
+    world.run(&Op::Complete("t", "a".into(), None));
+    world.run(&Op::Complete("t", "a#".into(), None));
+
+    for _ in 0..2 {
+        world.run(&Op::Restart(&[]));
+        let member = &world.membership.members[&name("a")];
+        assert_eq!(member.state, MemberState::Down, "{}", world.output);
+        assert_eq!(member.reason_code(), Some(ReasonCode::CheckFailed), "{}", world.output);
+    }
+
+    world.run(&Op::Complete("t", "a".into(), None));
+    assert_eq!(world.membership.members[&name("a")].state, MemberState::Up, "{}", world.output);
+}
+
 /// In a list, `!` says that the source terminates the node. In a heartbeat, it says that the node drains.
 #[test]
 fn an_unchanged_node_is_judged_again_when_its_topology_switches_to_heartbeats() {
