@@ -35,7 +35,7 @@ pub(crate) struct ReportedNode {
     pub(crate) is_unauthenticated: bool,
     pub(crate) since: SystemTime,
     /// When the node itself was last reported. An unchanged list does not renew this.
-    pub(super) reported_at: Instant,
+    pub(crate) reported_at: Instant,
     /// That report's own time to live. See [`Node::with_ttl`].
     pub(super) ttl: Option<Duration>,
     /// When the node was last known to be dead. A registry reports it for one more

@@ -34,6 +34,8 @@ pub(super) struct Record {
     answer: Option<Node>,
     /// The failure detector's last result for the incarnation in `description`. A current answer overrides it.
     last: LastResult,
+    /// When the failure detector last reported a departure. Heartbeats from before then are out of date.
+    departed_at: Option<Instant>,
     damping: Damping,
     /// Until when the incarnation saved before the restart counts as alive.
     saved_until: Option<Instant>,
@@ -87,6 +89,7 @@ impl Record {
     /// ends. So while the node answers, a heartbeat only counts if it's the first to show a later incarnation. Each
     /// channel has already chosen between overlapping incarnations (rule 7).
     pub(super) fn describe(&mut self, heartbeat: Option<&ReportedNode>) {
+        let is_outdated = heartbeat.is_some_and(|report| self.predates_departure(report));
         let mut heartbeat = match heartbeat {
             Some(report) if !self.holds_back(report) => Some(&report.node),
             _ => None,
@@ -99,8 +102,8 @@ impl Record {
             heartbeat = None;
         }
 
-        // An unchanged heartbeat must not undo what an answer has told us since.
-        let has_changed = heartbeat != self.heartbeat.as_ref();
+        // An unchanged or outdated heartbeat must not undo what the failure detector has told us since.
+        let has_changed = heartbeat != self.heartbeat.as_ref() && !is_outdated;
         self.heartbeat = heartbeat.cloned();
         let current = if has_changed || self.heartbeat == self.description { heartbeat } else { None };
 
@@ -121,6 +124,15 @@ impl Record {
         if self.answers() {
             self.last = LastResult::Answered;
         }
+    }
+
+    /// Whether a heartbeat is older than the departure of its incarnation.
+    ///
+    /// A departure expires the heartbeats of gossip and seeds, but not a registry's entry. That entry then takes their
+    /// place, and would look like news.
+    fn predates_departure(&self, heartbeat: &ReportedNode) -> bool {
+        heartbeat.node.incarnation() == self.incarnation()
+            && self.departed_at.is_some_and(|departed_at| heartbeat.reported_at <= departed_at)
     }
 
     /// Whether to ignore a heartbeat for now, because it shows a later incarnation that the answers contradict.
@@ -195,6 +207,7 @@ impl Record {
         }
 
         self.description = self.description.take().map(Node::with_left);
+        self.departed_at = Some(now.instant);
         self.damping = Damping::default();
         if !matches!(self.last, LastResult::Dead { .. }) {
             self.last = LastResult::Dead { liveness: Liveness::Stopped, since: now };

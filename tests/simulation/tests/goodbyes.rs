@@ -50,6 +50,21 @@ fn a_daemon_that_misses_every_copy_removes_the_node_as_one_that_left() {
 }
 
 #[test]
+fn an_entry_that_is_still_in_a_registry_does_not_undo_a_witnessed_goodbye() {
+    let mut cluster = formed(4, Options { registers: true, ..seeded(1) });
+    cluster.run_until(seconds(10), |cluster| cluster.members(2).members["n3@h"].topologies.len() == 2);
+
+    // The daemon misses the goodbye, and hears a witness before it can read the registry again.
+    cluster.without_store.insert(2);
+    cluster.block(3, 2);
+    cluster.stop(3);
+    cluster.run_for(REMOVAL_MAX);
+
+    cluster.heal();
+    cluster.run_until(seconds(60), |cluster| cluster.state(2, 3).is_none());
+}
+
+#[test]
 #[ignore = "make sim-small"]
 fn sim_a_single_witness_is_enough_for_everybody_to_learn_of_a_goodbye_together() {
     for is_down in [false, true] {
