@@ -216,7 +216,7 @@ test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Ne
 	    --directory "$(TARGET)/pods" $(SCENARIOS)
 
 # Commit of the last release. Until 0.1 is published, it is the last commit that changed the formats of 0.1.
-UPGRADE_FROM ?= 7557ad734b0cc41d2c39edda408f670c553cfdab
+UPGRADE_FROM ?= 70f723af56890ce0b7326342b3fe8e6fcaf33441
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: test-upgrade
