@@ -231,9 +231,9 @@ impl Rules {
             let has_left = has_left || self.step.left.iter().any(|(_, node)| node.name() == name);
             let is_dead = answer.is_none_or(|(_, answers)| !answers);
             // Only a seed has told this topology of such a node, so it goes as soon as none does. We may have known
-            // it from the registry before it died, and then the registry keeps it as a member.
+            // it from the registry or the list before it died, and then that topology keeps it as a member.
             let is_unknown = answer.is_none() && before.incarnation.is_none();
-            let is_kept = is_dead && is_in(REGISTRY, after);
+            let is_kept = is_dead && (is_in(REGISTRY, after) || is_in(LIST, after));
             let is_hearsay = topology == GOSSIP && heartbeat.is_none() && (is_unknown || is_kept);
             assert!(
                 has_left
