@@ -8,7 +8,7 @@ sim: ## Simulate large clusters, and 500 clusters with random faults
 .PHONY: sim-small
 sim-small: export PROPTEST_CASES ?= 50
 sim-small: ## Simulate small clusters for a long time, and 50 clusters with random faults
-	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored --skip sim_large_
+	$(CARGO) test --profile sim --package simulation --tests --no-fail-fast -- --ignored sim_ --skip sim_large_
 
 # Leaks aren't checked, because a plugin's library and tables are never freed, on purpose.
 .PHONY: memcheck
@@ -51,20 +51,17 @@ check-fuzz: export CUSTOM_LIBFUZZER_PATH = /nonexistent/libfuzzer.a
 check-fuzz: ## Check that the fuzz targets compile
 	RUSTFLAGS=--cfg=fuzzing $(CARGO) check --locked --target-dir "$(TARGET)/fuzz" --package fuzz --features libfuzzer
 
-# These tests start so many processes that they would distort the times that the others measure, so they run afterwards.
-BUSY_FAULTS := reliability::restarts:: reliability::patroni::
-
 .PHONY: faults
 faults: debug setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
 	scripts/setup/tests.sh faults
 	rm -rf "$(TARGET)/reliability/faults"
-	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: $(addprefix --skip ,$(BUSY_FAULTS))
+	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: --skip reliability::busy::
 	$(MAKE) busy-faults
 
 .PHONY: busy-faults
 busy-faults: RUST_TEST_THREADS = 2
 busy-faults:
-	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored $(BUSY_FAULTS)
+	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored reliability::busy::
 	$(WITH) namespaces ip python3 -- $(LAB).load --test \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 	$(WITH) namespaces ip python3 -- $(LAB).state --test \

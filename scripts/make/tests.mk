@@ -1,18 +1,6 @@
 # Sets of tests. `make test` runs the Rust tests without #[ignore], and the smoke tests. The name of a test with #[ignore]
 # decides its set: see "Choose a set for a new test" in CONTRIBUTING.md.
 
-# Parts of the names of the smoke tests, by the tools that they need. They are the main promises, with real processes.
-SMOKE_ERLANG := sidecar::three_form_by_ erlang::kubernetes::connects_the_pods_of_a_service forms_one_cluster_with_a_libcluster_stand_in
-SMOKE_DNS := knot_tests:: finds_nodes_by_a_dns_name
-SMOKE_NETWORK := a_machine_without_power_is_down_until_it_answers_again
-SMOKE_ELIXIR := test/cluster_host_test.exs
-# The same for the parts of `make test-real`.
-RECIPES := recipes::
-REAL := strategies::etcd:: scenarios:: controllers:: pg18_ a_generated_client_
-PLUGIN_RELEASE := authoring::release::
-# `make test-long` runs all other tests, so each test is in a set.
-NOT_LONG := $(SMOKE_ERLANG) $(SMOKE_DNS) $(SMOKE_NETWORK) $(RECIPES) $(REAL) $(PLUGIN_RELEASE) as_root_ soak_ sim_ reliability:: memcheck:: wine::
-
 # Most tests wait for processes and networks, so more tests than cores run at the same time.
 export RUST_TEST_THREADS ?= $(shell expr 5 \* $$(getconf _NPROCESSORS_ONLN))
 # Seed of random tests. It is fixed, so that each run has the same result. `make soak` uses a new seed.
@@ -69,13 +57,13 @@ test-smoke: smoke-dns smoke-erlang smoke-network smoke-elixir
 
 .PHONY: smoke-dns smoke-erlang smoke-network smoke-elixir
 smoke-dns: debug setup-tests
-	$(IF_POSSIBLE) knotd -- $(RUST_TESTS) --ignored $(SMOKE_DNS)
+	$(IF_POSSIBLE) knotd -- $(RUST_TESTS) --ignored smoke_dns_
 smoke-erlang: debug setup-tests
-	$(IF_POSSIBLE) erlang -- $(RUST_TESTS) --ignored $(SMOKE_ERLANG)
+	$(IF_POSSIBLE) erlang -- $(RUST_TESTS) --ignored smoke_erlang_
 smoke-network: debug setup-tests
-	$(IF_POSSIBLE) namespaces ip nft -- $(RUST_TESTS) --ignored $(SMOKE_NETWORK)
+	$(IF_POSSIBLE) namespaces ip nft -- $(RUST_TESTS) --ignored smoke_network_
 smoke-elixir: debug setup-tests
-	$(IF_POSSIBLE) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(SMOKE_ELIXIR)
+	$(IF_POSSIBLE) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" test/cluster_host_test.exs
 
 # `make test-real` has the other tests of the Elixir package.
 .PHONY: test-long
@@ -85,8 +73,7 @@ test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-ne
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
 test-marked: debug
-	$(WITH) namespaces c++ curl elixir erlang ip jq knotd make nft openssl python3 -- \
-	    $(RUST_TESTS) --ignored $(addprefix --skip ,$(NOT_LONG))
+	$(WITH) namespaces c++ curl elixir erlang ip jq knotd make nft openssl python3 -- $(RUST_TESTS) --ignored long_
 
 .PHONY: test-as-root
 test-as-root: debug
@@ -143,20 +130,20 @@ test-real: test-servers test-recipes test-stable-names test-library test-elixir-
 .PHONY: test-servers
 test-servers: RUST_TEST_THREADS = 4
 test-servers: debug setup-real ## Test against real Kubernetes, etcd and PostgreSQL. Needs micromamba
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(REAL)
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored real_
 	$(WITH) namespaces ip nft python3 -- $(LAB).fixed_servers \
 	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: test-recipes
 test-recipes: RUST_TEST_THREADS = 4
 test-recipes: debug setup-real ## Run the guides' recipes for proxies, Consul, Nomad and PostgreSQL. Needs micromamba
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(RECIPES)
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored recipes::
 
 # This compiles the SDK for x86-64 and ARM, which takes minutes, so `.ci/run` leaves it out.
 .PHONY: test-plugin-release
 test-plugin-release: debug fetch setup-tests ## Release a new plugin, and upgrade a running cluster with it. Needs micromamba or rustup
 	scripts/setup/cross.sh
-	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored $(PLUGIN_RELEASE)
+	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored authoring::release::
 
 .PHONY: test-stable-names
 test-stable-names: debug setup-real ## Run etcd and NATS with the guide's stable names. Needs micromamba. Options: STABLE_NAMES, such as --help

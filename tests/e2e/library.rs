@@ -57,7 +57,7 @@ async fn a_daemon_and_its_commands_work_with_a_node_whose_application_blocks() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
+fn long_an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
     lab::run(1, |lab| {
         lab::tool("ip", &["-netns", "n1", "link", "delete", "eth0"], "");
 
@@ -76,7 +76,7 @@ fn an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn gossip_uses_the_network_of_the_given_address_although_a_vpn_has_the_routes() {
+fn long_gossip_uses_the_network_of_the_given_address_although_a_vpn_has_the_routes() {
     lab::run(2, |lab| {
         let vpn = "link add vpn up type bridge\naddress add 100.64.0.1/24 dev vpn\nroute replace 224.0.0.0/4 dev vpn";
         let config: TopologyConfig = toml::from_str("strategy = 'authenticated_gossip'").unwrap();
@@ -95,7 +95,7 @@ fn gossip_uses_the_network_of_the_given_address_although_a_vpn_has_the_routes() 
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn exec_disconnects_an_unreachable_member_unless_it_is_to_keep_it() {
+fn long_exec_disconnects_an_unreachable_member_unless_it_is_to_keep_it() {
     lab::run(4, |lab| {
         let start = |machine, keeps: bool| {
             let journal = |word| json!(["sh", "-c", format!("echo {word} $0 >> /run/journal-{machine}")]);
@@ -138,7 +138,7 @@ fn a_linked_strategy_and_a_plugin_file_find_members() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft, knotd"]
-fn one_binary_forms_a_cluster_with_whichever_strategy_its_config_file_names() {
+fn long_one_binary_forms_a_cluster_with_whichever_strategy_its_config_file_names() {
     lab::run(0, |_| {
         lab::tool("ip", &["-batch", "-"], "link add lan up type bridge\naddress add 192.0.2.1/24 dev lan");
         let knot = Knot::start(&[("example.", "cache 60 A 192.0.2.1")]);

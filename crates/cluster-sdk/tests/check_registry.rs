@@ -117,7 +117,7 @@ fn a_wrong_answer_names_its_rule() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_change_that_never_comes_names_its_rule() {
+fn long_a_change_that_never_comes_names_its_rule() {
     std::thread::scope(|scope| {
         for (fault, rule) in [
             ("keeps only names", "two nodes must see each other"),

@@ -682,7 +682,7 @@ fn reports_everything_after_a_refused_report() {
 /// Three pods are replaced at a time.
 #[test]
 #[ignore = "make test-long"]
-fn a_rolling_update_reports_each_change_once() {
+fn long_a_rolling_update_reports_each_change_once() {
     simulate(async || {
         let server = ApiServer::new();
         let address = |index: usize| format!("10.2.{}.{}", index / 250, index % 250);

@@ -53,7 +53,7 @@ struct Site<'a> {
 
 #[test]
 #[ignore = "make test-long"]
-fn every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
+fn long_every_alert_fires_for_its_fault_and_none_for_a_healthy_cluster() {
     lab::run(MACHINES, |lab| {
         let mut site = Site::new(lab);
         let mut faults = [

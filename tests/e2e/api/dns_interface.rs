@@ -127,7 +127,7 @@ fn malformed_queries_and_idle_connections_are_counted_and_keep_no_client_out() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_watcher_of_two_clusters_does_not_merge_them() {
+fn long_a_watcher_of_two_clusters_does_not_merge_them() {
     lab::run(4, |lab| {
         let start = |machine: usize, table: &str, seeds: &[usize]| {
             let topology = |seed: &usize| {
@@ -157,7 +157,7 @@ fn a_watcher_of_two_clusters_does_not_merge_them() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
+fn long_a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
     lab::run(4, |lab| {
         let plugins = Plugins::with(&[]);
         let start = |machine: usize, table: &str| {

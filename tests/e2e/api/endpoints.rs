@@ -82,7 +82,7 @@ fn wait_answer(lab: &Lab, watcher: &Host, expected: &str) {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_watcher_that_restarts_without_a_network_serves_its_saved_endpoints() {
+fn long_a_watcher_that_restarts_without_a_network_serves_its_saved_endpoints() {
     lab::run(3, |lab| {
         let plugins = Plugins::with(&[EPMD]);
         let [mut watcher, _instances @ ..] = start_cluster(lab, &plugins);
@@ -117,7 +117,7 @@ fn a_watcher_that_restarts_without_a_network_serves_its_saved_endpoints() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn an_instance_without_its_first_network_is_served_at_its_second_address() {
+fn long_an_instance_without_its_first_network_is_served_at_its_second_address() {
     lab::run(3, |lab| {
         let plugins = Plugins::with(&[EPMD]);
         let [watcher, _instances @ ..] = start_cluster(lab, &plugins);
@@ -132,7 +132,7 @@ fn an_instance_without_its_first_network_is_served_at_its_second_address() {
 
 #[test]
 #[ignore = "make test-real"]
-fn a_generated_client_reads_each_resource() {
+fn real_a_generated_client_reads_each_resource() {
     lab::run(3, |lab| {
         let (plugins, directory) = (Plugins::with(&[EPMD]), private_directory());
         let [watcher, draining, dead] = start_cluster(lab, &plugins);

@@ -11,7 +11,7 @@ use crate::harness::{
 /// The health checks of etcd and NATS only pass once the instances have found each other.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn instances_find_each_other_before_any_of_them_is_healthy() {
+fn long_instances_find_each_other_before_any_of_them_is_healthy() {
     lab::run(3, |lab| {
         let [daemon, _second, third] = [1, 2, 3].map(|machine| start_unhealthy(lab, machine));
         let wait_dns = |name: &str, expected: &str| {

@@ -37,7 +37,7 @@ fn promtool(arguments: &[&str], input: &str) -> Output {
 /// `promtool` accepts the names, types and descriptions of all metrics.
 #[test]
 #[ignore = "make test-long"]
-fn prometheus_accepts_the_metrics() {
+fn long_prometheus_accepts_the_metrics() {
     let lan = Lan::new();
     let (port, line) = probes();
     let alice = lan.start_with(line + &lan.config("alice@127.0.0.1", ""));
@@ -52,7 +52,7 @@ fn prometheus_accepts_the_metrics() {
 /// `cluster-host.test.yml` has the expected alerts for sample data.
 #[test]
 #[ignore = "make test-long"]
-fn alert_rules_are_valid_and_pass_their_tests() {
+fn long_alert_rules_are_valid_and_pass_their_tests() {
     for arguments in
         [["check", "rules", "cluster-host.rules.yml"], ["test", "rules", "cluster-host.test.yml"]]
     {
@@ -64,7 +64,7 @@ fn alert_rules_are_valid_and_pass_their_tests() {
 
 #[test]
 #[ignore = "make test-long"]
-fn prometheus_accepts_all_expressions_of_the_dashboard() {
+fn long_prometheus_accepts_all_expressions_of_the_dashboard() {
     let text = fs::read_to_string(deploy("grafana/cluster-host.json")).unwrap();
     let mut found = Vec::new();
     expressions(&serde_json::from_str(&text).unwrap(), &mut found);
@@ -188,7 +188,7 @@ impl Prometheus {
 /// each other daemon reports the member that is down.
 #[test]
 #[ignore = "make test-long"]
-fn an_alert_fires_when_a_daemon_is_killed() {
+fn long_an_alert_fires_when_a_daemon_is_killed() {
     let lan = Lan::new();
     let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";
     let names = ["alice", "bob", "carol"].map(|name| format!("{name}@127.0.0.1"));
@@ -255,7 +255,7 @@ fn discovery(api: u16, probes: u16) -> String {
 /// this daemon is killed, Prometheus keeps the last targets, and `ClusterHostDown` fires.
 #[test]
 #[ignore = "make test-long"]
-fn scrapes_the_targets_that_a_daemon_lists() {
+fn long_scrapes_the_targets_that_a_daemon_lists() {
     let lan = Lan::new();
     let quick = "heartbeat_interval = \"200ms\"\nheartbeat_timeout = \"5s\"\n";
     let (api, port) = (free_port(), free_port());

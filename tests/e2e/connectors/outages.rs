@@ -14,19 +14,19 @@ const PORT: u16 = 9000;
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn connections_follow_a_partition_and_a_reboot_with_seeds() {
+fn long_connections_follow_a_partition_and_a_reboot_with_seeds() {
     lab::run(VICTIM, |lab| partition_and_reboot(lab, &format!("seeds = ['{}']", lab.address(1))));
 }
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn connections_follow_a_partition_and_a_reboot_with_gossip() {
+fn long_connections_follow_a_partition_and_a_reboot_with_gossip() {
     lab::run(VICTIM, |lab| partition_and_reboot(lab, "strategy = 'authenticated_gossip'"));
 }
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn connections_follow_a_partition_and_a_reboot_with_a_list() {
+fn long_connections_follow_a_partition_and_a_reboot_with_a_list() {
     lab::run(VICTIM, |lab| {
         let nodes = lab.nodes([1, 2, 3, VICTIM]);
         partition_and_reboot(lab, &format!("strategy = 'epmd'\nconfig.hosts = {nodes:?}"));

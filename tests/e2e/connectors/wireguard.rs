@@ -23,7 +23,7 @@ struct Machine<'a> {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_hook_carries_packets_through_a_new_key_restarts_and_a_reused_address() {
+fn long_the_hook_carries_packets_through_a_new_key_restarts_and_a_reused_address() {
     lab::run(3, |lab| {
         for directory in ["/etc/wireguard", "/etc/systemd/system", "/usr/local/bin", "/var/lib"] {
             tool("mount", &["-t", "tmpfs", "tmpfs", directory], "");

@@ -1,5 +1,5 @@
 //! A cluster that looks healthy comes back the same after a restart, or says that it wouldn't.
-//! `reliability/restarts.rs` checks the same rule after random actions.
+//! `reliability/busy/restarts.rs` checks the same rule after random actions.
 
 use std::{
     fs,
@@ -83,7 +83,7 @@ fn drain(host: &Host, node: &str) {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_new_interface_changes_neither_a_reload_nor_a_restart() {
+fn long_a_new_interface_changes_neither_a_reload_nor_a_restart() {
     lab::run(1, |lab| {
         // Without seeds, only the saved address can decide. Templates produce the other two values.
         let mut host =
@@ -114,7 +114,7 @@ fn a_new_interface_changes_neither_a_reload_nor_a_restart() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_running_daemon_does_not_move_to_a_virtual_ip() {
+fn long_a_running_daemon_does_not_move_to_a_virtual_ip() {
     lab::run(1, |lab| {
         lab.within(1, || fs::write("/proc/sys/net/ipv4/conf/eth0/promote_secondaries", "1").unwrap());
         ip(1, "address add 10.77.0.100/16 dev eth0\n");
@@ -138,7 +138,7 @@ fn hold_service(host: &Host, reason: &str) -> Value {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_cloned_machine_joins_as_a_new_node() {
+fn long_a_cloned_machine_joins_as_a_new_node() {
     lab::run(2, |lab| {
         let [disk, copy] = [private_directory(), private_directory()];
         let lines = |disk: &tempfile::TempDir| format!("{WEB}\nstate.directory = {:?}", disk.path());
@@ -162,7 +162,7 @@ fn a_cloned_machine_joins_as_a_new_node() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_rolling_deploy_whose_stop_hook_drains_ends_with_all_instances_up() {
+fn long_a_rolling_deploy_whose_stop_hook_drains_ends_with_all_instances_up() {
     lab::run(3, |lab| {
         let mut applications = Vec::from_iter(lab.all().map(|machine| application(lab, machine)));
         let unchecked = "node = { service = 'web', port = 8080 }";
@@ -199,7 +199,7 @@ fn a_rolling_deploy_whose_stop_hook_drains_ends_with_all_instances_up() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_role_moves_while_its_daemon_is_dead_or_paused_and_does_not_return() {
+fn long_a_role_moves_while_its_daemon_is_dead_or_paused_and_does_not_return() {
     lab::run(3, |lab| {
         let is_primary = [true, false].map(|it| Arc::new(AtomicBool::new(it)));
         let _servers = [1, 2].map(|machine| {
@@ -266,7 +266,7 @@ fn a_role_moves_while_its_daemon_is_dead_or_paused_and_does_not_return() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_second_daemon_on_the_machine_does_not_hide_an_isolation() {
+fn long_a_second_daemon_on_the_machine_does_not_hide_an_isolation() {
     lab::run(2, |lab| {
         let _db = start(lab, 1, "node = { service = 'db', port = 5432, attributes.tags = 'stable' }", SEEDS);
         let _neighbor = start(lab, 2, "node = { service = 'web', port = 8080 }", SEEDS);
@@ -281,7 +281,7 @@ fn a_second_daemon_on_the_machine_does_not_hide_an_isolation() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_node_that_reaches_no_seed_says_that_its_endpoints_are_incomplete() {
+fn long_a_node_that_reaches_no_seed_says_that_its_endpoints_are_incomplete() {
     lab::run(2, |lab| {
         let host = start(lab, 2, "node = { service = 'web', port = 8080 }", SEEDS);
         let answer = host.get("/v1/endpoints/web");
@@ -296,7 +296,7 @@ fn a_node_that_reaches_no_seed_says_that_its_endpoints_are_incomplete() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn forget_removes_a_dead_member_everywhere_and_a_living_one_returns() {
+fn long_forget_removes_a_dead_member_everywhere_and_a_living_one_returns() {
     lab::run(4, |lab| {
         for discovery in [SEEDS, MULTICAST] {
             let lines =
@@ -320,7 +320,7 @@ fn forget_removes_a_dead_member_everywhere_and_a_living_one_returns() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_watcher_that_has_missed_a_rotation_is_found() {
+fn long_a_watcher_that_has_missed_a_rotation_is_found() {
     lab::run(3, |lab| {
         let node = "node = { service = 'web', port = 8080 }";
         let hosts =
@@ -374,7 +374,7 @@ fn a_watcher_that_has_missed_a_rotation_is_found() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
+fn long_doctor_the_log_and_a_metric_report_what_a_restart_would_break() {
     lab::run(1, |lab| {
         let disk = private_directory();
         let path = disk.path().to_str().unwrap();

@@ -41,7 +41,7 @@ struct Service {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
+fn long_a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
     lab::run(2, |lab| {
         fs::write(BOOT_ID, "first").unwrap();
         lab::tool("mount", &["--bind", BOOT_ID, "/proc/sys/kernel/random/boot_id"], "");
@@ -64,7 +64,7 @@ fn a_service_serves_unless_it_is_held_or_drained_or_its_machine_is_held() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk() {
+fn long_a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk() {
     lab::run(1, |lab| {
         const DISK: &str = "/run/disk";
         fs::create_dir(DISK).unwrap();

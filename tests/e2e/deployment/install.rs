@@ -9,7 +9,7 @@ use crate::harness::{
 
 #[test]
 #[ignore = "needs make"]
-fn the_installed_program_finds_its_plugins_from_any_directory() {
+fn long_the_installed_program_finds_its_plugins_from_any_directory() {
     let root = private_directory();
     let (destination, prefix) = (format!("DESTDIR={}", root.path().display()), "PREFIX=/my programs");
     make(&["install", &destination, prefix]);

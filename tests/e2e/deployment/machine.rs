@@ -24,7 +24,7 @@ const NAMESPACES: [&str; 7] =
 
 #[test]
 #[ignore = "needs namespaces, ip, curl, python3"]
-fn one_file_and_one_command_cover_all_services() {
+fn long_one_file_and_one_command_cover_all_services() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/one_machine.sh");
     let program = env!("CARGO_BIN_EXE_cluster-host");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
@@ -32,7 +32,7 @@ fn one_file_and_one_command_cover_all_services() {
 
 #[test]
 #[ignore = "needs namespaces, ip"]
-fn ipv6_seeds_select_an_ipv6_address() {
+fn long_ipv6_seeds_select_an_ipv6_address() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/ipv6_seeds.sh");
     let program = env!("CARGO_BIN_EXE_cluster-host");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
@@ -40,7 +40,7 @@ fn ipv6_seeds_select_an_ipv6_address() {
 
 #[test]
 #[ignore = "needs namespaces, ip, jq, python3"]
-fn the_entrypoint_drains_leaves_and_returns_the_applications_exit_code() {
+fn long_the_entrypoint_drains_leaves_and_returns_the_applications_exit_code() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/entrypoint.sh");
     let program = env!("CARGO_BIN_EXE_cluster-host");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));

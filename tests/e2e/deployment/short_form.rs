@@ -150,7 +150,7 @@ fn the_log_names_a_loopback_address_with_any_strategy() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_list_replaces_the_secret_without_a_down() {
+fn long_a_list_replaces_the_secret_without_a_down() {
     lab::run(2, |lab| {
         let file = short_file().replace("check.http", "# ").replace("10.0.0.", "10.77.0.")
             + "[failure_detector]\ntimeout = \"5s\"";
@@ -181,7 +181,7 @@ fn a_list_replaces_the_secret_without_a_down() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn an_application_on_loopback_or_without_the_path_is_not_up_and_doctor_names_the_fix() {
+fn long_an_application_on_loopback_or_without_the_path_is_not_up_and_doctor_names_the_fix() {
     lab::run(2, |lab| {
         for (machine, listen, reason, fix) in [
             (1, [127, 0, 0, 1], "refused", "let it listen at 0.0.0.0:8080"),
@@ -205,7 +205,7 @@ fn an_application_on_loopback_or_without_the_path_is_not_up_and_doctor_names_the
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
+fn long_gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
     lab::run(3, |lab| {
         let start = |machine, seeds: &str| {
             let config = format!(
@@ -225,7 +225,7 @@ fn gossip_over_loopback_ignores_other_machines_unless_it_has_a_remote_seed() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn interface_selects_the_network_of_multicast() {
+fn long_interface_selects_the_network_of_multicast() {
     lab::run(2, |lab| {
         let hosts = [1, 2].map(|machine| {
             lab::tool(

@@ -54,7 +54,7 @@ fn completions_work_in_bash() {
 /// fish completes commands, options and their values.
 #[test]
 #[ignore = "make test-long"]
-fn completions_work_in_fish() {
+fn long_completions_work_in_fish() {
     let directory = private_directory();
     let script = script(directory.path(), "fish");
     let complete = |line: &str| {
@@ -72,7 +72,7 @@ fn completions_work_in_fish() {
 /// zsh loads the script as the completion of `cluster-host`.
 #[test]
 #[ignore = "make test-long"]
-fn completions_work_in_zsh() {
+fn long_completions_work_in_zsh() {
     let directory = private_directory();
     fs::rename(script(directory.path(), "zsh"), directory.path().join("_cluster-host")).unwrap();
     let program = format!(
@@ -89,7 +89,7 @@ fn completions_work_in_zsh() {
 /// names.
 #[test]
 #[ignore = "make test-long"]
-fn the_unit_is_valid_and_well_protected() {
+fn long_the_unit_is_valid_and_well_protected() {
     let text = fs::read_to_string(root().join(UNIT)).unwrap();
     assert!(text.contains("ExecStart=/usr/bin/cluster-host run "), "{text}");
     let directory = private_directory();

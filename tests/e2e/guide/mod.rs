@@ -28,8 +28,14 @@ mod links;
 mod page;
 mod promises;
 mod run;
+mod test_sets;
 
-use std::{fs, path::PathBuf, sync::Mutex, thread};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    sync::Mutex,
+    thread,
+};
 
 use serde_json::Value;
 
@@ -48,20 +54,36 @@ fn repository() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
-/// Returns the paths of the Markdown files in a directory of the repository and below it, without build
-/// results.
-fn markdown_files(directory: &str) -> Vec<String> {
+/// Returns the files with this extension below a directory, without hidden directories and build results.
+fn source_files(directory: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    for entry in fs::read_dir(repository().join(directory)).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
         let name = entry.file_name().into_string().unwrap();
-        let path = if directory.is_empty() { name.clone() } else { format!("{directory}/{name}") };
-        if name.ends_with(".md") {
+        let path = entry.path();
+        if path.extension().is_some_and(|it| it == extension) {
             files.push(path);
         } else if entry.file_type().unwrap().is_dir() && !name.starts_with('.') && !BUILT.contains(&&*name) {
-            files.extend(markdown_files(&path));
+            files.extend(source_files(&path, extension));
         }
     }
     files
+}
+
+/// Returns the cells of each row of the table below a heading in `CONTRIBUTING.md`.
+fn contributing_table(heading: &str) -> Vec<Vec<String>> {
+    let page = fs::read_to_string(repository().join("CONTRIBUTING.md")).unwrap();
+    let (_, section) = page.split_once(&format!("# {heading}\n")).unwrap();
+    let body = section.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
+    let rows = body.take_while(|line| line.starts_with('|'));
+    rows.map(|row| row.trim_matches('|').split('|').map(str::to_owned).collect()).collect()
+}
+
+/// Returns the paths of the Markdown files in a directory of the repository and below it, without build
+/// results.
+fn markdown_files(directory: &str) -> Vec<String> {
+    let root = repository();
+    let files = source_files(&root.join(directory), "md");
+    files.iter().map(|file| file.strip_prefix(&root).unwrap().to_str().unwrap().to_owned()).collect()
 }
 
 /// Returns the pages of the guide. With `GUIDE_PAGE=docs/guides/erlang.md`, returns only this page.
@@ -78,14 +100,14 @@ fn pages() -> Vec<Page> {
 /// Each command succeeds and prints the shown output, and each configuration passes `check`.
 #[test]
 #[ignore = "needs namespaces, ip, erlang, elixir, curl, jq, make, openssl, python3"]
-fn commands_print_what_the_pages_show() {
+fn long_commands_print_what_the_pages_show() {
     run_pages(pages().into_iter().filter(|page| !page.needs_rare_tools()).collect());
 }
 
-/// Like `commands_print_what_the_pages_show`, for pages that need Cargo, Prometheus or systemd.
+/// Like `long_commands_print_what_the_pages_show`, for pages that need Cargo, Prometheus or systemd.
 #[test]
 #[ignore = "make test-long"]
-fn commands_of_pages_with_rare_tools_print_what_the_pages_show() {
+fn long_commands_of_pages_with_rare_tools_print_what_the_pages_show() {
     run_pages(pages().into_iter().filter(Page::needs_rare_tools).collect());
 }
 

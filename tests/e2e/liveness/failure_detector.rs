@@ -41,7 +41,7 @@ fn wait_state(hosts: &[Host], node: &str, state: &str, code: &str) {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_machine_without_power_is_down_until_it_answers_again() {
+fn smoke_network_a_machine_without_power_is_down_until_it_answers_again() {
     lab::run(3, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let mut hosts: Vec<_> =
@@ -68,7 +68,7 @@ fn a_machine_without_power_is_down_until_it_answers_again() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
+fn long_daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
     lab::run(1, |lab| {
         let plugins = Plugins::with(&[EPMD]);
         let nodes = ["a@localhost", "b@localhost", "c@localhost", "d@localhost"].map(str::to_owned);
@@ -95,7 +95,7 @@ fn daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_node_with_another_secret_is_not_up_and_is_explained() {
+fn long_a_node_with_another_secret_is_not_up_and_is_explained() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let first = start(lab, 1, &plugins, (&nodes[0], &nodes), SECRET);
@@ -130,7 +130,7 @@ fn a_node_with_another_secret_is_not_up_and_is_explained() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn attributes_and_draining_reach_the_nodes_of_a_fixed_list() {
+fn long_attributes_and_draining_reach_the_nodes_of_a_fixed_list() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let more = format!("attributes = {{ zone = \"a\" }}\n{SECRET}");
@@ -153,7 +153,7 @@ fn attributes_and_draining_reach_the_nodes_of_a_fixed_list() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_daemon_that_is_cut_off_shows_that_it_is_isolated_and_stays_ready() {
+fn long_a_daemon_that_is_cut_off_shows_that_it_is_isolated_and_stays_ready() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let [host, _other] = [1, 2].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), SECRET));
@@ -179,7 +179,7 @@ fn a_daemon_that_is_cut_off_shows_that_it_is_isolated_and_stays_ready() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn saved_members_do_not_count_after_a_power_cut() {
+fn long_saved_members_do_not_count_after_a_power_cut() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let [mut first, second] = [1, 2].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes), SECRET));
@@ -204,7 +204,7 @@ fn saved_members_do_not_count_after_a_power_cut() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_down_can_be_examined_and_follows_the_machine_also_at_a_daemon_that_is_not_listed() {
+fn long_a_down_can_be_examined_and_follows_the_machine_also_at_a_daemon_that_is_not_listed() {
     lab::run(3, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let hosts = [1, 2, 3].map(|n| start(lab, n, &plugins, (&lab.node(n), &nodes[1..]), SECRET));
@@ -231,7 +231,7 @@ fn a_down_can_be_examined_and_follows_the_machine_also_at_a_daemon_that_is_not_l
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn the_log_explain_and_doctor_name_an_unsupported_version() {
+fn long_the_log_explain_and_doctor_name_an_unsupported_version() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let host = start(lab, 1, &plugins, (&nodes[0], &nodes), SECRET);
@@ -253,7 +253,7 @@ fn the_log_explain_and_doctor_name_an_unsupported_version() {
 /// Follows "Rollout" in `docs/operations/failure-detector.md`.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn no_member_goes_down_in_a_rollout_of_the_failure_detector() {
+fn long_no_member_goes_down_in_a_rollout_of_the_failure_detector() {
     lab::run(3, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let mut hosts: Vec<_> =
@@ -287,7 +287,7 @@ fn no_member_goes_down_in_a_rollout_of_the_failure_detector() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn the_later_of_two_incarnations_is_the_member_and_a_restart_passes_through_down() {
+fn long_the_later_of_two_incarnations_is_the_member_and_a_restart_passes_through_down() {
     lab::run(1, |lab| {
         let plugins = Plugins::with(&[EPMD]);
         let nodes = ["a@localhost", "b@localhost", "c@localhost"].map(str::to_owned);
@@ -331,7 +331,7 @@ fn diagnose(lab: &Lab, machine: usize, host: &Host, plugins: &Plugins) -> Vec<St
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
+fn long_doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
     lab::run(9, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let names = (1..=7).map(|n| lab.node(n)).chain([format!("other@{}", lab.address(8))]);
@@ -369,7 +369,7 @@ fn doctor_tests_udp_and_tcp_in_both_directions_and_names_one_cause() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown() {
+fn long_gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown() {
     lab::run(2, |lab| {
         let start = |machine, name: &str, detector: &str| {
             let config = format!(
@@ -400,7 +400,7 @@ fn gossip_gives_the_detector_the_address_and_an_unwatched_member_is_shown() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_not_up() {
+fn long_without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_not_up() {
     lab::run(3, |lab| {
         let plugins = Plugins::with(&[EPMD]);
         let machines = [1, 1, 2, 2, 2, 3];
@@ -427,7 +427,7 @@ fn without_udp_daemons_can_share_a_machine_and_one_that_only_connects_is_not_up(
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn doctor_names_a_wrong_advertised_address_on_both_nodes() {
+fn long_doctor_names_a_wrong_advertised_address_on_both_nodes() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
         let wrong = format!("{SECRET}\nadvertise = \"10.77.0.2:9999\"");

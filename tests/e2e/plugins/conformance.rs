@@ -34,7 +34,7 @@ fn assert_fails(change: (&str, &str), failure: &str) {
 /// The sources do not answer, which a strategy must report.
 #[test]
 #[ignore = "make test-long"]
-fn our_strategies_conform() {
+fn long_our_strategies_conform() {
     let gossip = format!("port = {}, multicast_if = '127.0.0.1'", free_port());
     let service = "service = 'shop', nameservers = ['127.0.0.1:1']";
     for (file, name, config) in [

@@ -130,7 +130,7 @@ fn a_connector_keeps_running_until_its_pinned_version_is_installed() {
 
 #[test]
 #[ignore = "needs c++"]
-fn the_header_works_in_cpp() {
+fn long_the_header_works_in_cpp() {
     let plugins = Plugins::with(&[]);
     let source = plugins.path().join("plugin.cpp");
     let file = plugins.path().join("libcpp.so");
@@ -180,7 +180,7 @@ fn a_plugin_from_before_the_freeze_is_refused() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_rust_plugin_with_the_frozen_sdk_works() {
+fn long_a_rust_plugin_with_the_frozen_sdk_works() {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("frozen");
     fs::create_dir_all(&directory).unwrap();
     let script = r#"tar --extract --file tests/frozen/rust-2.0.tar.gz --no-same-owner --directory "$0" &&

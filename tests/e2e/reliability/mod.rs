@@ -1,10 +1,9 @@
 //! `make faults`: each test injects one fault into running daemons, checks the promises of the guide, and
 //! measures the effect. Intervals and time-outs have their default values.
 
+mod busy;
 mod cluster;
 mod machine;
-mod patroni;
-mod restarts;
 mod sources;
 
 use std::{

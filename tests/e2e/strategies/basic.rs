@@ -144,7 +144,7 @@ fn http_reads_nodes_from_a_server() {
 /// not build one either.
 #[test]
 #[ignore = "make test-long"]
-fn ten_thousand_consul_entries_fit_the_default_limit_and_the_sidecar() {
+fn long_ten_thousand_consul_entries_fit_the_default_limit_and_the_sidecar() {
     let entries: Vec<_> = (0..10_000).map(|number| consul_entry(number).to_string()).collect();
     let list = format!("[{}]", entries.join(","));
     assert!(list.len() > 11 << 20, "{}", list.len());
@@ -243,7 +243,7 @@ fn check_refuses_a_password_in_a_url() {
 /// ring cannot verify this signature, and the message of rustls for it is a list of numbers.
 #[test]
 #[ignore = "needs openssl"]
-fn http_names_an_unsupported_algorithm() {
+fn long_http_names_an_unsupported_algorithm() {
     let (directory, plugins, port) = (private_directory(), Plugins::with(&[BASIC]), free_port());
     let script = format!(
         "new='openssl req -config /dev/null -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256'

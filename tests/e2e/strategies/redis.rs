@@ -74,7 +74,7 @@ impl Store for Redis {
 
 #[test]
 #[ignore = "make test-long"]
-fn follows_the_rules_for_registries() {
+fn long_follows_the_rules_for_registries() {
     let redis = Redis::start();
     let config = serde_json::json!({ "server": format!("127.0.0.1:{}", redis.port) });
     cluster_sdk::testing::check_registry::<plugin_redis::Redis>(config).unwrap();
@@ -83,7 +83,7 @@ fn follows_the_rules_for_registries() {
 /// The entries are lost each time.
 #[test]
 #[ignore = "make test-long"]
-fn outages_change_no_member() {
+fn long_outages_change_no_member() {
     let mut redis = Redis::start();
     let cluster = Cluster::start(&Plugins::with(&[REDIS]), &redis.config(), 3);
     outage(&mut redis, &cluster, Store::kill, OUTAGE, "Connection refused");
@@ -91,20 +91,20 @@ fn outages_change_no_member() {
 
 #[test]
 #[ignore = "make test-long"]
-fn long_outages_change_no_member() {
+fn long_lasting_outages_change_no_member() {
     long_outages(Redis::start, REDIS);
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn the_later_of_two_processes_with_one_name_is_the_member() {
+fn long_the_later_of_two_processes_with_one_name_is_the_member() {
     let redis = Redis::start();
     two_processes_with_one_name(&redis.config(), REDIS);
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn invalid_keys_and_other_clusters_do_not_change_the_list() {
+fn long_invalid_keys_and_other_clusters_do_not_change_the_list() {
     let (redis, plugins) = (Redis::start(), Plugins::with(&[REDIS]));
     redis.run(&["SET", "nodes:default:text@h", "two\r\nlines"]);
     redis.run(&["SET", "nodes:default:n1@127.0.0.1", "{}"]);
@@ -122,7 +122,7 @@ fn invalid_keys_and_other_clusters_do_not_change_the_list() {
 /// Redis 7 refuses all writes with this setting, as it does when its disk or its memory is full.
 #[test]
 #[ignore = "make test-long"]
-fn a_server_that_refuses_writes_costs_a_daemon_without_a_node_no_member() {
+fn long_a_server_that_refuses_writes_costs_a_daemon_without_a_node_no_member() {
     let (redis, plugins) = (Redis::start(), Plugins::with(&[REDIS]));
     let (_node, observer) =
         (start(&plugins, &redis.config(), "n1@h"), start_observer(&plugins, &redis.config()));

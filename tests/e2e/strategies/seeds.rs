@@ -96,7 +96,7 @@ fn wait_seeds_answer(host: &Host) {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn one_line_of_seeds_forms_a_cluster_without_any_plugin() {
+fn long_one_line_of_seeds_forms_a_cluster_without_any_plugin() {
     lab::run(3, |lab| {
         const WATCHER: &str =
             "cluster = 'production'\nsecret = { file = '/run/secret' }\nseeds = ['10.77.0.2']\n";
@@ -120,7 +120,7 @@ fn one_line_of_seeds_forms_a_cluster_without_any_plugin() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_cluster_without_living_seeds_forms_again_from_its_saved_peers() {
+fn long_a_cluster_without_living_seeds_forms_again_from_its_saved_peers() {
     lab::run(4, |lab| {
         let mut hosts: Vec<_> = lab.all().map(|machine| start(lab, machine, &listed(lab, &[1, 2]))).collect();
         wait_all_up(&hosts, &lab.nodes(lab.all()));
@@ -159,7 +159,7 @@ fn a_cluster_without_living_seeds_forms_again_from_its_saved_peers() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_rolling_restart_with_another_seed_never_splits_the_cluster() {
+fn long_a_rolling_restart_with_another_seed_never_splits_the_cluster() {
     lab::run(3, |lab| {
         let mut hosts: Vec<_> = lab.all().map(|machine| start(lab, machine, &listed(lab, &[1]))).collect();
         let nodes = lab.nodes(lab.all());
@@ -179,7 +179,7 @@ fn a_rolling_restart_with_another_seed_never_splits_the_cluster() {
 /// The machine keeps its secret, its state directory and even its old seed.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_machine_that_returns_with_another_cluster_name_merges_nothing() {
+fn long_a_machine_that_returns_with_another_cluster_name_merges_nothing() {
     lab::run(3, |lab| {
         const STAGING: &str = "cluster = 'staging'";
         let topology = listed(lab, &[1, 3]);
@@ -206,7 +206,7 @@ fn a_machine_that_returns_with_another_cluster_name_merges_nothing() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn daemons_on_one_machine_do_not_depend_on_each_other() {
+fn long_daemons_on_one_machine_do_not_depend_on_each_other() {
     lab::run(2, |lab| {
         let topology = listed(lab, &[1]);
         let start = |machine, name: &str, rest: &str| {
@@ -251,7 +251,7 @@ fn daemons_on_one_machine_do_not_depend_on_each_other() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_source_that_lists_only_some_nodes_makes_no_member_leave() {
+fn long_a_source_that_lists_only_some_nodes_makes_no_member_leave() {
     lab::run(4, |lab| {
         let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
         let file = directory.path().join("nodes");
@@ -285,7 +285,7 @@ fn a_source_that_lists_only_some_nodes_makes_no_member_leave() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft, knotd"]
-fn dns_supplies_seeds() {
+fn long_dns_supplies_seeds() {
     lab::run(0, |_| {
         let knot = Knot::start(&[("example.", "seed 60 A 127.0.0.1")]);
         let plugins = Plugins::with(&[DNS]);
@@ -307,7 +307,7 @@ fn dns_supplies_seeds() {
 /// The plugin was written before seeds existed. All its nodes are on the host `h`.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn the_frozen_c_plugin_supplies_seeds() {
+fn long_the_frozen_c_plugin_supplies_seeds() {
     lab::run(3, |lab| {
         let plugins = Plugins::with(&[]);
         let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/frozen");
@@ -325,7 +325,7 @@ fn the_frozen_c_plugin_supplies_seeds() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn topologies_with_different_names_stay_apart() {
+fn long_topologies_with_different_names_stay_apart() {
     lab::run(4, |lab| {
         let named = |name: &str| listed(lab, &[1]).replace(".lan]", &format!(".{name}]"));
         let seed = start(lab, 1, &format!("{}\n{}", named("blue"), named("green")));
@@ -346,7 +346,7 @@ fn topologies_with_different_names_stay_apart() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn topologies_with_different_names_stay_apart_although_they_hear_each_other() {
+fn long_topologies_with_different_names_stay_apart_although_they_hear_each_other() {
     lab::run(4, |lab| {
         let start = |machine, seed, name: &str| {
             start(lab, machine, &gossip(lab, &[seed]).replace(".lan]", &format!(".{name}]")))
@@ -370,7 +370,7 @@ fn topologies_with_different_names_stay_apart_although_they_hear_each_other() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_daemon_that_drops_the_topology_is_removed_although_it_still_answers() {
+fn long_a_daemon_that_drops_the_topology_is_removed_although_it_still_answers() {
     lab::run(3, |lab| {
         let topology = listed(lab, &[1]);
         let [seed, dropping] = [1, 2].map(|machine| start(lab, machine, &topology));
@@ -388,7 +388,7 @@ fn a_daemon_that_drops_the_topology_is_removed_although_it_still_answers() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn gossip_keeps_its_members_during_a_rollout_of_the_failure_detector() {
+fn long_gossip_keeps_its_members_during_a_rollout_of_the_failure_detector() {
     lab::run(3, |lab| {
         let start = |machine| {
             let config = format!("{CLUSTER}\nnode.name = '{}'\n{}", lab.node(machine), gossip(lab, &[]));

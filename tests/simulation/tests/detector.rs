@@ -168,7 +168,7 @@ fn sim_a_partition_is_reported_on_both_sides_and_heals_within_a_second() {
 /// With a hundredth of a core, a daemon sends about 500 datagrams per second. A burst may delay its answers by 1 s.
 #[test]
 #[ignore = "make sim-small"]
-fn sim_the_death_of_many_nodes_causes_no_long_burst_of_datagrams() {
+fn sim_the_death_of_many_nodes_causes_no_lasting_burst_of_datagrams() {
     for seed in 0..3 {
         let mut cluster = Detectors::new(seed, 100);
         (10..100).for_each(|node| cluster.set(node, Machine::Off));

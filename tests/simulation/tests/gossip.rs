@@ -93,7 +93,7 @@ fn sim_large_an_invented_node_causes_few_answers_of_500_daemons() {
 
 #[test]
 #[ignore = "make sim-small"]
-fn sim_real_nodes_join_although_one_machine_invents_names() {
+fn sim_genuine_nodes_join_although_one_machine_invents_names() {
     let mut cluster = Cluster::new(1, 5, Options::default());
     cluster.run_until(seconds(1), Cluster::agrees);
     let attacker = Ipv4Addr::new(10, 9, 9, 9);

@@ -168,7 +168,7 @@ fn a_watcher_keeps_its_members_when_a_new_machine_becomes_its_seed() {
 
 #[test]
 #[ignore = "make test-long"]
-fn two_sites_with_a_seed_each_are_apart_for_over_an_hour() {
+fn long_two_sites_with_a_seed_each_are_apart_for_over_an_hour() {
     let mut cluster = Cluster::new(1, 0, seeded(1));
     for (name, seed) in [("a@h", "10.0.0.1"), ("b@h", "10.0.0.1"), ("c@h", "10.0.0.3"), ("d@h", "10.0.0.3")] {
         start_with(&mut cluster, name, &[seed, "10.0.0.5"]);

@@ -35,7 +35,7 @@ fn the_rules_hold_for_all_combinations_of_evidence_with_one_source() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_rules_hold_for_all_pairs_of_sources_without_statements() {
+fn long_the_rules_hold_for_all_pairs_of_sources_without_statements() {
     check_rules(|values| {
         let plain = values.sources(false);
         plain.iter().flat_map(|first| plain.iter().map(|second| vec![*first, *second])).collect()

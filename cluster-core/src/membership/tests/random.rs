@@ -210,7 +210,7 @@ proptest! {
     /// connectors work again, all reported nodes are connected. There is no endless sequence of timeouts.
     #[test]
     #[ignore = "make test-long"]
-    fn the_rules_hold_after_any_operations(
+    fn long_the_rules_hold_after_any_operations(
         script in vec(op(), 1..60).prop_map(Script),
         pick in any::<proptest::sample::Index>()
     ) {
@@ -254,7 +254,7 @@ proptest! {
     /// says about `twin` is what the other daemons say about its own node.
     #[test]
     #[ignore = "make test-long"]
-    fn a_daemon_agrees_with_the_others_about_its_own_node(
+    fn long_a_daemon_agrees_with_the_others_about_its_own_node(
         missing_is_leaving in any::<bool>(),
         steps in vec((twin_lists(), 0_u64..15), 1..20)
     ) {
@@ -274,7 +274,7 @@ proptest! {
     /// The connections of `TCP` end with the daemon, so its members are not compared.
     #[test]
     #[ignore = "make test-long"]
-    fn a_restart_changes_no_member_with_persistent_connections(
+    fn long_a_restart_changes_no_member_with_persistent_connections(
         script in vec(op(), 1..60).prop_map(Script)
     ) {
         let mut world = World::new();

@@ -51,7 +51,7 @@ fn failed_attempts_are_repeated_indefinitely() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_wait_between_attempts_is_limited() {
+fn long_the_wait_between_attempts_is_limited() {
     let mut world = World::new();
     world.run_script("topology t by tcp\ntcp will answer failed: refused\nt is [a b c]\nwait 86400 s");
     let attempts = world.output.matches("-> tcp connect").count();

@@ -709,7 +709,7 @@ fn the_network_is_split_for_two_hours() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_laptop_sleeps_for_a_night() {
+fn long_a_laptop_sleeps_for_a_night() {
     const NIGHT: Duration = Duration::from_hours(8);
     for connect in [NONE, Tcp] {
         let mut laptop = Scenario::with_heartbeats(connect, "a b");
@@ -788,7 +788,7 @@ fn two_nodes_use_one_name() {
 
 #[test]
 #[ignore = "make test-long"]
-fn one_of_1001_nodes_is_reachable() {
+fn long_one_of_1001_nodes_is_reachable() {
     let mut cluster = Scenario::new(Tcp);
     cluster.run();
     let unreachable: Vec<_> = (0..1_000).map(|number| format!("x{number}")).collect();
@@ -1069,7 +1069,7 @@ fn each_row_of_the_table_has_a_test() {
         cells.map(|cell| cell.to_lowercase().replace(',', "").replace([' ', '-'], "_")).collect();
     let tests_of = |source: &'static str| -> BTreeSet<String> {
         let tests = source.split("]\nfn ").skip(1).filter_map(|test| test.split("()").next());
-        tests.map(|test| test.trim_start_matches("sim_").to_owned()).collect()
+        tests.map(|test| test.trim_start_matches("sim_").trim_start_matches("long_").to_owned()).collect()
     };
     let mut tests = tests_of(include_str!("situations.rs"));
     // The others need the gossip protocol, or the exchange with seeds.

@@ -173,7 +173,7 @@ fn kills_a_command_that_exceeds_its_timeout() {
 /// The event is larger than the buffer of a pipe.
 #[test]
 #[ignore = "make test-long"]
-fn a_command_need_not_read_its_input() {
+fn long_a_command_need_not_read_its_input() {
     run_host(async || {
         let mut rig = Rig::retaining(1);
         for index in 0..2_000 {

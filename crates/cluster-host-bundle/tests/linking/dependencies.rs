@@ -21,14 +21,14 @@ fn crates(package: &str) -> BTreeSet<String> {
 
 #[test]
 #[ignore = "runs Cargo"]
-fn the_library_adds_few_crates_to_tokio() {
+fn long_the_library_adds_few_crates_to_tokio() {
     let added = &crates("libcluster") - &crates("tokio");
     assert!(added.len() <= CRATES_ADDED_MAX, "{} crates: {added:#?}", added.len());
 }
 
 #[test]
 #[ignore = "runs Cargo"]
-fn only_the_daemon_brings_http_tls_toml_and_the_plugin_abi() {
+fn long_only_the_daemon_brings_http_tls_toml_and_the_plugin_abi() {
     let library = crates("libcluster");
     let daemon = crates("cluster-host");
 

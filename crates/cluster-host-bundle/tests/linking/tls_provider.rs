@@ -25,7 +25,7 @@ fn providers(package_and_flags: &str) -> Vec<&'static str> {
 
 #[test]
 #[ignore = "runs Cargo"]
-fn crates_that_need_no_tls_bring_none() {
+fn long_crates_that_need_no_tls_bring_none() {
     for package in [
         "cluster-client --no-default-features",
         "cluster-loader",
@@ -39,7 +39,7 @@ fn crates_that_need_no_tls_bring_none() {
 
 #[test]
 #[ignore = "runs Cargo"]
-fn libraries_leave_the_provider_to_the_program() {
+fn long_libraries_leave_the_provider_to_the_program() {
     for package in [
         "cluster-client --all-features",
         "cluster-host --no-default-features",
@@ -54,7 +54,7 @@ fn libraries_leave_the_provider_to_the_program() {
 
 #[test]
 #[ignore = "runs Cargo"]
-fn programs_and_plugin_files_bring_their_own_provider() {
+fn long_programs_and_plugin_files_bring_their_own_provider() {
     let others = [
         "cluster-host",
         "cluster-host-bundle",

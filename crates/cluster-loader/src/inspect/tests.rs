@@ -233,7 +233,7 @@ fn rejects_truncated_plugins() {
 /// A plugin with one wrong bit anywhere is accepted or rejected, without a panic and in a short time.
 #[test]
 #[ignore = "make test-long"]
-fn survives_wrong_bits() {
+fn long_survives_wrong_bits() {
     const THREADS: u64 = 2;
     const ROUNDS: u64 = 10_000 / THREADS;
     let plugin = with_one_relocation(&plugin());

@@ -14,7 +14,7 @@ use crate::{Dns, KubernetesDns, KubernetesDnsSrv};
 /// The nodes have the names of libcluster, and their address.
 #[test]
 #[ignore = "needs knotd"]
-fn finds_changes_of_addresses() {
+fn smoke_dns_finds_changes_of_addresses() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let topology =
         Topology::start::<Dns>(&knot.address(), json!({ "query": "api.example", "node_basename": "app" }));
@@ -32,7 +32,7 @@ fn finds_changes_of_addresses() {
 /// Such a response is not a failure.
 #[test]
 #[ignore = "needs knotd"]
-fn a_name_without_addresses_has_no_nodes() {
+fn smoke_dns_a_name_without_addresses_has_no_nodes() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2\napi 60 TXT here")]);
     let topology =
         Topology::start::<Dns>(&knot.address(), json!({ "query": "api.example", "node_basename": "app" }));
@@ -54,7 +54,7 @@ fn a_name_without_addresses_has_no_nodes() {
 /// A partial list removes no node.
 #[test]
 #[ignore = "needs knotd"]
-fn without_prune_all_lists_are_partial() {
+fn smoke_dns_without_prune_all_lists_are_partial() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let options = json!({ "query": "api.example", "node_basename": "app", "prune": false });
     let topology = Topology::start::<Dns>(&knot.address(), options);
@@ -66,7 +66,7 @@ fn without_prune_all_lists_are_partial() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn looks_up_only_the_configured_family() {
+fn smoke_dns_looks_up_only_the_configured_family() {
     let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2\napi 60 AAAA fd00::2")]);
     let start = |family| {
         let options = json!({ "query": "api.example.", "node_basename": "app", "family": family });
@@ -81,7 +81,7 @@ fn looks_up_only_the_configured_family() {
 /// The target can be in another zone, without its records in the first response.
 #[test]
 #[ignore = "needs knotd"]
-fn follows_aliases() {
+fn smoke_dns_follows_aliases() {
     let example = "api 60 CNAME b\nb 60 CNAME real\nreal 60 A 127.0.0.2\nfar 60 CNAME api.other.\nempty 60 CNAME text\ntext 60 TXT x";
     let knot = Knot::start(&[("example.", example), ("other.", "api 60 CNAME real\nreal 60 A 127.0.0.3")]);
     let start = |query: &str| {
@@ -97,7 +97,7 @@ fn follows_aliases() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn each_of_several_names_has_its_own_list() {
+fn smoke_dns_each_of_several_names_has_its_own_list() {
     let knot = Knot::start(&[("example.", "a 60 A 127.0.0.2\nb 60 A 127.0.0.3\nb 60 A 127.0.0.2")]);
     let query = json!(["a.example", "b.example", "A.example"]);
     let topology = Topology::start::<Dns>(&knot.address(), json!({ "query": query, "node_basename": "app" }));
@@ -115,7 +115,7 @@ fn each_of_several_names_has_its_own_list() {
 /// `dns_cluster` 0.3 uses the basename of the local node, unless a query is a pair `{basename, query}`.
 #[test]
 #[ignore = "needs knotd"]
-fn uses_the_basename_of_the_query_or_of_the_local_node() {
+fn smoke_dns_uses_the_basename_of_the_query_or_of_the_local_node() {
     let knot = Knot::start(&[("example.", "a 60 A 127.0.0.2\nb 60 A 127.0.0.3")]);
     let query = json!(["a.example", "job@b.example", "job@a.example"]);
     let topology = Topology::start::<Dns>(&knot.address(), json!({ "query": query }));
@@ -134,7 +134,7 @@ fn uses_the_basename_of_the_query_or_of_the_local_node() {
 /// records.
 #[test]
 #[ignore = "needs knotd"]
-fn an_answer_with_eight_records_removes_nodes() {
+fn smoke_dns_an_answer_with_eight_records_removes_nodes() {
     let pod = |i| format!("app.n.svc 0 A 10.0.0.{i}\napp.n.svc 0 SRV 0 1 1 p{i}.cluster.local.\n");
     let zone = |first, last| (first..=last).map(pod).collect::<String>();
     let knot = Knot::start(&[("cluster.local.", &zone(1, 10))]);

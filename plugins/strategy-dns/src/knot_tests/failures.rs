@@ -31,7 +31,7 @@ fn start_with_short_timeout(server: &str) -> Topology {
 /// The name of a headless Service is missing while no pod is ready.
 #[test]
 #[ignore = "needs knotd"]
-fn a_name_that_does_not_exist_has_no_nodes() {
+fn smoke_dns_a_name_that_does_not_exist_has_no_nodes() {
     let knot = Knot::start(&[("example.", RECORDS)]);
     let topology = start(&knot.address());
     topology.wait_complete(&NODES);
@@ -46,7 +46,7 @@ fn a_name_that_does_not_exist_has_no_nodes() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn reports_the_reason_if_the_name_never_existed() {
+fn smoke_dns_reports_the_reason_if_the_name_never_existed() {
     let knot = Knot::start(&[("example.", "")]);
     let topology = start(&knot.address());
     topology.wait_reason(&[], &["NXDOMAIN"]);
@@ -57,7 +57,7 @@ fn reports_the_reason_if_the_name_never_existed() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn keeps_the_nodes_after_servfail() {
+fn smoke_dns_keeps_the_nodes_after_servfail() {
     let mut knot = Knot::start(&[("example.", RECORDS)]);
     let topology = start(&knot.address());
     topology.wait_complete(&NODES);
@@ -73,7 +73,7 @@ fn keeps_the_nodes_after_servfail() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn keeps_the_nodes_after_refused() {
+fn smoke_dns_keeps_the_nodes_after_refused() {
     let knot = Knot::start(&[("example.", RECORDS), ("other.", "")]);
     let topology = start(&knot.address());
     topology.wait_complete(&NODES);
@@ -91,7 +91,7 @@ fn keeps_the_nodes_after_refused() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn keeps_the_nodes_if_the_server_does_not_answer() {
+fn smoke_dns_keeps_the_nodes_if_the_server_does_not_answer() {
     let knot = Knot::start(&[("example.", RECORDS)]);
     let topology = start_with_short_timeout(&knot.address());
     topology.wait_complete(&NODES);
@@ -105,7 +105,7 @@ fn keeps_the_nodes_if_the_server_does_not_answer() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn keeps_the_nodes_while_the_server_is_down() {
+fn smoke_dns_keeps_the_nodes_while_the_server_is_down() {
     let mut knot = Knot::start(&[("example.", RECORDS)]);
     let topology = start_with_short_timeout(&knot.address());
     topology.wait_complete(&NODES);
@@ -119,7 +119,7 @@ fn keeps_the_nodes_while_the_server_is_down() {
 /// If all servers fail, the reason contains the error of each.
 #[test]
 #[ignore = "needs knotd"]
-fn queries_the_next_server_after_an_error() {
+fn smoke_dns_queries_the_next_server_after_an_error() {
     let mut knot = Knot::start(&[("example.", RECORDS)]);
     let refusing = FakeServer::start(|_, answer| fail(answer, ResponseCode::Refused));
     let unused = format!("127.0.0.1:{}", free_port());
@@ -138,7 +138,7 @@ fn queries_the_next_server_after_an_error() {
 /// The target of the alias does not exist, or the aliases form a loop.
 #[test]
 #[ignore = "needs knotd"]
-fn reports_invalid_aliases() {
+fn smoke_dns_reports_invalid_aliases() {
     let knot = Knot::start(&[("example.", RECORDS), ("other.", "")]);
     let topology = start(&knot.address());
     topology.wait_complete(&NODES);
@@ -159,7 +159,7 @@ fn reports_invalid_aliases() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn is_partial_if_one_ip_family_fails() {
+fn smoke_dns_is_partial_if_one_ip_family_fails() {
     let fake_server = FakeServer::start(|question, answer| match kind(question) {
         RecordType::A => add_address(answer, 1),
         _ => fail(answer, ResponseCode::ServFail),
@@ -172,7 +172,7 @@ fn is_partial_if_one_ip_family_fails() {
 /// Some servers do this instead of returning an empty response.
 #[test]
 #[ignore = "needs knotd"]
-fn is_partial_if_the_server_denies_the_name_for_one_ip_family() {
+fn smoke_dns_is_partial_if_the_server_denies_the_name_for_one_ip_family() {
     let fake_server = FakeServer::start(|question, answer| match kind(question) {
         RecordType::A => add_address(answer, 1),
         _ => fail(answer, ResponseCode::NXDomain),
@@ -185,7 +185,7 @@ fn is_partial_if_the_server_denies_the_name_for_one_ip_family() {
 /// A referral looks like an empty response.
 #[test]
 #[ignore = "needs knotd"]
-fn a_referral_is_an_error() {
+fn smoke_dns_a_referral_is_an_error() {
     let fake_server = FakeServer::start(|_, answer| {
         let name = |text| Name::from_ascii(text).unwrap();
         answer.authorities.push(Record::from_rdata(name("example."), 60, RData::NS(NS(name("ns.example.")))));
@@ -197,7 +197,7 @@ fn a_referral_is_an_error() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn supports_servers_without_edns() {
+fn smoke_dns_supports_servers_without_edns() {
     let fake_server = FakeServer::start(|question, answer| match (&question.edns, kind(question)) {
         (Some(_), _) => fail(answer, ResponseCode::FormErr),
         (None, RecordType::A) if question.queries[0].name().to_ascii() == "api.example." => {

@@ -31,7 +31,7 @@ fn start(file: &Path, query: &str) -> Topology {
 
 #[test]
 #[ignore = "needs knotd"]
-fn tries_a_name_with_a_dot_before_the_search_list() {
+fn smoke_dns_tries_a_name_with_a_dot_before_the_search_list() {
     let knot = Knot::start(&[
         ("a.example.", "api.x 60 A 127.0.0.2"),
         ("b.example.", "api 60 A 127.0.0.3\napi.x 60 A 127.0.0.4"),
@@ -91,7 +91,7 @@ fn a_search_domain_hides_no_name() {
 /// The later name belongs to other nodes.
 #[test]
 #[ignore = "needs knotd"]
-fn the_search_ends_if_the_name_in_use_fails() {
+fn smoke_dns_the_search_ends_if_the_name_in_use_fails() {
     let knot = Knot::start(&[("a.example.", "api 60 A 127.0.0.2"), ("b.example.", "api 60 A 127.0.0.3")]);
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("resolv.conf");
@@ -106,7 +106,7 @@ fn the_search_ends_if_the_name_in_use_fails() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn a_wildcard_of_a_search_domain_is_never_used() {
+fn smoke_dns_a_wildcard_of_a_search_domain_is_never_used() {
     let knot = Knot::start(&[("api.", ""), ("a.example.", ""), ("b.example.", "* 60 A 127.0.0.9")]);
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("resolv.conf");
@@ -126,7 +126,7 @@ fn a_wildcard_of_a_search_domain_is_never_used() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn a_wildcard_does_not_replace_the_name_in_use() {
+fn smoke_dns_a_wildcard_does_not_replace_the_name_in_use() {
     let knot = Knot::start(&[("api.", ""), ("a.example.", "* 60 A 127.0.0.9\napi 60 A 127.0.0.2")]);
     let scratch = tempfile::tempdir().unwrap();
     let file = scratch.path().join("resolv.conf");
@@ -145,7 +145,7 @@ fn a_wildcard_does_not_replace_the_name_in_use() {
 /// A wildcard often points to a machine that also runs a node, for example next to an ingress proxy.
 #[test]
 #[ignore = "needs knotd"]
-fn a_wildcard_with_the_address_of_a_node_does_not_take_over() {
+fn smoke_dns_a_wildcard_with_the_address_of_a_node_does_not_take_over() {
     let nodes = "api 60 A 127.0.0.2\napi 60 A 127.0.0.3";
     let knot = Knot::start(&[("api.", ""), ("a.example.", "* 60 A 127.0.0.2"), ("b.example.", nodes)]);
     let scratch = tempfile::tempdir().unwrap();
@@ -204,7 +204,7 @@ fn a_wildcard_with_changing_answers_is_detected() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn uses_a_changed_file_and_reports_an_invalid_one() {
+fn smoke_dns_uses_a_changed_file_and_reports_an_invalid_one() {
     let first = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
     let second = Knot::start(&[("example.", "api 60 A 127.0.0.3")]);
     let scratch = tempfile::tempdir().unwrap();

@@ -12,7 +12,7 @@ fn options(basename: &str, max_ttl: &str) -> Value {
 
 #[test]
 #[ignore = "needs knotd"]
-fn waits_until_the_ttl_expires() {
+fn smoke_dns_waits_until_the_ttl_expires() {
     let records = "api 600 A 127.0.0.2";
     let (with_ttl_server, without_ttl_server) =
         (Knot::start(&[("example.", records)]), Knot::start(&[("example.", records)]));
@@ -32,7 +32,7 @@ fn waits_until_the_ttl_expires() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn max_ttl_limits_the_wait() {
+fn smoke_dns_max_ttl_limits_the_wait() {
     let knot = Knot::start(&[("example.", "api 600 A 127.0.0.2")]);
     let topology = Topology::start::<Dns>(&knot.address(), options("app", "1s"));
     topology.wait_complete(&["app@127.0.0.2"]);

@@ -11,7 +11,7 @@ const ZONE: &str = "cluster.local.";
 /// server added.
 #[test]
 #[ignore = "needs knotd"]
-fn finds_changes_of_pods() {
+fn smoke_dns_finds_changes_of_pods() {
     let records = "app.prod.svc 60 SRV 0 50 4369 app-0.app.prod.svc\napp.prod.svc 60 SRV 0 50 9100 app-0.app.prod.svc\n\
                    app-0.app.prod.svc 60 A 10.0.0.7";
     let knot = Knot::start(&[(ZONE, records)]);
@@ -38,7 +38,7 @@ fn finds_changes_of_pods() {
 
 #[test]
 #[ignore = "needs knotd"]
-fn uses_the_option_cluster_domain() {
+fn smoke_dns_uses_the_option_cluster_domain() {
     let knot = Knot::start(&[("k8s.example.", "app.prod.svc 60 SRV 0 50 4369 app-0.app.prod.svc")]);
     let options = json!({ "service": "app", "namespace": "prod", "application_name": "shop", "cluster_domain": "k8s.example" });
     let topology = Topology::start::<KubernetesDnsSrv>(&knot.address(), options);
@@ -48,7 +48,7 @@ fn uses_the_option_cluster_domain() {
 /// With `resource_types: [:srv]`, `dns_cluster` 0.3 names each node after an address of a target.
 #[test]
 #[ignore = "needs knotd"]
-fn resolves_targets_to_addresses() {
+fn smoke_dns_resolves_targets_to_addresses() {
     let records = "app 60 SRV 0 1 1 a\napp 60 SRV 0 1 2 a\napp 60 SRV 0 1 1 b.other.\napp 60 SRV 0 1 1 missing\n\
                    app 60 A 10.0.0.9\na 60 A 10.0.0.1\na 60 AAAA fd00::1";
     let knot = Knot::start(&[("example.", records), ("other.", "b 60 A 10.0.0.2")]);

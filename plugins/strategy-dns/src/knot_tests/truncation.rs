@@ -11,7 +11,7 @@ use crate::Dns;
 
 #[test]
 #[ignore = "needs knotd"]
-fn reads_300_addresses_over_tcp() {
+fn smoke_dns_reads_300_addresses_over_tcp() {
     let address = |i: u16| format!("10.1.{}.{}", i / 200, i % 200);
     let records: Vec<_> = (0..300).map(|i| format!("api 60 A {}", address(i))).collect();
     let knot = Knot::start(&[("example.", &records.join("\n"))]);
@@ -25,7 +25,7 @@ fn reads_300_addresses_over_tcp() {
 /// The truncated response is not reported.
 #[test]
 #[ignore = "needs knotd"]
-fn a_truncated_response_without_tcp_is_a_failure() {
+fn smoke_dns_a_truncated_response_without_tcp_is_a_failure() {
     let fake_server = FakeServer::start(|_, answer| {
         add_address(answer, 1);
         answer.metadata.truncation = true;

@@ -64,14 +64,14 @@ fn wait_for_reason(host: &TestHost, part: &str, help: &str) {
 
 #[test]
 #[ignore = "make test-long"]
-fn follows_the_rules_for_registries() {
+fn long_follows_the_rules_for_registries() {
     let server = Postgres::start();
     cluster_sdk::testing::check_registry::<Strategy>(json!({ "url": server.url() })).unwrap();
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn notifications_report_new_nodes_and_those_that_leave() {
+fn long_notifications_report_new_nodes_and_those_that_leave() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
     let a = start("a@h", config.clone());
@@ -95,7 +95,7 @@ fn notifications_report_new_nodes_and_those_that_leave() {
 /// PgBouncer in transaction mode delivers no notifications.
 #[test]
 #[ignore = "make test-long"]
-fn changes_are_found_behind_pgbouncer() {
+fn long_changes_are_found_behind_pgbouncer() {
     let server = Postgres::start();
     let pgbouncer = PgBouncer::start(&server);
     let config = json!({ "url": pgbouncer.url(), "heartbeat_interval": "2s" });
@@ -112,7 +112,7 @@ fn changes_are_found_behind_pgbouncer() {
 /// Another node sees each deletion as silence, which the next renewal ends.
 #[test]
 #[ignore = "make test-long"]
-fn the_table_is_created_again() {
+fn long_the_table_is_created_again() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": "500ms", "table": "ops.nodes" });
     let a = start("a@h", config.clone());
@@ -132,7 +132,7 @@ fn the_table_is_created_again() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_missing_right_is_reported() {
+fn long_a_missing_right_is_reported() {
     let server = Postgres::start();
     server.run("CREATE ROLE app LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC");
     let url = server.url().replace("postgres@", "app@");
@@ -142,7 +142,7 @@ fn a_missing_right_is_reported() {
 
 #[test]
 #[ignore = "make test-long"]
-fn certificates_and_passwords_are_verified() {
+fn long_certificates_and_passwords_are_verified() {
     let mut server = Postgres::start();
     let (authority, files) = (Authority::generate(), tempfile::tempdir().unwrap());
     let pem = authority.server_pem("localhost");
@@ -198,7 +198,7 @@ fn certificates_and_passwords_are_verified() {
 /// A cookie of `mix phx.gen.secret` has 64 characters, one more than a channel of PostgreSQL 15.
 #[test]
 #[ignore = "make test-long"]
-fn a_long_channel_name_can_be_in_a_file() {
+fn long_a_long_channel_name_can_be_in_a_file() {
     let (server, name) = (Postgres::start(), "c".repeat(64));
     let file = server.write("channel", &name);
     let host = start("a@h", json!({ "url": server.url(), "channel_name": { "file": file } }));
@@ -211,7 +211,7 @@ fn a_long_channel_name_can_be_in_a_file() {
 /// Only the time ends such an entry: no row changes.
 #[test]
 #[ignore = "make test-long"]
-fn the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
+fn long_the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
     let server = Postgres::start();
     let config = cluster_sdk::serde_json::from_value(json!({ "url": server.url() })).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -235,7 +235,7 @@ fn the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
 /// `psql` is a node with `libcluster_postgres`: it notifies unquoted, and listens quoted.
 #[test]
 #[ignore = "make test-long"]
-fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
+fn long_nodes_with_libcluster_postgres_are_found_and_find_this_one() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": "500ms", "channel_name": "My_Cookie" });
     let host = start("a@h", config);
@@ -251,7 +251,7 @@ fn nodes_with_libcluster_postgres_are_found_and_find_this_one() {
 /// The second host is used while the first one refuses connections, does not answer, or is read-only.
 #[test]
 #[ignore = "make test-long"]
-fn another_host_takes_over() {
+fn long_another_host_takes_over() {
     let (mut first, second) = (Postgres::start(), Postgres::start());
     let hosts = format!(
         "postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres?sslmode=disable",
@@ -272,7 +272,7 @@ fn another_host_takes_over() {
 /// them.
 #[test]
 #[ignore = "make test-long"]
-fn an_expired_entry_is_found_when_it_is_renewed() {
+fn long_an_expired_entry_is_found_when_it_is_renewed() {
     let server = Postgres::start();
     let config = json!({ "url": server.url(), "heartbeat_interval": NEVER });
     let z = start("z@h", config);
@@ -294,7 +294,7 @@ fn an_expired_entry_is_found_when_it_is_renewed() {
 /// No other node is left that could mark the entry as expired.
 #[test]
 #[ignore = "make test-long"]
-fn a_daemon_without_a_node_detects_that_the_last_entry_expires() {
+fn long_a_daemon_without_a_node_detects_that_the_last_entry_expires() {
     let server = Postgres::start();
     let _a = start("a@h", json!({ "url": server.url(), "heartbeat_interval": NEVER }));
     let mut options = TestOptions::default();
@@ -310,7 +310,7 @@ fn a_daemon_without_a_node_detects_that_the_last_entry_expires() {
 /// Otherwise, each attempt would occupy another connection of the server until the lock ends.
 #[test]
 #[ignore = "make test-long"]
-fn a_query_that_waits_for_a_lock_is_cancelled() {
+fn long_a_query_that_waits_for_a_lock_is_cancelled() {
     let server = Postgres::start();
     let host = start("a@h", json!({ "url": server.url(), "heartbeat_interval": "500ms" }));
     wait_for_node(&host, "a@h");

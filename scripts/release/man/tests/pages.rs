@@ -7,7 +7,7 @@ mod man {
     /// Each command has a page with its options, and `man` prints no warning.
     #[test]
     #[ignore = "make test-long"]
-    fn each_command_has_a_page() {
+    fn long_each_command_has_a_page() {
         let directory = tempfile::tempdir().unwrap();
         let written = Command::new(env!("CARGO_BIN_EXE_man-pages")).arg(directory.path()).status().unwrap();
         assert!(written.success());

@@ -12,7 +12,7 @@ use crate::epmd::testing::{REGISTERED_PORT, RealEpmd, TIMEOUT};
 /// This test uses a real epmd.
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn finds_registered_nodes() {
+async fn long_finds_registered_nodes() {
     let epmd = RealEpmd::start();
     assert_eq!(epmd.client().alive_names(TIMEOUT).await.unwrap(), [""; 0]);
     let visible = epmd.register("app", NodeKind::Visible).await.unwrap();
@@ -37,7 +37,7 @@ async fn finds_registered_nodes() {
 
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn errors_name_the_node_and_the_address() {
+async fn long_errors_name_the_node_and_the_address() {
     let epmd = RealEpmd::start();
     let at = format!("127.0.0.1:{}", epmd.port);
     let _app = epmd.register("app", NodeKind::Visible).await.unwrap();
@@ -65,7 +65,7 @@ async fn errors_name_the_node_and_the_address() {
 /// If the name has several addresses, one response is enough.
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn resolves_the_name_of_the_host() {
+async fn long_resolves_the_name_of_the_host() {
     let epmd = RealEpmd::start();
     let _app = epmd.register("app", NodeKind::Visible).await.unwrap();
     let by_name = EpmdClient { host: "localhost".to_owned(), port: epmd.port };

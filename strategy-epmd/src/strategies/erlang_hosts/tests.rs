@@ -78,7 +78,7 @@ fn shortens_many_errors() {
 /// nodes stay.
 #[test]
 #[ignore = "needs erlang"]
-fn reads_the_file_again_in_each_round() {
+fn long_reads_the_file_again_in_each_round() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let epmd = RealEpmd::start();
     let mut registered = Vec::new();

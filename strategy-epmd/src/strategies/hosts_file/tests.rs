@@ -41,7 +41,7 @@ fn reports_syntax_errors_with_their_line() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reads_the_file_like_otp() {
+fn long_reads_the_file_like_otp() {
     let text = "% comment\n'db1.example'. db2.\n\n'fd00::1'.%x\n";
     let directory = TempDir::new().unwrap();
     fs::write(directory.path().join(NAME), text).unwrap();
@@ -90,7 +90,7 @@ fn uses_the_first_directory_with_the_file() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn finds_the_root_of_a_release() {
+fn long_finds_the_root_of_a_release() {
     let directory = TempDir::new().unwrap();
     let bin = directory.path().join("erts-13.1/bin");
     fs::create_dir_all(&bin).unwrap();

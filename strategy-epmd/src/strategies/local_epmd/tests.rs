@@ -25,7 +25,7 @@ fn runtime() -> Runtime {
 /// the reason.
 #[test]
 #[ignore = "needs erlang"]
-fn follows_the_nodes_at_epmd() {
+fn long_follows_the_nodes_at_epmd() {
     let runtime = runtime();
     let epmd = RealEpmd::start();
     let a = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();
@@ -52,7 +52,7 @@ fn follows_the_nodes_at_epmd() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn uses_the_configured_host() {
+fn long_uses_the_configured_host() {
     let runtime = runtime();
     let epmd = RealEpmd::start();
     let _a = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();

@@ -18,7 +18,7 @@ fn names(nodes: &[Node]) -> Vec<&str> {
 /// invalid name are ignored.
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn lists_visible_nodes() {
+async fn long_lists_visible_nodes() {
     let epmd = RealEpmd::start();
     let mut registered = Vec::new();
     let apps: Vec<_> = (10..30).map(|number| format!("app{number}")).collect();
@@ -41,7 +41,7 @@ fn beam(epmd: &RealEpmd, arguments: &[&str]) -> Process {
 /// The nodes are real BEAM nodes.
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn lists_visible_beam_nodes() {
+async fn long_lists_visible_beam_nodes() {
     let epmd = RealEpmd::start();
     let app = beam(&epmd, &["-name", "app@127.0.0.1"]);
     let _hidden = beam(&epmd, &["-hidden", "-name", "unseen@127.0.0.1"]);

@@ -14,7 +14,7 @@ use crate::{
 /// contains the missing Role.
 #[test]
 #[ignore = "make test-real"]
-fn uses_endpoints_if_slices_are_forbidden() {
+fn real_uses_endpoints_if_slices_are_forbidden() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[ENDPOINTS]);
     cluster.apply(ready(&["10.0.0.9"]));
@@ -35,7 +35,7 @@ fn uses_endpoints_if_slices_are_forbidden() {
 
 #[test]
 #[ignore = "make test-real"]
-fn polls_if_watching_is_forbidden() {
+fn real_polls_if_watching_is_forbidden() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[Permissions::new("discovery.k8s.io", "endpointslices", &["list"])]);
     cluster.apply(ready(&["10.0.0.1"]));
@@ -53,7 +53,7 @@ fn polls_if_watching_is_forbidden() {
 /// The suggested manifest is applied as it is printed.
 #[test]
 #[ignore = "make test-real"]
-fn the_suggested_role_is_sufficient() {
+fn real_the_suggested_role_is_sufficient() {
     let cluster = Cluster::start();
     cluster.apply(ready(&["10.0.0.1"]));
     let topology = TestTopology::start(&cluster, json!({}));
@@ -76,7 +76,7 @@ fn the_suggested_role_is_sufficient() {
 
 #[test]
 #[ignore = "make test-real"]
-fn uses_a_corrected_token() {
+fn real_uses_a_corrected_token() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
@@ -91,7 +91,7 @@ fn uses_a_corrected_token() {
 /// White space around the token is ignored.
 #[test]
 #[ignore = "make test-real"]
-fn uses_a_rotated_token() {
+fn real_uses_a_rotated_token() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));

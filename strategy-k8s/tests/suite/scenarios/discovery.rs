@@ -13,7 +13,7 @@ use crate::{
 /// The list is one complete report, with the attributes of each pod.
 #[test]
 #[ignore = "make test-real"]
-fn reports_a_complete_list() {
+fn real_reports_a_complete_list() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(named("myapp-abc").endpoint(endpoint("10.0.0.1").zone("zone-a")));
@@ -33,7 +33,7 @@ fn reports_a_complete_list() {
 /// complete view.
 #[test]
 #[ignore = "make test-real"]
-fn reports_new_and_removed_pods() {
+fn real_reports_new_and_removed_pods() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
@@ -53,7 +53,7 @@ fn reports_new_and_removed_pods() {
 
 #[test]
 #[ignore = "make test-real"]
-fn a_terminating_pod_is_leaving_until_its_endpoint_disappears() {
+fn real_a_terminating_pod_is_leaving_until_its_endpoint_disappears() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
@@ -72,7 +72,7 @@ fn a_terminating_pod_is_leaving_until_its_endpoint_disappears() {
 /// A pod is found from when it has an address, ready or not, until it has ended.
 #[test]
 #[ignore = "make test-real"]
-fn finds_pods_without_a_service() {
+fn real_finds_pods_without_a_service() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[PODS]);
     let running = |name: &str, ip: &str| pod(NAMESPACE, name).label("app", "myapp").node("node-a").ip(ip);
@@ -98,7 +98,7 @@ fn finds_pods_without_a_service() {
 
 #[test]
 #[ignore = "make test-real"]
-fn removes_an_object_that_no_longer_matches() {
+fn real_removes_an_object_that_no_longer_matches() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
@@ -117,7 +117,7 @@ fn removes_an_object_that_no_longer_matches() {
 /// The pod is removed together with the last Service.
 #[test]
 #[ignore = "make test-real"]
-fn a_pod_of_two_services_is_one_node() {
+fn real_a_pod_of_two_services_is_one_node() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));
@@ -139,7 +139,7 @@ fn a_pod_of_two_services_is_one_node() {
 /// Pods with only IPv6 are found too.
 #[test]
 #[ignore = "make test-real"]
-fn prefers_the_configured_ip_family() {
+fn real_prefers_the_configured_ip_family() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     let six =
@@ -163,7 +163,7 @@ fn prefers_the_configured_ip_family() {
 
 #[test]
 #[ignore = "make test-real"]
-fn joins_all_pages_into_one_report() {
+fn real_joins_all_pages_into_one_report() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     for index in 0..501 {
@@ -177,7 +177,7 @@ fn joins_all_pages_into_one_report() {
 
 #[test]
 #[ignore = "make test-real"]
-fn merges_several_namespaces() {
+fn real_merges_several_namespaces() {
     let cluster = Cluster::start();
     cluster.create_namespace("other");
     let elsewhere = |address: &str| {
@@ -204,7 +204,7 @@ fn merges_several_namespaces() {
 /// The server returns an empty list for a namespace that does not exist.
 #[test]
 #[ignore = "make test-real"]
-fn explains_an_empty_namespace() {
+fn real_explains_an_empty_namespace() {
     let cluster = Cluster::start();
     cluster.grant_everywhere(&[SLICES]);
     let topology = TestTopology::start(&cluster, json!({ "kubernetes_namespace": "nowhere" }));
@@ -214,7 +214,7 @@ fn explains_an_empty_namespace() {
 
 #[test]
 #[ignore = "make test-real"]
-fn reports_an_invalid_selector() {
+fn real_reports_an_invalid_selector() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     let topology = TestTopology::start(&cluster, json!({ "kubernetes_selector": "app===x!" }));

@@ -12,7 +12,7 @@ use crate::{
 
 #[test]
 #[ignore = "make test-real"]
-fn detects_a_server_that_does_not_respond() {
+fn real_detects_a_server_that_does_not_respond() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1"]));
@@ -30,7 +30,7 @@ fn detects_a_server_that_does_not_respond() {
 
 #[test]
 #[ignore = "make test-real"]
-fn lists_again_if_the_watch_cannot_continue() {
+fn real_lists_again_if_the_watch_cannot_continue() {
     let cluster = Cluster::start();
     cluster.grant(NAMESPACE, &[SLICES]);
     cluster.apply(ready(&["10.0.0.1", "10.0.0.2"]));

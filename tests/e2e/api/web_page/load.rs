@@ -35,7 +35,7 @@ fn nodes(from: usize, to: usize, changes: usize) -> Value {
 /// does not grow. The speed is printed, but not checked.
 #[test]
 #[ignore = "make test-long"]
-fn a_thousand_members() {
+fn long_a_thousand_members() {
     lab::run(0, |_| {
         let scratch = private_directory();
         let (fleet, edge) = (scratch.path().join("fleet.json"), scratch.path().join("edge.json"));

@@ -16,7 +16,7 @@ use crate::harness::{
 
 #[test]
 #[ignore = "make test-long"]
-fn the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
+fn long_the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
     lab::run(0, |_| {
         let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
         let file = directory.path().join("nodes");
@@ -57,7 +57,7 @@ fn the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_page_shows_a_member_that_the_failure_detector_does_not_watch() {
+fn long_the_page_shows_a_member_that_the_failure_detector_does_not_watch() {
     lab::run(0, |_| {
         let config = "[node]\nname = \"a@127.0.0.1\"\n[failure_detector]\nsecret = \"s\"\n[topologies.lan]\n\
                       strategy = \"gossip\"\nconnect = \"none\"\n\

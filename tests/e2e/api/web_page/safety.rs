@@ -58,7 +58,7 @@ fn members() -> Value {
 /// enough contrast. All interactive elements have a label.
 #[test]
 #[ignore = "make test-long"]
-fn shows_html_of_other_nodes_as_text() {
+fn long_shows_html_of_other_nodes_as_text() {
     lab::run(0, |_| {
         let scratch = private_directory();
         let file = scratch.path().join("nodes.json");

@@ -12,7 +12,7 @@ use crate::harness::{
 
 #[test]
 #[ignore = "make test-long"]
-fn the_page_names_a_service_without_a_working_instance_and_shows_versions() {
+fn long_the_page_names_a_service_without_a_working_instance_and_shows_versions() {
     lab::run(0, |_| {
         let (plugins, directory) = (Plugins::with(&[BASIC]), private_directory());
         let mut config =

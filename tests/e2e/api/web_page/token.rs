@@ -43,7 +43,7 @@ fn forward(mut browser: TcpStream, port: u16) -> io::Result<()> {
 /// The page requests the token until it is correct, and keeps it when the tab is reloaded.
 #[test]
 #[ignore = "make test-long"]
-fn requests_the_token_until_it_is_correct() {
+fn long_requests_the_token_until_it_is_correct() {
     lab::run(0, |_| {
         let plugins = Plugins::with(&[]);
         let web_host = WebHost::start(&plugins, "[node]\nname = \"alice@h\"\n".to_owned());

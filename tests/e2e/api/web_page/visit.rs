@@ -259,7 +259,7 @@ fn disconnected(browser: &Browser, alice: &mut WebHost) {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_page_shows_changes_and_works_by_mouse_and_keyboard() {
+fn long_the_page_shows_changes_and_works_by_mouse_and_keyboard() {
     lab::run(0, |_| {
         let lan = Lan::new();
         let mut alice = alice(&lan);

@@ -29,7 +29,7 @@ fn pair(site: &Site) -> [Beam; 2] {
 /// All checks pass in a working cluster, and they leave no connection open.
 #[test]
 #[ignore = "needs erlang"]
-fn passes_in_a_working_cluster() {
+fn long_passes_in_a_working_cluster() {
     let site = Site::new();
     let beams = pair(&site);
     setup(&site, &site.cookie_option()).diagnose().check_passed();
@@ -42,7 +42,7 @@ fn passes_in_a_working_cluster() {
 /// Either the other node or the local node has another cookie than the configured one.
 #[test]
 #[ignore = "needs erlang"]
-fn reports_another_cookie() {
+fn long_reports_another_cookie() {
     let site = Site::new();
     let a = site.beam(A, &[]);
     let b = Beam::start(&["-name", B, "-setcookie", "vanilla"], site.epmd.port());
@@ -67,7 +67,7 @@ fn reports_another_cookie() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_a_cookie_file_that_is_missing_or_readable_by_all() {
+fn long_reports_a_cookie_file_that_is_missing_or_readable_by_all() {
     let site = Site::new();
     let _beams = pair(&site);
     let secrets = site.secrets.path().display().to_string();
@@ -90,7 +90,7 @@ fn reports_a_cookie_file_that_is_missing_or_readable_by_all() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_an_epmd_that_does_not_run_or_has_another_port() {
+fn long_reports_an_epmd_that_does_not_run_or_has_another_port() {
     let site = Site::new();
     let beams = pair(&site);
     let (port, other) = (site.epmd.port(), free_port());
@@ -116,7 +116,7 @@ fn reports_an_epmd_that_does_not_run_or_has_another_port() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_nodes_that_are_not_registered_at_epmd() {
+fn long_reports_nodes_that_are_not_registered_at_epmd() {
     let site = Site::new();
     let a = site.beam(A, &[]);
     a.await_ready();
@@ -139,7 +139,7 @@ fn reports_nodes_that_are_not_registered_at_epmd() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_a_frozen_node() {
+fn long_reports_a_frozen_node() {
     let site = Site::new();
     let [_a, b] = pair(&site);
     b.freeze();
@@ -155,7 +155,7 @@ fn reports_a_frozen_node() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_that_only_one_side_uses_tls() {
+fn long_reports_that_only_one_side_uses_tls() {
     let site = Site::new();
     let certificates = Certificates::make();
     let arguments = certificates.arguments();
@@ -192,7 +192,7 @@ fn reports_that_only_one_side_uses_tls() {
 /// Names in the configuration are checked before anything else, and discovered names later.
 #[test]
 #[ignore = "needs erlang"]
-fn reports_a_mix_of_short_and_long_names() {
+fn long_reports_a_mix_of_short_and_long_names() {
     let site = Site::new();
     let a = site.beam(A, &[]);
     a.await_ready();
@@ -217,7 +217,7 @@ fn reports_a_mix_of_short_and_long_names() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_another_node_at_the_address() {
+fn long_reports_another_node_at_the_address() {
     let site = Site::new();
     let port = free_port();
     let port_text = port.to_string();

@@ -96,7 +96,7 @@ impl Example {
 
 #[test]
 #[ignore = "needs erlang"]
-fn the_erlang_example_forms_a_cluster() {
+fn long_the_erlang_example_forms_a_cluster() {
     need("erl", "erlang-base");
     let example = Example::copy("sidecar-erlang");
     let compiled = example.command("erlc", NODES[0]).arg("hello.erl").status().unwrap();
@@ -107,7 +107,7 @@ fn the_erlang_example_forms_a_cluster() {
 
 #[test]
 #[ignore = "needs erlang, elixir"]
-fn the_elixir_example_forms_a_cluster() {
+fn long_the_elixir_example_forms_a_cluster() {
     need("mix", "elixir");
     let example = Example::copy("sidecar-elixir");
     let built = example.command("mix", NODES[0]).args(["release", "--quiet"]).output().unwrap();

@@ -5,7 +5,7 @@ use super::{A, ALL, B, C, LENIENT, Pair, Site, by_epmd, check_no_nodedown, wait_
 /// If epmd ends, all connections stay. After its restart, nodes register again, and a new node is connected.
 #[test]
 #[ignore = "needs erlang"]
-fn a_restart_of_epmd_disconnects_no_node() {
+fn long_a_restart_of_epmd_disconnects_no_node() {
     let mut site = Site::new();
     let pairs = [A, B].map(|node| site.pair(node, &[], &by_epmd(&ALL), ""));
     wait_formed_two(&pairs);
@@ -36,7 +36,7 @@ fn wait_formed_two(pairs: &[Pair; 2]) {
 /// remains.
 #[test]
 #[ignore = "needs erlang"]
-fn simultaneous_connections_result_in_one() {
+fn long_simultaneous_connections_result_in_one() {
     let site = Site::new();
     let strategy = by_epmd(&[A, B]);
     let pairs = [A, B].map(|node| site.pair(node, LENIENT, &strategy, ""));
@@ -53,7 +53,7 @@ fn simultaneous_connections_result_in_one() {
 /// when it continues.
 #[test]
 #[ignore = "needs erlang"]
-fn a_frozen_node_is_down_until_it_continues() {
+fn long_a_frozen_node_is_down_until_it_continues() {
     let site = Site::new();
     let trio = site.trio(&["-kernel", "net_ticktime", "8"], &by_epmd(&ALL), "");
     let [a, b, c] = &trio;
@@ -69,7 +69,7 @@ fn a_frozen_node_is_down_until_it_continues() {
 /// With the default tick, only the failure detector can report the node.
 #[test]
 #[ignore = "needs erlang"]
-fn the_failure_detector_reports_a_frozen_node_that_stays_connected() {
+fn long_the_failure_detector_reports_a_frozen_node_that_stays_connected() {
     let site = Site::new();
     let (nodes, cookie, port) = (by_epmd(&[A, B]), site.cookie_option(), test_support::free_port());
     let pairs = [A, B].map(|node| Pair {
@@ -93,7 +93,7 @@ fn the_failure_detector_reports_a_frozen_node_that_stays_connected() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn a_frozen_daemon_disconnects_no_node() {
+fn long_a_frozen_daemon_disconnects_no_node() {
     use rustix::process::Signal;
     let site = Site::new();
     let trio = site.trio(&["-kernel", "net_ticktime", "8"], &by_epmd(&ALL), "");

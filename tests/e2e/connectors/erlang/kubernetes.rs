@@ -52,7 +52,7 @@ impl Cluster {
 /// stays connected. A pod that the Service no longer has is disconnected, and the others stay connected.
 #[test]
 #[ignore = "needs erlang"]
-fn connects_the_pods_of_a_service() {
+fn smoke_erlang_connects_the_pods_of_a_service() {
     let mut site = Site::new();
     site.plugins = Plugins::with(&[EPMD, K8S]);
     let cluster = Cluster::new();

@@ -13,7 +13,7 @@ fn wait_without_daemon(pair: &Pair) {
 
 #[test]
 #[ignore = "needs erlang"]
-fn a_stopped_or_killed_daemon_disconnects_no_node() {
+fn long_a_stopped_or_killed_daemon_disconnects_no_node() {
     let site = Site::new();
     let [a, b, mut c] = site.trio(&[], &by_epmd(&ALL), "");
     for gently in [true, false] {
@@ -35,7 +35,7 @@ fn a_stopped_or_killed_daemon_disconnects_no_node() {
 /// When a reload restarts the connector, the node stays up with all connections.
 #[test]
 #[ignore = "needs erlang"]
-fn a_reload_of_the_connector_disconnects_no_node() {
+fn long_a_reload_of_the_connector_disconnects_no_node() {
     let site = Site::new();
     let trio = site.trio(&[], &by_epmd(&ALL), "disconnect_live = \"auto\"");
     for option in ["disconnect_live = \"never\"", "disconnect_live = \"auto\"", "disconnect_live = \"never\""]
@@ -83,7 +83,7 @@ fn unregister(site: &Site, beam: &Beam) {
 /// unmanaged.
 #[test]
 #[ignore = "needs erlang"]
-fn a_running_node_stays_connected_with_otp_defaults() {
+fn long_a_running_node_stays_connected_with_otp_defaults() {
     for (arguments, option) in
         [(&[][..], ""), (&["-kernel", "connect_all", "true"], ""), (LENIENT, "disconnect_live = \"never\"")]
     {
@@ -112,7 +112,7 @@ fn a_running_node_stays_connected_with_otp_defaults() {
 /// `disconnect_live = "always"`.
 #[test]
 #[ignore = "needs erlang"]
-fn a_running_node_is_disconnected_if_otp_keeps_the_others() {
+fn long_a_running_node_is_disconnected_if_otp_keeps_the_others() {
     for (arguments, option) in
         [(LENIENT, ""), (&["-kernel", "connect_all", "false"], ""), (LENIENT, "disconnect_live = \"always\"")]
     {
@@ -133,7 +133,7 @@ fn a_running_node_is_disconnected_if_otp_keeps_the_others() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn a_node_that_ended_leaves() {
+fn long_a_node_that_ended_leaves() {
     let site = Site::new();
     let [a, b, c] = site.trio(&[], BY_LOCAL_EPMD, "");
     c.host.terminate();

@@ -11,13 +11,13 @@ const NEW: &str = "new@127.0.0.1";
 
 #[test]
 #[ignore = "needs erlang"]
-fn a_paused_node_costs_the_healthy_nodes_no_connection() {
+fn long_a_paused_node_costs_the_healthy_nodes_no_connection() {
     check_pause(&[], "");
 }
 
 #[test]
 #[ignore = "needs erlang, openssl"]
-fn a_paused_node_costs_the_healthy_nodes_no_connection_with_tls() {
+fn long_a_paused_node_costs_the_healthy_nodes_no_connection_with_tls() {
     let certificates = Certificates::make();
     check_pause(&certificates.arguments().each_ref().map(String::as_str), &certificates.options());
 }

@@ -9,7 +9,7 @@ use crate::harness::doctor::Setup;
 /// If the node rejects the cookie of its daemon, no node is up, and the topology has the reason.
 #[test]
 #[ignore = "needs erlang"]
-fn reports_another_cookie_of_the_local_node() {
+fn long_reports_another_cookie_of_the_local_node() {
     let site = Site::new();
     let wrong = site.write_cookie("wrong", "vanilla");
     let a = site.beam(A, &[]);
@@ -22,7 +22,7 @@ fn reports_another_cookie_of_the_local_node() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reports_another_cookie_of_a_member() {
+fn long_reports_another_cookie_of_a_member() {
     let site = Site::new();
     let a = site.pair(A, &[], &by_epmd(&[B]), "");
     let _b = Beam::start(&["-name", B, "-setcookie", "vanilla"], site.epmd.port());
@@ -34,7 +34,7 @@ fn reports_another_cookie_of_a_member() {
 /// DNS yields addresses, but the node was started with another host in its name.
 #[test]
 #[ignore = "needs erlang"]
-fn reports_the_name_of_a_node_that_has_another_one() {
+fn long_reports_the_name_of_a_node_that_has_another_one() {
     let site = Site::new();
     let _b = site.beam("b@h1.test", &[]);
     let a = site.pair(A, &[], &by_epmd(&[B]), "");
@@ -43,7 +43,7 @@ fn reports_the_name_of_a_node_that_has_another_one() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn reasons_are_true_with_ipv6() {
+fn long_reasons_are_true_with_ipv6() {
     let site = Site::new();
     // The epmd of the site listens only on IPv4.
     let port = free_port().to_string();
@@ -61,7 +61,7 @@ fn reasons_are_true_with_ipv6() {
 /// Erlang node does not receive the names, because it would store them.
 #[test]
 #[ignore = "needs erlang"]
-fn distinguishes_a_missing_node_from_a_missing_epmd() {
+fn long_distinguishes_a_missing_node_from_a_missing_epmd() {
     let site = Site::new();
     let far = "far@127.0.0.9";
     let a = site.pair(A, &[], &by_epmd(&[B, far]), "");
@@ -74,7 +74,7 @@ fn distinguishes_a_missing_node_from_a_missing_epmd() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn names_the_node_that_epmd_lists_instead() {
+fn long_names_the_node_that_epmd_lists_instead() {
     let site = Site::new();
     let _renamed = site.beam("b-new@127.0.0.1", &[]);
     let a = site.pair(A, &[], &by_epmd(&[B]), "");
@@ -94,7 +94,7 @@ fn check_unknown(beam: &Beam, names: &[&str]) {
 /// The port answers at none of the addresses.
 #[test]
 #[ignore = "needs erlang"]
-fn reports_a_missing_node_with_a_fixed_port() {
+fn long_reports_a_missing_node_with_a_fixed_port() {
     let site = Site::new();
     let port = free_port().to_string();
     let arguments = ["-erl_epmd_port", &port, "-kernel", "inet_dist_use_interface", "{127,0,0,1}"];
@@ -107,7 +107,7 @@ fn reports_a_missing_node_with_a_fixed_port() {
 /// Erlang nodes with short names cannot connect to nodes with long names.
 #[test]
 #[ignore = "needs erlang"]
-fn refuses_a_configuration_that_mixes_short_and_long_names() {
+fn long_refuses_a_configuration_that_mixes_short_and_long_names() {
     let site = Site::new();
     for (own, other) in [(A, "b@localhost"), ("a@localhost", B)] {
         let host = site.host(own, &by_epmd(&[other]), "");
@@ -120,7 +120,7 @@ fn refuses_a_configuration_that_mixes_short_and_long_names() {
 /// The reason explains the problem. OTP itself would only return `false`.
 #[test]
 #[ignore = "needs erlang"]
-fn reports_a_discovered_node_with_a_short_name() {
+fn long_reports_a_discovered_node_with_a_short_name() {
     let site = Site::new();
     let a = site.pair(A, &[], &site.by_gossip(), "");
     let short = "b@localhost";
@@ -136,7 +136,7 @@ fn reports_a_discovered_node_with_a_short_name() {
 /// `connect = "none"`.
 #[test]
 #[ignore = "needs erlang"]
-fn waits_for_the_local_node() {
+fn long_waits_for_the_local_node() {
     let site = Site::new();
     let host = site.host(A, &by_epmd(&[A, B]), "");
     let hint = ["connect = \"none\""];
@@ -157,7 +157,7 @@ fn waits_for_the_local_node() {
 /// warning, which disappears when the mode is changed.
 #[test]
 #[ignore = "needs erlang"]
-fn readable_cookie_is_only_a_warning() {
+fn long_readable_cookie_is_only_a_warning() {
     use std::{fs, os::unix::fs::PermissionsExt as _};
     let site = Site::new();
     let file = site.write_cookie("COOKIE", COOKIE);

@@ -6,7 +6,7 @@ use super::{ALL, Beam, Pair, Site, by_epmd, check_no_nodedown, wait_formed};
 
 #[test]
 #[ignore = "needs erlang"]
-fn replacing_four_nodes_one_by_one_disconnects_no_other() {
+fn long_replacing_four_nodes_one_by_one_disconnects_no_other() {
     replace_all(4);
 }
 
@@ -75,7 +75,7 @@ fn check_lost_only(beam: &Beam, stopped: &BTreeSet<String>) {
 /// no message is lost.
 #[test]
 #[ignore = "needs erlang"]
-fn restarting_all_daemons_loses_no_message() {
+fn long_restarting_all_daemons_loses_no_message() {
     for by_list in [true, false] {
         let site = Site::new();
         let strategy = if by_list { by_epmd(&ALL) } else { site.by_gossip() };

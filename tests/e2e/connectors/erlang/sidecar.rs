@@ -13,7 +13,7 @@ use crate::harness::host::private_directory;
 /// Three nodes in a configured list are connected, each by its own daemon.
 #[test]
 #[ignore = "needs erlang"]
-fn three_form_by_a_list() {
+fn smoke_erlang_three_form_by_a_list() {
     let site = Site::new();
     let trio = site.trio(&[], &by_epmd(&ALL), "");
     for pair in &trio {
@@ -31,7 +31,7 @@ fn three_form_by_a_list() {
 /// Three nodes whose daemons receive each other's heartbeats are connected, without any list.
 #[test]
 #[ignore = "needs erlang"]
-fn three_form_by_gossip() {
+fn smoke_erlang_three_form_by_gossip() {
     let site = Site::new();
     let trio = site.trio(&[], &site.by_gossip(), "");
     for pair in &trio {
@@ -43,7 +43,7 @@ fn three_form_by_gossip() {
 /// Three nodes that are registered at the same epmd are connected.
 #[test]
 #[ignore = "needs erlang"]
-fn three_form_by_the_local_epmd() {
+fn smoke_erlang_three_form_by_the_local_epmd() {
     let site = Site::new();
     site.trio(&[], "strategy = \"local_epmd\"", "");
 }
@@ -51,7 +51,7 @@ fn three_form_by_the_local_epmd() {
 /// Nodes on the hosts in `.hosts.erlang` are connected. Changes of the file take effect.
 #[test]
 #[ignore = "needs erlang"]
-fn two_form_by_a_hosts_file() {
+fn long_two_form_by_a_hosts_file() {
     let site = Site::new();
     let home = private_directory();
     let file = home.path().join(".hosts.erlang");
@@ -71,7 +71,7 @@ fn two_form_by_a_hosts_file() {
 /// Nodes with `cluster-host` and nodes that imitate libcluster form one cluster. They only have heartbeats in common.
 #[test]
 #[ignore = "needs erlang"]
-fn connects_nodes_with_a_libcluster_stand_in() {
+fn long_connects_nodes_with_a_libcluster_stand_in() {
     let site = Site::new();
     let libcluster = [C, "d@127.0.0.1"].map(|node| {
         let beam = site.beam(node, &[]);
@@ -91,7 +91,7 @@ fn connects_nodes_with_a_libcluster_stand_in() {
 /// A topology without `connect` uses the connector `erlang`, with the cookie in the home directory.
 #[test]
 #[ignore = "needs erlang"]
-fn the_default_connector_is_erlang() {
+fn long_the_default_connector_is_erlang() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
     let home = private_directory();
@@ -105,7 +105,7 @@ fn the_default_connector_is_erlang() {
 /// A release has its cookie in `RELEASE_COOKIE`. The option `epmd_port` replaces `ERL_EPMD_PORT`.
 #[test]
 #[ignore = "needs erlang"]
-fn reads_the_cookie_from_the_environment() {
+fn long_reads_the_cookie_from_the_environment() {
     let site = Site::new();
     let beams = [A, B].map(|node| site.beam(node, &[]));
     let config = format!(
@@ -124,7 +124,7 @@ fn reads_the_cookie_from_the_environment() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn a_node_killed_with_its_daemon_is_down_until_it_restarts() {
+fn long_a_node_killed_with_its_daemon_is_down_until_it_restarts() {
     let site = Site::new();
     let [a, b, mut c] = site.trio(&[], &by_epmd(&ALL), "");
     c.host.kill();
@@ -147,7 +147,7 @@ fn a_node_killed_with_its_daemon_is_down_until_it_restarts() {
 /// The daemon of a node has crashed. When the node restarts, the daemons of the other nodes connect it.
 #[test]
 #[ignore = "needs erlang"]
-fn a_node_restarts_without_its_daemon() {
+fn long_a_node_restarts_without_its_daemon() {
     let site = Site::new();
     let [a, b, mut c] = site.trio(&[], &by_epmd(&ALL), "");
     c.host.kill();
@@ -166,7 +166,7 @@ fn a_node_restarts_without_its_daemon() {
 /// this cluster. libcluster 3.5.0 does not connect it either.
 #[test]
 #[ignore = "needs erlang"]
-fn a_foreign_node_with_the_name_of_a_crashed_node_is_not_connected() {
+fn long_a_foreign_node_with_the_name_of_a_crashed_node_is_not_connected() {
     let site = Site::new();
     let gossip =
         site.by_gossip().replace("heartbeat_interval", "heartbeat_timeout = \"5s\", heartbeat_interval");
@@ -184,7 +184,7 @@ fn a_foreign_node_with_the_name_of_a_crashed_node_is_not_connected() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn the_daemon_connects_its_node_again_after_a_restart() {
+fn long_the_daemon_connects_its_node_again_after_a_restart() {
     for by_list in [true, false] {
         let site = Site::new();
         let strategy = if by_list { by_epmd(&ALL) } else { site.by_gossip() };
@@ -202,7 +202,7 @@ fn the_daemon_connects_its_node_again_after_a_restart() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn a_lost_connection_is_made_again() {
+fn long_a_lost_connection_is_made_again() {
     let site = Site::new();
     let trio = site.trio(LENIENT, &by_epmd(&ALL), "");
     let [a, b, c] = &trio;
@@ -219,7 +219,7 @@ fn a_lost_connection_is_made_again() {
 /// them again.
 #[test]
 #[ignore = "needs erlang"]
-fn a_cluster_that_otp_disconnects_is_connected_again() {
+fn long_a_cluster_that_otp_disconnects_is_connected_again() {
     let site = Site::new();
     let trio = site.trio(&[], &by_epmd(&ALL), "");
     assert_eq!(trio[0].beam.eval(&format!("erlang:disconnect_node('{B}').")), "true");
@@ -230,7 +230,7 @@ fn a_cluster_that_otp_disconnects_is_connected_again() {
 /// Hidden nodes, such as daemons and tools of operators, never become members.
 #[test]
 #[ignore = "needs erlang"]
-fn hidden_nodes_are_not_members() {
+fn long_hidden_nodes_are_not_members() {
     let site = Site::new();
     let strategy = by_epmd(&[A, B]);
     let a = site.pair(A, &[], &strategy, "");
@@ -251,7 +251,7 @@ fn hidden_nodes_are_not_members() {
 /// epmd lists remote shells like nodes, but `local_epmd` ignores them.
 #[test]
 #[ignore = "needs erlang"]
-fn remote_shells_are_not_members() {
+fn long_remote_shells_are_not_members() {
     let site = Site::new();
     let strategy = "strategy = \"local_epmd\"";
     let a = site.pair(A, &[], strategy, "");
@@ -272,7 +272,7 @@ fn remote_shells_are_not_members() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn connects_nodes_with_short_names() {
+fn long_connects_nodes_with_short_names() {
     let site = Site::new();
     let nodes = ["a@localhost", "b@localhost"];
     let pairs = nodes.map(|node| Pair {
@@ -285,7 +285,7 @@ fn connects_nodes_with_short_names() {
 /// With a fixed port for all nodes, epmd is not needed.
 #[test]
 #[ignore = "needs erlang"]
-fn connects_nodes_without_epmd() {
+fn long_connects_nodes_without_epmd() {
     let site = Site::new();
     site.epmd.kill();
     let port = free_port().to_string();
@@ -300,7 +300,7 @@ fn connects_nodes_without_epmd() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn connects_nodes_over_ipv6() {
+fn long_connects_nodes_over_ipv6() {
     let site = Site::new();
     let nodes = ["a@::1", "b@::1"];
     let pairs = nodes.map(|node| site.pair(node, &["-proto_dist", "inet6_tcp"], &by_epmd(&nodes), ""));
@@ -310,7 +310,7 @@ fn connects_nodes_over_ipv6() {
 /// A node that two topologies report is one member with one connection.
 #[test]
 #[ignore = "needs erlang"]
-fn two_topologies_share_a_connection() {
+fn long_two_topologies_share_a_connection() {
     let site = Site::new();
     let b = site.pair(B, &[], &site.by_gossip(), "");
     let connect = format!("connect = {{ erlang = {{ {} }} }}", site.cookie_option());
@@ -332,7 +332,7 @@ fn two_topologies_share_a_connection() {
 /// A missing node does not delay the connections of the others.
 #[test]
 #[ignore = "needs erlang"]
-fn connects_a_node_that_starts_later() {
+fn long_connects_a_node_that_starts_later() {
     let site = Site::new();
     let pairs = [A, B].map(|node| site.pair(node, &[], &by_epmd(&ALL), ""));
     for pair in &pairs {

@@ -81,7 +81,7 @@ fn pair(site: &Site, node: &str, arguments: &[&str], certificates: &Certificates
 /// A killed node is connected again after its restart.
 #[test]
 #[ignore = "needs erlang, openssl"]
-fn daemons_connect_nodes_that_use_tls() {
+fn long_daemons_connect_nodes_that_use_tls() {
     need_ssl();
     let (site, certificates) = (Site::new(), Certificates::make());
     let mut trio = ALL.map(|node| pair(&site, node, &[], &certificates));
@@ -95,7 +95,7 @@ fn daemons_connect_nodes_that_use_tls() {
 /// If only one node uses TLS, both daemons report a failed connection, and neither hangs.
 #[test]
 #[ignore = "needs erlang, openssl"]
-fn reports_that_only_one_node_uses_tls() {
+fn long_reports_that_only_one_node_uses_tls() {
     need_ssl();
     let (site, certificates) = (Site::new(), Certificates::make());
     let a = pair(&site, A, &[], &certificates);
@@ -110,7 +110,7 @@ fn reports_that_only_one_node_uses_tls() {
 /// Neither nodes nor daemons accept a certificate of another CA.
 #[test]
 #[ignore = "needs erlang, openssl"]
-fn refuses_certificates_of_another_ca() {
+fn long_refuses_certificates_of_another_ca() {
     need_ssl();
     let (site, ours, theirs) = (Site::new(), Certificates::make(), Certificates::make());
     let a = pair(&site, A, &[], &ours);

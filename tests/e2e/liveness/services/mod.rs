@@ -145,13 +145,13 @@ fn check_states_of_services(plugin: &str, topology: &str) {
 
 #[test]
 #[ignore = "make test-long"]
-fn up_means_that_the_application_works_with_gossip() {
+fn long_up_means_that_the_application_works_with_gossip() {
     check_states_of_services(GOSSIP, &gossip());
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn up_means_that_the_application_works_with_postgres() {
+fn long_up_means_that_the_application_works_with_postgres() {
     let database = Postgres::start();
     check_states_of_services(
         POSTGRES,
@@ -161,7 +161,7 @@ fn up_means_that_the_application_works_with_postgres() {
 
 #[test]
 #[ignore = "make test-long"]
-fn up_means_that_the_application_works_with_dns() {
+fn long_up_means_that_the_application_works_with_dns() {
     let records = [1, 2, 3, 4].map(|number| format!("app 60 A 127.0.0.{number}")).join("\n");
     let knot = Knot::start(&[("example.", &records)]);
     let (server, port) = (knot.address(), free_port());
@@ -174,7 +174,7 @@ fn up_means_that_the_application_works_with_dns() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_example_programs_follow_the_endpoints_through_idle_times_and_restarts() {
+fn long_the_example_programs_follow_the_endpoints_through_idle_times_and_restarts() {
     let (plugins, port) = (Plugins::with(&[GOSSIP]), free_port());
     let [_first, _, _, mut observer] = start_daemons(&plugins, &gossip(), port);
     observer.members();

@@ -66,7 +66,7 @@ impl Crate {
 /// The daemon runs with the `cluster.toml` of the new crate.
 #[test]
 #[ignore = "make test-long"]
-fn a_new_polling_strategy_finds_nodes() {
+fn long_a_new_polling_strategy_finds_nodes() {
     let new = Crate::new(&["pods"], "strategy-pods");
     let view = new.discover("pods", r#"{ host = "127.0.0.1", name = "web@{ip}" }"#);
     assert_eq!(
@@ -83,7 +83,7 @@ fn a_new_polling_strategy_finds_nodes() {
 /// The strategy of the template reports an error if its registry sends an invalid line.
 #[test]
 #[ignore = "make test-long"]
-fn a_new_watching_strategy_finds_nodes() {
+fn long_a_new_watching_strategy_finds_nodes() {
     let new = Crate::new(&["--watch", "row-s", "--path", "deep/strategy-row-s"], "deep/strategy-row-s");
     let registry = TcpListener::bind("127.0.0.1:0").unwrap();
     let config = format!(r#"{{"registry": "{}"}}"#, registry.local_addr().unwrap());
@@ -109,7 +109,7 @@ fn a_new_watching_strategy_finds_nodes() {
 /// A daemon with the `cluster.toml` of the new crate announces its node, and another daemon finds it.
 #[test]
 #[ignore = "make test-long"]
-fn a_new_registry_strategy_finds_nodes() {
+fn long_a_new_registry_strategy_finds_nodes() {
     let new = Crate::new(&["--registry", "store"], "strategy-store");
     let config = fs::read_to_string(new.path.join("cluster.toml")).unwrap();
     let config = config.replace("/tmp", new.directory.path().to_str().unwrap());
@@ -124,7 +124,7 @@ fn a_new_registry_strategy_finds_nodes() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_new_connector_connects_nodes() {
+fn long_a_new_connector_connects_nodes() {
     let new = Crate::new(&["--connector", "tunnel"], "connector-tunnel");
     let (code, described, _) = new.host(&["strategies", "tunnel"]);
     assert!(code == Some(0) && described.contains("TCP connections that stay open."), "{described}");
@@ -144,7 +144,7 @@ fn a_new_connector_connects_nodes() {
 /// Plugins of two Rust compilers run in the process of the same daemon.
 #[test]
 #[ignore = "make test-long"]
-fn a_plugin_of_another_compiler_works() {
+fn long_a_plugin_of_another_compiler_works() {
     let directory = private_directory();
     run(directory.path(), "cluster-host", &["plugins", "new", "rows"]);
     let path = directory.path().join("strategy-rows");
@@ -178,7 +178,7 @@ opts = { isolation = \"in-process\" }
 /// The checkout is in a directory whose name has the placeholders of the templates in it, and a space.
 #[test]
 #[ignore = "make test-long"]
-fn builds_with_a_checkout_below_any_path() {
+fn long_builds_with_a_checkout_below_any_path() {
     let directory = private_directory();
     let checkout = directory.path().join("newcomer's Newcomer @SDK@ @CRATE@");
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();

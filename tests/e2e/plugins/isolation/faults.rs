@@ -86,7 +86,7 @@ fn is_running(argument: &str) -> bool {
 /// The process ends between two messages, or in the middle of one.
 #[test]
 #[ignore = "make test-long"]
-fn a_process_can_end_at_any_message() {
+fn long_a_process_can_end_at_any_message() {
     let mut topologies = String::new();
     let cuts: Vec<usize> = (0..=24).map(|part| part * 13).collect();
     for bytes in &cuts {
@@ -154,7 +154,7 @@ fn plugins_with_panic_abort_need_a_process() {
 /// A strategy that awaits something for longer than `hang_after` does not count as hung.
 #[test]
 #[ignore = "make test-long"]
-fn a_waiting_plugin_is_not_restarted() {
+fn long_a_waiting_plugin_is_not_restarted() {
     let host = start(&format!(
         "{}[topologies.sleeping]\nstrategy = \"slow\"\nconnect = \"none\"\n\
          opts.isolation.process.hang_after = \"5s\"\n",

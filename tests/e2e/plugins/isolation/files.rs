@@ -16,7 +16,7 @@ fn start(plugins: &Plugins, file: &Path, more: &str) -> Host {
 /// `cp` empties the file, and writes to it. That would crash a process that has mapped the file.
 #[test]
 #[ignore = "make test-long"]
-fn a_plugin_can_be_overwritten_while_it_runs() {
+fn long_a_plugin_can_be_overwritten_while_it_runs() {
     for isolation in ["in-process", "process"] {
         let (plugins, directory) = (Plugins::with(&[]), private_directory());
         let (plugin, nodes) = (c_plugin::build(&plugins, &[]), directory.path().join("nodes"));

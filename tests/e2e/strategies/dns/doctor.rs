@@ -16,7 +16,7 @@ fn setup(knot: &Knot, plugins: &Plugins, query: &str) -> Setup {
 
 #[test]
 #[ignore = "needs knotd"]
-fn reports_an_unknown_name_and_a_server_that_does_not_respond() {
+fn long_reports_an_unknown_name_and_a_server_that_does_not_respond() {
     let (mut knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let address = knot.address();
     let port = address.rsplit(':').next().unwrap().to_owned();
@@ -37,7 +37,7 @@ fn reports_an_unknown_name_and_a_server_that_does_not_respond() {
 /// These are the records of `coredns` for a Service with a cluster IP.
 #[test]
 #[ignore = "needs knotd"]
-fn reports_a_service_that_is_not_headless() {
+fn long_reports_a_service_that_is_not_headless() {
     let records = "app.prod.svc 5 A 10.96.0.7\napp.prod.svc 5 SRV 0 100 80 app.prod.svc";
     let (knot, plugins) = (Knot::start(&[("cluster.local.", records)]), Plugins::with(&[DNS]));
     let config = format!(

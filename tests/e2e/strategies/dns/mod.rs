@@ -59,7 +59,7 @@ fn serve(address: &str, port: u16) -> Arc<Mutex<Vec<TcpStream>>> {
 
 #[test]
 #[ignore = "needs knotd"]
-fn a_restart_with_several_names_makes_no_member_leave() {
+fn long_a_restart_with_several_names_makes_no_member_leave() {
     let knot = Knot::start(&[("example.", "eu 60 A 127.0.0.2\nus 60 A 127.0.0.3")]);
     let plugins = Plugins::with(&[DNS]);
     let config = format!(
@@ -89,7 +89,7 @@ fn a_restart_with_several_names_makes_no_member_leave() {
 /// A node leaves when its DNS record is removed, and returns with the record.
 #[test]
 #[ignore = "needs knotd"]
-fn finds_nodes_by_a_dns_name() {
+fn smoke_dns_finds_nodes_by_a_dns_name() {
     let (knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let hosts = ALL.map(|node| start(&knot, &plugins, node, "\"none\""));
     for host in &hosts {
@@ -112,7 +112,7 @@ fn finds_nodes_by_a_dns_name() {
 /// restart, changed records take effect.
 #[test]
 #[ignore = "needs knotd"]
-fn nodes_stay_connected_without_the_dns_server() {
+fn long_nodes_stay_connected_without_the_dns_server() {
     let (mut knot, plugins) = (Knot::start(&[("example.", RECORDS)]), Plugins::with(&[DNS]));
     let port = free_port();
     let _connections = ["127.0.0.2", "127.0.0.3"].map(|address| serve(address, port));

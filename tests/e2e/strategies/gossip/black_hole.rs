@@ -13,7 +13,7 @@ const CONNECT: &str = "connect = { tcp = { port = 9000, hold = true } }";
 /// Connection attempts to many dead addresses delay neither heartbeats nor connections to living nodes.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn dead_addresses_delay_no_other_node() {
+fn long_dead_addresses_delay_no_other_node() {
     run(3, |lab| {
         // Machines 1 and 2 accept connections. Machine 3 drops all packets to this port without a response.
         let _listeners: Vec<TcpListener> =

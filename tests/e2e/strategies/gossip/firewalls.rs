@@ -14,7 +14,7 @@ const FAST: &str = "heartbeat_interval = \"500ms\"";
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn reports_that_a_firewall_blocks_multicast() {
+fn long_reports_that_a_firewall_blocks_multicast() {
     run(2, |lab| {
         let config = format!(
             "[node]\nname = \"{}\"\n[topologies.lan]\nstrategy = \"gossip\"\nconnect = \"none\"\n[topologies.lan.config]\n{FAST}\n",
@@ -36,7 +36,7 @@ fn reports_that_a_firewall_blocks_multicast() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn reports_that_a_firewall_blocks_the_port_of_a_node() {
+fn long_reports_that_a_firewall_blocks_the_port_of_a_node() {
     run(2, |lab| {
         let plugins = Plugins::with(&[FAULTY]);
         let listener = lab.within(2, || TcpListener::bind("0.0.0.0:9000").unwrap());

@@ -216,7 +216,7 @@ fn ignores_nodes_outside_of_the_allowed_networks() {
 /// connection.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_lost_connection_is_made_again_without_a_regular_heartbeat() {
+fn long_a_lost_connection_is_made_again_without_a_regular_heartbeat() {
     // The failure detector needs its ports for itself.
     crate::harness::lab::run(1, |_| {
         let (lan, service) = (Lan::new(), TcpListener::bind("127.0.0.1:0").unwrap());

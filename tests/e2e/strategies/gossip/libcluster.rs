@@ -51,7 +51,7 @@ fn host(lan: &Lan, secret: Option<&str>) -> Host {
 /// Heartbeats are readable with and without a secret, in the encoding of OTP 25 and in that of OTP 26.
 #[test]
 #[ignore = "needs erlang"]
-fn daemons_and_libcluster_read_each_others_heartbeats() {
+fn long_daemons_and_libcluster_read_each_others_heartbeats() {
     for version in [1, 2] {
         for secret in [None, Some("somepassword"), Some("pässwörd")] {
             let lan = Lan::new();
@@ -66,7 +66,7 @@ fn daemons_and_libcluster_read_each_others_heartbeats() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn daemons_and_libcluster_agree_on_names_that_are_not_ascii() {
+fn long_daemons_and_libcluster_agree_on_names_that_are_not_ascii() {
     for version in [1, 2] {
         let lan = Lan::new();
         let node = "n1@höst.local";
@@ -80,7 +80,7 @@ fn daemons_and_libcluster_agree_on_names_that_are_not_ascii() {
 /// Heartbeats that the daemon cannot decrypt only increment a counter.
 #[test]
 #[ignore = "needs erlang"]
-fn ignores_nodes_with_another_secret_or_none() {
+fn long_ignores_nodes_with_another_secret_or_none() {
     let lan = Lan::new();
     let host = host(&lan, Some("somepassword"));
     let _other_secret = Peer::start(&lan, "guessing@127.0.0.1", 2, Some("other"));
@@ -96,7 +96,7 @@ fn ignores_nodes_with_another_secret_or_none() {
 
 #[test]
 #[ignore = "needs erlang"]
-fn no_version_of_libcluster_connects_to_a_leaving_node() {
+fn long_no_version_of_libcluster_connects_to_a_leaving_node() {
     let lan = Lan::new();
     let leaving = host(&lan, None);
     let peer = Peer::start(&lan, BEAM, 2, None);
@@ -115,7 +115,7 @@ fn no_version_of_libcluster_connects_to_a_leaving_node() {
 /// Two daemons and two nodes with libcluster find each other.
 #[test]
 #[ignore = "needs erlang"]
-fn forms_one_cluster_with_a_libcluster_stand_in() {
+fn smoke_erlang_forms_one_cluster_with_a_libcluster_stand_in() {
     let lan = Lan::new();
     let beams = ["beam1@127.0.0.1", "beam2@127.0.0.1"];
     let hosts = [RUSTY, "crusty@127.0.0.1"];

@@ -45,7 +45,7 @@ fn check_joins_and_leaves(lab: &Lab, Heartbeats { options }: &Heartbeats) {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn three_machines_detect_joins_and_leaves() {
+fn long_three_machines_detect_joins_and_leaves() {
     run(3, |lab| check_joins_and_leaves(lab, &FEW));
 }
 

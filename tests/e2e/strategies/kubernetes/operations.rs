@@ -34,7 +34,7 @@ fn pods_that_terminated_are_removed() {
 /// The application of a pod can still pass its check when its sidecar receives SIGTERM.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_terminating_pod_leaves_when_its_daemon_stops() {
+fn long_a_terminating_pod_leaves_when_its_daemon_stops() {
     // The failure detector needs its ports for itself.
     crate::harness::lab::run(1, |_| {
         let site = Site::new();

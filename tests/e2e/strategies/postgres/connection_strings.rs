@@ -206,7 +206,7 @@ impl Clients {
 
 #[test]
 #[ignore = "make test-long"]
-fn strings_mean_what_they_mean_to_psql() {
+fn long_strings_mean_what_they_mean_to_psql() {
     let clients = Clients::new();
     let mut server = clients.start_server();
     clients.write("passwords", "# comment\nlocalhost:1:*:*:wrong\nlocalhost:*:shop:odd:a '@/\\:+\\\\#\n");
@@ -223,7 +223,7 @@ fn strings_mean_what_they_mean_to_psql() {
 
 #[test]
 #[ignore = "make test-long"]
-fn certificates_of_the_manual_are_judged_as_by_psql() {
+fn long_certificates_of_the_manual_are_judged_as_by_psql() {
     let clients = Clients::new();
     let mut server = clients.start_server();
     for (name, version, root, verified) in [
@@ -245,7 +245,7 @@ fn certificates_of_the_manual_are_judged_as_by_psql() {
 /// `psql` uses TLS in all these cases.
 #[test]
 #[ignore = "make test-real"]
-fn pg18_an_unsupported_algorithm_is_named_and_causes_no_plain_text() {
+fn real_pg18_an_unsupported_algorithm_is_named_and_causes_no_plain_text() {
     let clients = Clients::new();
     let mut server = clients.start_server();
     let created = clients.run("sh", &["-c", RARE_CERTIFICATES], "");
@@ -282,7 +282,7 @@ fn pg18_an_unsupported_algorithm_is_named_and_causes_no_plain_text() {
 
 #[test]
 #[ignore = "make test-real"]
-fn pg18_each_fallback_to_plain_text_is_shown() {
+fn real_pg18_each_fallback_to_plain_text_is_shown() {
     let clients = Clients::new();
     let mut server = clients.start_server();
     let (port, plugins) = (server.port, &clients.plugins);
@@ -321,7 +321,7 @@ fn pg18_each_fallback_to_plain_text_is_shown() {
 
 #[test]
 #[ignore = "make test-real"]
-fn pg18_the_keywords_of_libpq_18_are_accepted() {
+fn real_pg18_the_keywords_of_libpq_18_are_accepted() {
     let clients = Clients::new();
     let table = "
         | postgres://open@HOST/shop?min_protocol_version=3.0&max_protocol_version=latest | open-shop-plain

@@ -57,25 +57,25 @@ fn postgres_outage(fail: fn(&mut Postgres), reason: &str) {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_stopped_database_changes_no_member() {
+fn long_a_stopped_database_changes_no_member() {
     postgres_outage(Store::stop, "Connection refused");
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn a_frozen_database_changes_no_member() {
+fn long_a_frozen_database_changes_no_member() {
     postgres_outage(Store::freeze, "did not answer within 5 s");
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn a_killed_database_changes_no_member() {
+fn long_a_killed_database_changes_no_member() {
     postgres_outage(Store::kill, "Connection refused");
 }
 
 #[test]
 #[ignore = "make test-long"]
-fn outages_of_a_minute_change_no_member() {
+fn long_outages_of_a_minute_change_no_member() {
     long_outages(Postgres::start, POSTGRES);
 }
 
@@ -83,7 +83,7 @@ fn outages_of_a_minute_change_no_member() {
 /// five, and shrinks again.
 #[test]
 #[ignore = "make test-long"]
-fn starts_and_stops_are_noticed_immediately() {
+fn long_starts_and_stops_are_noticed_immediately() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let config = config(&server.url(), "60s");
     let cluster = Cluster::start(&plugins, &config, 2);
@@ -118,7 +118,7 @@ fn starts_and_stops_are_noticed_immediately() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_killed_node_is_down_and_returns() {
+fn long_a_killed_node_is_down_and_returns() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let mut cluster = Cluster::start(&plugins, &server.config(), 3);
     let begin = now();
@@ -137,7 +137,7 @@ fn a_killed_node_is_down_and_returns() {
 /// The others miss the node, but the node loses no member.
 #[test]
 #[ignore = "make test-long"]
-fn a_node_that_loses_only_the_database_returns_with_it() {
+fn long_a_node_that_loses_only_the_database_returns_with_it() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     server.run("CREATE ROLE lone LOGIN SUPERUSER");
     let cluster = Cluster::start(&plugins, &server.config(), 2);
@@ -162,7 +162,7 @@ fn a_node_that_loses_only_the_database_returns_with_it() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
+fn long_a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
     let server = Postgres::start();
     let cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &server.config(), 5);
     for sql in ["TRUNCATE cluster_nodes", "DROP TABLE cluster_nodes"] {
@@ -183,7 +183,7 @@ fn a_table_that_is_emptied_dropped_or_read_only_costs_no_member() {
 
 #[test]
 #[ignore = "make test-long"]
-fn discover_creates_no_table() {
+fn long_discover_creates_no_table() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let config = format!("{{ url = {:?} }}", server.url());
     let directory = plugins.path().to_str().unwrap();
@@ -195,7 +195,7 @@ fn discover_creates_no_table() {
 /// With the table and the rights of the page, the strategy needs no others.
 #[test]
 #[ignore = "make test-long"]
-fn the_page_has_the_table_and_its_rights() {
+fn long_the_page_has_the_table_and_its_rights() {
     let server = Postgres::start();
     let page =
         fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/strategies/postgres.md")).unwrap();
@@ -211,7 +211,7 @@ fn the_page_has_the_table_and_its_rights() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_lost_node_is_connected_again_only_if_it_still_runs() {
+fn long_a_lost_node_is_connected_again_only_if_it_still_runs() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let (config, names) = (config(&server.url(), "2s"), ["a@127.0.0.1", "b@127.0.0.1"]);
     let service = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -48,7 +48,7 @@ fn living(server: &Postgres) -> String {
 
 #[test]
 #[ignore = "make test-long"]
-fn nodes_follow_a_promotion_and_stay_while_their_server_accepts_writes() {
+fn long_nodes_follow_a_promotion_and_stay_while_their_server_accepts_writes() {
     let ((mut old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     let cluster = Cluster::start(&plugins, &config, 2);
     let renewed = |server: &Postgres| server.run("SELECT max(expires_at) FROM cluster_nodes");
@@ -72,7 +72,7 @@ fn nodes_follow_a_promotion_and_stay_while_their_server_accepts_writes() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_first_writable_address_of_a_name_is_used() {
+fn long_the_first_writable_address_of_a_name_is_used() {
     let ((first, second), plugins) = (start_servers_with_one_port(), Plugins::with(&[POSTGRES]));
     let directory = private_directory();
     let hosts = directory.path().join("hosts");
@@ -88,7 +88,7 @@ fn the_first_writable_address_of_a_name_is_used() {
 
 #[test]
 #[ignore = "make test-long"]
-fn without_a_writable_host_the_error_names_each_one() {
+fn long_without_a_writable_host_the_error_names_each_one() {
     let ((mut old, new, config), plugins) = (start_servers(), Plugins::with(&[POSTGRES]));
     old.stop();
 

@@ -8,7 +8,7 @@ use crate::harness::host::{POSTGRES, Plugins, outcome};
 
 #[test]
 #[ignore = "make test-long"]
-fn the_later_of_two_processes_with_one_name_is_the_member() {
+fn long_the_later_of_two_processes_with_one_name_is_the_member() {
     let server = Postgres::start();
     two_processes_with_one_name(&config(&server.url(), "2s"), POSTGRES);
 }
@@ -16,7 +16,7 @@ fn the_later_of_two_processes_with_one_name_is_the_member() {
 /// A clock that was set back makes the incarnation of the next start smaller.
 #[test]
 #[ignore = "make test-long"]
-fn a_node_returns_when_the_entry_of_a_later_incarnation_ends() {
+fn long_a_node_returns_when_the_entry_of_a_later_incarnation_ends() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let cluster = Cluster::start(&plugins, &server.config(), 1);
     cluster.wait_for_counter("heartbeats", 1);
@@ -35,7 +35,7 @@ fn a_node_returns_when_the_entry_of_a_later_incarnation_ends() {
 /// Each role has other settings. All nodes see each other start and crash.
 #[test]
 #[ignore = "make test-long"]
-fn settings_of_the_server_and_of_roles_change_nothing() {
+fn long_settings_of_the_server_and_of_roles_change_nothing() {
     let roles: [&[&str]; 5] = [
         // The text of a time has the abbreviation IST, which PostgreSQL reads as the time of Israel.
         &["DateStyle = 'SQL, DMY'", "TimeZone = 'Asia/Kolkata'"],
@@ -75,7 +75,7 @@ fn settings_of_the_server_and_of_roles_change_nothing() {
 
 #[test]
 #[ignore = "make test-long"]
-fn invalid_rows_are_skipped() {
+fn long_invalid_rows_are_skipped() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let cluster = Cluster::start(&plugins, &server.config(), 2);
     server.run(
@@ -104,7 +104,7 @@ fn invalid_rows_are_skipped() {
 
 #[test]
 #[ignore = "make test-long"]
-fn a_read_only_database_costs_a_daemon_without_a_node_no_member() {
+fn long_a_read_only_database_costs_a_daemon_without_a_node_no_member() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let (cluster, observer) =
         (Cluster::start(&plugins, &server.config(), 2), start_observer(&plugins, &server.config()));
@@ -127,7 +127,7 @@ fn a_read_only_database_costs_a_daemon_without_a_node_no_member() {
 /// The primary accepts connections and never answers. Its standby is promoted.
 #[test]
 #[ignore = "make test-long"]
-fn a_failover_from_a_frozen_primary_changes_no_member() {
+fn long_a_failover_from_a_frozen_primary_changes_no_member() {
     let (primary, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let standby = primary.standby();
     let url = format!("postgres://postgres@127.0.0.1:{},127.0.0.1:{}/postgres", primary.port, standby.port);
@@ -143,7 +143,7 @@ fn a_failover_from_a_frozen_primary_changes_no_member() {
 /// Supabase grants all rights on new tables of `public` to the role of anonymous visitors.
 #[test]
 #[ignore = "make test-long"]
-fn default_privileges_allow_no_role_to_write() {
+fn long_default_privileges_allow_no_role_to_write() {
     let server = Postgres::start();
     server.run(r#"CREATE ROLE "Anon"; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO "Anon", PUBLIC"#);
     let _cluster = Cluster::start(&Plugins::with(&[POSTGRES]), &server.config(), 2);
@@ -155,7 +155,7 @@ fn default_privileges_allow_no_role_to_write() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_error_about_an_older_layout_has_the_statement_that_upgrades_it() {
+fn long_the_error_about_an_older_layout_has_the_statement_that_upgrades_it() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     server.run(
         "CREATE TABLE cluster_nodes (cluster text NOT NULL, name text NOT NULL, PRIMARY KEY (cluster, name))",
@@ -189,7 +189,7 @@ fn the_error_about_an_older_layout_has_the_statement_that_upgrades_it() {
 /// A tool for migrations may also change the order of the columns.
 #[test]
 #[ignore = "make test-long"]
-fn a_newer_layout_does_not_stop_the_strategy() {
+fn long_a_newer_layout_does_not_stop_the_strategy() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     let mut cluster = Cluster::start(&plugins, &server.config(), 2);
     assert_eq!(server.run(LAYOUT), "cluster-host layout 2");
@@ -205,7 +205,7 @@ fn a_newer_layout_does_not_stop_the_strategy() {
 
 #[test]
 #[ignore = "make test-long"]
-fn the_rows_of_the_last_release_are_read_and_written() {
+fn long_the_rows_of_the_last_release_are_read_and_written() {
     let (server, plugins) = (Postgres::start(), Plugins::with(&[POSTGRES]));
     server.run(&test_support::read_released("table.sql"));
     let host = start(&plugins, &server.config(), "a@h");

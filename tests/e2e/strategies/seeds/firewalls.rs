@@ -31,7 +31,7 @@ struct Daemon {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_blocked_machine_is_unready_and_harms_nobody_as_with_a_list() {
+fn long_a_blocked_machine_is_unready_and_harms_nobody_as_with_a_list() {
     lab::run(2 * MACHINES, |lab| {
         with_seeds_and_with_a_list(lab, |site| {
             let seed = site.start(1, None);
@@ -72,7 +72,7 @@ fn a_blocked_machine_is_unready_and_harms_nobody_as_with_a_list() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn status_warns_about_a_firewall_that_the_seed_hides_as_with_a_list() {
+fn long_status_warns_about_a_firewall_that_the_seed_hides_as_with_a_list() {
     lab::run(2 * MACHINES, |lab| {
         with_seeds_and_with_a_list(lab, |site| {
             let healthy = [(1, "web"), (2, "web"), (3, "db")].map(|(at, name)| site.start(at, Some(name)));

@@ -47,7 +47,7 @@ fn endpoints(host: &Host) -> Vec<String> {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn each_daemon_hands_out_an_address_that_it_can_reach() {
+fn long_each_daemon_hands_out_an_address_that_it_can_reach() {
     lab::run(3, |lab| {
         add_second_network(lab);
         let node = "node = { service = 'web', port = 80, interface = '*' }";
@@ -85,7 +85,7 @@ fn each_daemon_hands_out_an_address_that_it_can_reach() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_member_that_answers_at_none_of_its_addresses_is_reported() {
+fn long_a_member_that_answers_at_none_of_its_addresses_is_reported() {
     lab::run(3, |lab| {
         add_second_network(lab);
         let _wrong = start(lab, 1, "10.77.0.1", "node = { service = 'web', port = 80 }");
@@ -106,7 +106,7 @@ fn a_member_that_answers_at_none_of_its_addresses_is_reported() {
 /// Containers on different hosts get the same addresses on their local bridges.
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn an_address_that_leads_to_another_machine_is_never_handed_out() {
+fn long_an_address_that_leads_to_another_machine_is_never_handed_out() {
     lab::run(3, |lab| {
         add_second_network(lab);
         for machine in [1, WORKER] {
@@ -127,7 +127,7 @@ fn an_address_that_leads_to_another_machine_is_never_handed_out() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn an_instance_that_only_answers_through_a_witness_is_reported() {
+fn long_an_instance_that_only_answers_through_a_witness_is_reported() {
     lab::run(3, |lab| {
         add_second_network(lab);
         let node = "node = { service = 'web', port = 80, interface = '*' }";
@@ -145,7 +145,7 @@ fn an_instance_that_only_answers_through_a_witness_is_reported() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn more_addresses_than_a_node_can_announce_are_an_error() {
+fn long_more_addresses_than_a_node_can_announce_are_an_error() {
     lab::run(2, |lab| {
         for number in 1..=16 {
             ip(1, &format!("address add 10.{number}.0.1/24 dev eth0"));
@@ -169,7 +169,7 @@ fn more_addresses_than_a_node_can_announce_are_an_error() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_laptop_with_a_vpn_runs_a_cluster_on_loopback() {
+fn long_a_laptop_with_a_vpn_runs_a_cluster_on_loopback() {
     lab::run(1, |lab| {
         ip(1, "address add 100.101.102.103/32 dev eth0");
         let daemon = start(lab, 1, "127.0.0.1", "node.service = 'one'");

@@ -20,7 +20,7 @@ fn start(lab: &Lab, machine: usize, plugins: &Plugins, lines: &[&str]) -> Host {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn a_node_that_cannot_join_is_not_ready_and_says_so() {
+fn long_a_node_that_cannot_join_is_not_ready_and_says_so() {
     lab::run(3, |lab| {
         const SOURCE: &str =
             "topologies.default = { strategy = 'file', config.path = '/run/list', seeds = true }";
@@ -51,7 +51,7 @@ fn a_node_that_cannot_join_is_not_ready_and_says_so() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
-fn status_gives_both_addresses_when_a_second_machine_takes_a_name() {
+fn long_status_gives_both_addresses_when_a_second_machine_takes_a_name() {
     lab::run(3, |lab| {
         const SEEDS: &str = "seeds = ['10.77.0.1']";
         const DB: &str = "node = { name = 'db@main', service = 'db', port = 5432 }";

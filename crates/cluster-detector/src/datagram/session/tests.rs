@@ -244,7 +244,7 @@ fn idle_sessions_stay_only_for_the_given_addresses_also_if_both_sides_began_one(
 
 #[test]
 #[ignore = "make test-long"]
-fn silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session() {
+fn long_silent_addresses_and_recorded_initiations_fill_no_memory_and_block_no_session() {
     let mut pair = Pair::new();
     assert!(pair.is_connected());
     for port in 0..u16::try_from(HANDSHAKES_MAX + 10).unwrap() {

@@ -142,7 +142,7 @@ fn verify_peer(pki: &Pki, certfile: &str) -> String {
 /// refused.
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn both_nodes_verify_certificates() {
+async fn long_both_nodes_verify_certificates() {
     let (pki, other_pki) = (Pki::new(), Pki::named("other"));
     let certfile = issue(&pki);
     let ours = pki.with(&certfile);
@@ -172,7 +172,7 @@ async fn both_nodes_verify_certificates() {
 
 #[tokio::test]
 #[ignore = "needs erlang"]
-async fn no_certificates_are_necessary_without_verification() {
+async fn long_no_certificates_are_necessary_without_verification() {
     let pki = Pki::new();
     let beam = Beam::start(&format!("{{certfile, {:?}}}", pki.issue("node.pem", &["other"])));
     assert_eq!(beam.status(json!({ "verify": "verify_none" })).await.unwrap(), b"sok");
