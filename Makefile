@@ -1,4 +1,5 @@
 # The targets of users, and of a first change. The included files have the others, which `make help-all` lists.
+# A rule without a `##` description is a step of another target, or of a workflow.
 
 SHELL := bash
 .SHELLFLAGS := -euo pipefail -c
@@ -26,7 +27,7 @@ ifeq ($(shell uname -sm),Linux x86_64)
 export MALLOC_CONF ?= thp:always,metadata_thp:always
 endif
 
-include scripts/make/tests.mk scripts/make/lint.mk scripts/make/platforms.mk scripts/make/reliability.mk scripts/make/bench.mk scripts/make/release.mk
+include $(patsubst %,scripts/make/%.mk,tests lab lint platforms reliability bench release)
 
 # The README goes on to use this build.
 .PHONY: demo
@@ -70,7 +71,7 @@ test: $(if $(IS_MAC),test-portable demo,test-unmarked test-demo test-smoke) ## R
 lint: fmt erlang-format clippy doc deny ## Check the format, Clippy, rustdoc and licences
 
 .PHONY: test-all
-test-all: test lint test-long test-real sim ## Run test and lint, then long tests, real servers and simulations
+test-all: test lint-all test-long memcheck test-real faults platforms sim ## Run the lints and the test suites, including other platforms. Takes about two hours
 
 .PHONY: clean
 clean: ## Remove target/, and the built plugins in plugins/
@@ -78,12 +79,13 @@ clean: ## Remove target/, and the built plugins in plugins/
 	rm -f plugins/*.$(SO)
 
 # Prints the targets with a description, from the files that follow.
-LIST_TARGETS = awk -F ':.*\#\# ' 'FNR == 1 && NR > 1 { print "\n" FILENAME } /^[a-z0-9-]+:.*\#\# / { printf "  make %-15s %s\n", $$1, $$2 }'
+LIST_TARGETS = awk -F ':.*\#\# ' 'FNR == 1 && NR > 1 { print "" } /^[a-z0-9-]+:.*\#\# / { printf "  make %-12s %s\n", $$1, $$2 }'
 
 .PHONY: help
 help:
 	@$(LIST_TARGETS) Makefile
+	@echo 'To list the other targets too, run `make help-all`.'
 
 .PHONY: help-all
-help-all: ## List the other targets too: sets of tests, benchmarks and releases
+help-all:
 	@$(LIST_TARGETS) $(MAKEFILE_LIST)

@@ -14,7 +14,18 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        set: [sim, fuzz, soak, test-recipes, test-stable-names, test-library, test-machines, test-docker, test-deploys, test-each-crate, dialyzer, dist-check]
+        set:
+          - sim
+          - fuzz
+          - soak
+          - test-real PARTS="recipes dialyzer"
+          - lab SUITE=stable-names
+          - lab SUITE=library
+          - lab SUITE=machines
+          - lab SUITE=docker
+          - test-elixir MIX_TEST_OPTIONS="--only deploys"
+          - test-each-crate
+          - dist-check
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 120

@@ -21,20 +21,19 @@ jobs:
       matrix:
         set:
           - test
-          - lint check-fuzz docs workflows python-style
+          - lint-all
           - test-long
-          - test-servers test-elixir-real
+          - test-real PARTS="servers elixir"
           - sim-small
           - faults
           - memcheck
-          - test-netsplits test-failover
-          - test-pods
-          - test-plugin-release ec2
+          - lab SUITE="netsplits failover"
+          - lab SUITE=pods
+          - test-real PARTS="plugin-release ec2"
           - semver
-          - platforms test-wine
-          - macos
+          - platforms
           - test-elixir
-          - test-upgrade
+          - lab SUITE=upgrade
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
     timeout-minutes: 90

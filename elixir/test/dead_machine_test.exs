@@ -1,6 +1,6 @@
 defmodule DeadMachineTest do
   @moduledoc """
-  A connection closes when the source has dropped its node and the machine is dead. `make test-failover` has the
+  A connection closes when the source has dropped its node and the machine is dead. `make lab SUITE=failover` has the
   timing, libcluster's rule as the control, and the sidecar.
   """
   use ExUnit.Case

@@ -1,7 +1,7 @@
 defmodule DeployTest do
   @moduledoc """
   Joins and rolling deploys of nodes that find each other through DNS. As behind a readiness probe, DNS lists a node only
-  after it has started. `make test-deploys` runs the long series, with their controls.
+  after it has started. The long series, with their controls, have the tag `deploys`.
   """
   use ExUnit.Case
   import TestNode

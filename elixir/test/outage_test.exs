@@ -1,6 +1,7 @@
 defmodule OutageTest do
   @moduledoc """
-  Connections that went dead together close together. `make test-failover` measures what that does for the healthy nodes.
+  Connections that went dead together close together. `make lab SUITE=failover` measures what that does for
+  the healthy nodes.
   """
   use ExUnit.Case
   import TestNode

@@ -1,6 +1,6 @@
 # Benchmarks. docs/reference/benchmarks.md has their results.
 
-bench bench-detector: MORE_PACKAGES = cluster-host-bundle
+bench lab-detector: MORE_PACKAGES = cluster-host-bundle
 
 .PHONY: bench
 bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and write their page. Needs micromamba. Options: BENCHMARKS, such as proxies
@@ -8,10 +8,6 @@ bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and w
 	$(CARGO) build --locked --profile bench --package benches
 	$(CARGO) build --manifest-path examples/tonic/Cargo.toml --target-dir "$(TARGET)/tonic"
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl erlang elixir -- scripts/benchmarks.py $(BENCHMARKS)
-
-.PHONY: bench-detector
-bench-detector: plugins setup-bench ## Measure the failure detector next to Serf and memberlist. Options: BENCH_OPTIONS, such as --help
-	$(LAB).detector --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(BENCH_OPTIONS)
 
 # Debian's Go libraries are in /usr/share/gocode, so this downloads no modules.
 .PHONY: setup-bench

@@ -1,24 +1,27 @@
 # Checks that run no test, and generated files.
 
+.PHONY: lint-all
+lint-all: workflows python-style docs lint check-fuzz ## Run lint and docs, and check the workflows, Python and fuzz targets. Needs micromamba
+
 .PHONY: fmt
-fmt: ## Check the format of the code
+fmt:
 	$(CARGO) fmt --all --check
 
-# Versions of efmt differ in their style, so this installs its own.
+# Versions of efmt differ in their style, so this installs its own. EFMT=--write fixes the format.
 .PHONY: erlang-format
 erlang-format: EFMT ?= --check --check-line-length 120
-erlang-format: ## Check the format of the Erlang package. EFMT=--write fixes it
+erlang-format:
 	CARGO_PROFILE_DEV_DEBUG=false $(CARGO) install efmt@0.21.1 --locked --debug --quiet --root "$(TARGET)/efmt"
 	"$(TARGET)/efmt/bin/efmt" $(EFMT) elixir/src/* elixir/install.escript elixir/rebar.config
 
 .PHONY: clippy
-clippy: ## Check the code with Clippy, including the benchmarks
+clippy:
 	$(CARGO) clippy --workspace --all-targets -- --deny warnings
 	$(CARGO) clippy --package cluster-host --lib --no-default-features -- --deny warnings
 	$(CARGO) clippy --package cluster-client --package cluster-sdk --package libcluster --no-default-features --features cluster-sdk/host -- --deny warnings
 
 .PHONY: doc
-doc: ## Build the Rust documentation
+doc:
 	RUSTDOCFLAGS=--deny=warnings $(CARGO) doc --no-deps
 
 .PHONY: setup-deny
@@ -26,11 +29,12 @@ setup-deny:
 	scripts/setup/cargo.sh deny
 
 .PHONY: deny
-deny: setup-deny ## Check the licences and sources of dependencies, and forbidden crates
+deny: setup-deny
 	$(CARGO) deny check bans licenses sources
 
+# This downloads the advisory database, so its result changes without a commit. It has its own workflow.
 .PHONY: advisories
-advisories: setup-deny ## Check dependencies for known vulnerabilities. Downloads the advisory database
+advisories: setup-deny
 	$(CARGO) deny check advisories
 
 # The feature `host` is for cluster-host itself, and not part of the promise in docs/internals/abi.md.
@@ -43,19 +47,21 @@ semver: ## Check that plugins written for the frozen SDK still compile
 	$(SEMVER_CHECKS) --package cluster-core --features serde
 	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
 
+# Checks the code with the compiler of `rust-version`. Needs rustup.
 .PHONY: oldest-rust
 oldest-rust: RUST = $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-oldest-rust: ## Check the code with the compiler of `rust-version`. Needs rustup
+oldest-rust:
 	rustup toolchain install $(RUST) --profile minimal --no-self-update
 	rustup run $(RUST) cargo check --locked --workspace --all-targets
 
+# actionlint runs ShellCheck on the steps too.
 .PHONY: workflows
-workflows: ## Check .github/workflows with actionlint and ShellCheck. Needs micromamba
+workflows:
 	scripts/setup/tests.sh workflows
 	PATH=$$(realpath "$(TARGET)/real/workflows/bin"):$$PATH actionlint .github/workflows/*.yml cluster-host/templates/release.yml
 
 .PHONY: python-style
-python-style: ## Check the Python code and its format with ruff. Needs micromamba
+python-style:
 	scripts/setup/tests.sh ruff
 	"$(TARGET)/real/ruff/bin/ruff" check --no-cache
 	"$(TARGET)/real/ruff/bin/ruff" format --no-cache --diff

@@ -1,4 +1,4 @@
-# Other platforms, from Linux. docs/operations/platforms.md says what each target shows.
+# Other platforms, from Linux. docs/operations/platforms.md says what each step shows.
 
 # These builds use another compiler, which would invalidate the results in the usual directory.
 PLATFORMS := $(abspath $(TARGET))/platforms
@@ -12,7 +12,7 @@ setup-platforms:
 	scripts/setup/tests.sh windows
 
 .PHONY: platforms
-platforms: windows-build check-windows check-armv7 link-macos-example ## Build the library for Windows, ARMv7 and macOS. Needs micromamba or rustup
+platforms: windows-build check-windows check-armv7 link-macos-example macos test-wine ## Build for Windows, ARMv7 and macOS, and run nodes under Wine. Needs micromamba or rustup
 
 .PHONY: windows-build
 windows-build: setup-platforms
@@ -35,7 +35,7 @@ link-macos-example: setup-platforms
 
 # The daemon also uses three of Apple's frameworks. scripts/cross/frameworks lists the symbols that it takes from them.
 .PHONY: macos
-macos: setup-platforms ## Check the programs and plugins with Clippy for Apple silicon, and link the daemon. Needs micromamba or rustup
+macos: setup-platforms
 	$(CROSS) cargo-zigbuild clippy --locked $(FOR_MACOS) --package 'cluster-*' --package 'strategy-*' -- --deny warnings
 	$(CROSS) cargo-zigbuild rustc --locked $(FOR_MACOS) --package cluster-host --bin cluster-host -- \
 	    -L "framework=$(CURDIR)/scripts/cross/frameworks"
@@ -46,12 +46,13 @@ test-wine: RUST_TEST_THREADS = 1
 test-wine: export WINDOWS_NODE = $(PLATFORMS)/x86_64-pc-windows-msvc/debug/portable-node.exe
 test-wine: export WINEPREFIX = $(PLATFORMS)/wine
 test-wine: export WINEDEBUG = -all
-test-wine: debug fetch setup-tests windows-build ## Run three Windows nodes under Wine, with a Linux daemon. Needs micromamba or rustup
+test-wine: debug fetch setup-tests windows-build
 	$(WITH) namespaces ip -- scripts/isolated.sh sh -c 'wineboot --init && wineserver --wait'
 	cp "$(PLATFORMS)/windows-shims/bcryptprimitives.dll" "$(dir $(WINDOWS_NODE))"
 	$(WITH) namespaces ip nft -- scripts/isolated.sh $(RUST_TESTS) --ignored wine::
 
+# The tests that don't need Linux, which `make test` runs on a Mac.
 .PHONY: test-portable
-test-portable: ## Run the tests that need no Linux, such as on macOS
+test-portable:
 	$(CARGO) test --locked --no-fail-fast --lib --test strategies --test portable --package cluster-host-bundle \
 	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-loader libcluster strategy-gossip portable-node)

@@ -48,24 +48,25 @@ fuzz-%:
 # The code for the fuzzers is hidden from other builds. Nothing is linked here, so libFuzzer needn't be compiled.
 .PHONY: check-fuzz
 check-fuzz: export CUSTOM_LIBFUZZER_PATH = /nonexistent/libfuzzer.a
-check-fuzz: ## Check that the fuzz targets compile
+check-fuzz:
 	RUSTFLAGS=--cfg=fuzzing $(CARGO) check --locked --target-dir "$(TARGET)/fuzz" --package fuzz --features libfuzzer
 
 .PHONY: faults
-faults: debug setup-tests ## Run daemons under faults, and write the effects to target/reliability/faults/
+faults: timed-faults busy-faults lab-load lab-state ## Run daemons under faults, and write the effects to target/reliability/faults/
+
+.PHONY: setup-faults
+setup-faults: setup-tests
 	scripts/setup/tests.sh faults
+
+.PHONY: timed-faults
+timed-faults: debug setup-faults
 	rm -rf "$(TARGET)/reliability/faults"
 	$(WITH) namespaces ip nft knotd faketime -- $(RUST_TESTS) --ignored reliability:: --skip reliability::busy::
-	$(MAKE) busy-faults
 
 .PHONY: busy-faults
 busy-faults: RUST_TEST_THREADS = 2
-busy-faults:
+busy-faults: debug setup-faults
 	$(WITH) namespaces ip nft -- $(RUST_TESTS) --ignored reliability::busy::
-	$(WITH) namespaces ip python3 -- $(LAB).load --test \
-	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
-	$(WITH) namespaces ip python3 -- $(LAB).state --test \
-	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
 
 .PHONY: reliability
 reliability: sim fuzz faults ## Run sim, fuzz and faults, and write their results to docs/reference/reliability.md

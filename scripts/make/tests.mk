@@ -11,8 +11,6 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers kubectl postgres nginx caddy python))
 REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
-# $(LAB).SUITE runs one of the suites that tests/lab/__init__.py lists.
-LAB := python3 -B -m tests.lab
 # NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
 WITH := scripts/with-tools.sh
 IF_POSSIBLE := $(WITH) $(if $(filter 1,$(STRICT)),,--or-skip)
@@ -30,14 +28,17 @@ debug:
 fetch:
 	$(CARGO) fetch --locked --quiet
 
+# Unpacks the missing tools of `make test` below target/.
 .PHONY: setup-tests
-setup-tests: ## Unpack the missing tools of `make test` below target/
+setup-tests:
 	scripts/setup/tests.sh
 
+# Installs the Debian packages that `make test-long` needs.
 .PHONY: setup-test-all
-setup-test-all: setup-tests ## Install the Debian packages that `make test-all` needs
+setup-test-all: setup-tests
 	scripts/setup/tests.sh all
 
+# Installs the servers from conda-forge below target/.
 .PHONY: setup-real
 setup-real: fetch setup-tests
 	scripts/setup/tests.sh real
@@ -68,7 +69,7 @@ smoke-elixir: debug setup-tests
 # `make test-real` has the other tests of the Elixir package.
 .PHONY: test-long
 test-long: MIX_TEST_OPTIONS = --only rebar3
-test-long: setup-test-all test-marked test-doc test-elixir elixir-format test-networks publishable test-as-root ## Run variations, long waits, and tests that need servers or a browser
+test-long: setup-test-all test-marked test-doc test-elixir elixir-format lab-networks publishable test-as-root ## Run variations, long waits, and the guides' commands. Needs root or sudo
 
 .PHONY: test-marked
 test-marked: RUST_TEST_THREADS = 6
@@ -92,23 +93,50 @@ test-elixir: debug ## Test the package for Elixir and Erlang, with the OTP on th
 elixir-format:
 	$(WITH) erlang elixir -- env --chdir elixir mix format --check-formatted
 
-.PHONY: test-networks
-test-networks: debug ## Test the failure detector and gossip under faults of real networks. Options: CASES
-	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector --test \
-	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" $(if $(CASES),--cases $(CASES))
+# `make test-real PARTS=NAME` runs the rule real-NAME.
+REAL_PARTS := servers recipes elixir dialyzer plugin-release ec2 labs
+PARTS ?= $(REAL_PARTS)
 
-# The plugin has its own Cargo workspace, so the other checks do not include it.
+.PHONY: test-real
+test-real: $(PARTS:%=real-%) ## Test against real Kubernetes, Consul, proxies, OTP 29 and more. Needs micromamba. Options: PARTS
+
+real-%:
+	@echo "error: there is no part named '$*'; set PARTS to some of these: $(REAL_PARTS)" >&2; exit 2
+
+# Kubernetes, etcd and PostgreSQL run in namespaces, where they reach no network, and end with the tests.
+.PHONY: real-servers
+real-servers: RUST_TEST_THREADS = 4
+real-servers: debug setup-real lab-fixed-servers
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored real_
+
+# The guides' recipes for proxies, Consul, Nomad and PostgreSQL.
+.PHONY: real-recipes
+real-recipes: RUST_TEST_THREADS = 4
+real-recipes: debug setup-real
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored recipes::
+
+# The Elixir package on OTP 29.
+.PHONY: real-elixir
+real-elixir: export MIX_COMPILE_OPTIONS = --warnings-as-errors
+real-elixir: debug setup-real
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
+	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
+
+.PHONY: real-dialyzer
+real-dialyzer: setup-real
+	PATH=$(REAL_BEAM):$$PATH scripts/elixir-dialyzer.sh "$(TARGET)/real/dialyzer"
+
+# Builds a new plugin's release for x86-64 and ARM, and upgrades a running cluster with it.
+.PHONY: real-plugin-release
+real-plugin-release: debug fetch setup-tests
+	scripts/setup/cross.sh
+	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored authoring::release::
+
+# The plugin has its own Cargo workspace, so the other checks do not include it. The server moto simulates AWS.
 EC2_TARGET := $(abspath $(TARGET))/ec2
 
-.PHONY: ec2-build
-ec2-build:
-	cd plugins/strategy-ec2; \
-	$(CARGO) fmt --check; \
-	$(CARGO) clippy --locked --target-dir "$(EC2_TARGET)" --all-targets -- --deny warnings; \
-	$(CARGO) test --locked --target-dir "$(EC2_TARGET)" --no-run
-
-.PHONY: ec2
-ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server moto simulates Amazon
+.PHONY: real-ec2
+real-ec2: ec2-build debug setup-deny
 	source scripts/tools.sh; \
 	export MOTO_SERVER CLUSTER_HOST CARGO_TARGET_DIR; \
 	MOTO_SERVER=$$(scripts/setup/moto.sh); \
@@ -123,103 +151,19 @@ ec2: ec2-build debug setup-deny ## Check the plugin strategy-ec2. The server mot
 	"$$CLUSTER_HOST" plugins test "$$plugin" ecs --config "{ $$options, cluster = 'a', service = 'a' }"; \
 	$(CARGO) deny check --allow license-not-encountered bans licenses sources
 
-.PHONY: test-real
-test-real: test-servers test-recipes test-stable-names test-library test-elixir-real test-netsplits test-failover test-pods test-machines test-docker test-plugin-release ec2 workflows ## Run tests with real Kubernetes, Nomad, Consul, proxies and OTP 29. Needs micromamba
+.PHONY: ec2-build
+ec2-build:
+	cd plugins/strategy-ec2; \
+	$(CARGO) fmt --check; \
+	$(CARGO) clippy --locked --target-dir "$(EC2_TARGET)" --all-targets -- --deny warnings; \
+	$(CARGO) test --locked --target-dir "$(EC2_TARGET)" --no-run
 
-# The servers run in namespaces, where they reach no network, and end with the tests.
-.PHONY: test-servers
-test-servers: RUST_TEST_THREADS = 4
-test-servers: debug setup-real ## Test against real Kubernetes, etcd and PostgreSQL. Needs micromamba
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored real_
-	$(WITH) namespaces ip nft python3 -- $(LAB).fixed_servers \
-	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+.PHONY: real-labs
+real-labs: lab-stable-names lab-library lab-netsplits lab-failover lab-pods lab-machines lab-docker
 
-.PHONY: test-recipes
-test-recipes: RUST_TEST_THREADS = 4
-test-recipes: debug setup-real ## Run the guides' recipes for proxies, Consul, Nomad and PostgreSQL. Needs micromamba
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored recipes::
-
-# This compiles the SDK for x86-64 and ARM, which takes minutes, so `.ci/run` leaves it out.
-.PHONY: test-plugin-release
-test-plugin-release: debug fetch setup-tests ## Release a new plugin, and upgrade a running cluster with it. Needs micromamba or rustup
-	scripts/setup/cross.sh
-	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored authoring::release::
-
-.PHONY: test-stable-names
-test-stable-names: debug setup-real ## Run etcd and NATS with the guide's stable names. Needs micromamba. Options: STABLE_NAMES, such as --help
-	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh $(LAB).stable_names \
-	    --program "$(TARGET)/debug/cluster-host" $(STABLE_NAMES)
-
-# These programs have their own Cargo workspace, so the other checks do not include them.
-.PHONY: library-build
-library-build:
-	$(CARGO) build --manifest-path examples/Cargo.toml --target-dir "$(TARGET)/library"
-
-.PHONY: test-library
-test-library: library-build setup-tests ## Take the Rust library's examples through restarts and dead machines
-	cd examples && $(CARGO) fmt --check
-	$(WITH) namespaces ip nft python3 -- $(LAB).library cache --programs "$(TARGET)/library/debug"
-	$(WITH) namespaces ip nft python3 -- $(LAB).library ractor --programs "$(TARGET)/library/debug"
-
-.PHONY: test-elixir-real
-test-elixir-real: export MIX_COMPILE_OPTIONS = --warnings-as-errors
-test-elixir-real: debug setup-real
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
-	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
-
-# The first run takes minutes, so `.ci/run` leaves it out.
-.PHONY: dialyzer
-dialyzer: setup-real ## Check the types of the package for Elixir and Erlang, on OTP 29. Needs micromamba
-	PATH=$(REAL_BEAM):$$PATH scripts/elixir-dialyzer.sh "$(TARGET)/real/dialyzer"
-
-.PHONY: test-deploys
-test-deploys: ## Run long series of joins and rolling deploys with singletons and a hash ring, each next to a control
-	$(MAKE) test-elixir MIX_TEST_OPTIONS="--only deploys"
-
-.PHONY: test-netsplits
-test-netsplits: NETSPLITS ?= --runs 1 --variants tcp tls delay dns custom
-test-netsplits: debug setup-real ## Test `disconnect_after` on OTP 29. Needs micromamba. Options: NETSPLITS, such as --help
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).netsplits $(NETSPLITS)
-
-.PHONY: test-failover
-test-failover: debug setup-real ## Compare Erlang's failover with libcluster's rule when a source drops a node. Needs micromamba. Options: FAILOVER, such as --help
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).failover $(FAILOVER)
-
-.PHONY: test-machines
-test-machines: debug setup-tests ## Follow the guides on three machines with a real systemd. Needs root, and Debian 12
-	scripts/setup/tests.sh machines
-	$(WITH) root ip python3 -- $(LAB).machines --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" \
-	    --packages "$(TARGET)/machines"
-
-.PHONY: test-docker
-test-docker: debug setup-tests ## Run the Compose example on Docker and Swarm. Needs root, Debian 12 and micromamba. Options: CASES
-	scripts/setup/tests.sh docker
-	$(WITH) root ip python3 -- $(LAB).docker --program "$(TARGET)/debug/cluster-host" --tools "$(TARGET)/real" $(CASES)
-
-.PHONY: test-pods
-test-pods: debug setup-real ## Run deploy/kubernetes on a real control plane. Needs micromamba. Options: SCENARIOS, such as --help
-	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh $(LAB).pods \
-	    --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps" --bundle "$(BUNDLE)" \
-	    --directory "$(TARGET)/pods" $(SCENARIOS)
-
-# Commit of the last release. Until 0.1 is published, it is the last commit that changed the formats of 0.1.
-UPGRADE_FROM ?= 70f723af56890ce0b7326342b3fe8e6fcaf33441
-UPGRADE := $(TARGET)/upgrade
-
-.PHONY: test-upgrade
-test-upgrade: debug setup-real ## Roll clusters from the last release to this code, and back. Needs micromamba. Options: UPGRADE_FROM, SETUPS
-	@git cat-file -e '$(UPGRADE_FROM)^{commit}' || { echo "error: UPGRADE_FROM=$(UPGRADE_FROM) is missing here; use a complete clone" >&2; exit 1; }
-	mkdir -p "$(UPGRADE)/source"
-	GIT_INDEX_FILE="$(abspath $(UPGRADE))/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'
-	$(CARGO) build --locked --manifest-path "$(UPGRADE)/source/Cargo.toml" --target-dir "$(UPGRADE)/build" \
-	    --package cluster-host --package cluster-host-bundle
-	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
-	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
-	$(WITH) namespaces ip nft python3 erlang -- $(LAB).upgrade "$(UPGRADE)" $(if $(SETUPS),--setups $(SETUPS))
-
-# Cargo gives dependencies other features for each crate, so this compiles for a long time.
+# Cargo gives dependencies other features for each crate, so this compiles for a long time, and only runs at night.
 .PHONY: test-each-crate
-test-each-crate: ## Run `cargo test --package` for each crate on its own
+test-each-crate:
 	for crate in libcluster cluster-{core,client,sdk,detector,loader,host,host-bundle} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
 	    $(CARGO) test --quiet --package "$$crate"; \
 	done

@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 if [[ ${1:-} != v* || -z ${2:-} ]]; then
-    echo "error: the tag or the address is missing; run make release-check TAG=v1.2.3 REPOSITORY=https://github.com/OWNER/NAME" >&2
+    echo "error: the tag or the address is missing; run scripts/release/release-check.sh v1.2.3 https://github.com/OWNER/NAME" >&2
     exit 2
 fi
 version=${1#v} status=0

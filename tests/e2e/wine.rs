@@ -1,6 +1,6 @@
 //! Three nodes built for Windows run under Wine, in one cluster with a Linux daemon.
 //!
-//! `make test-wine` builds `tests/portable` for Windows, and prepares Wine's prefix.
+//! `make platforms` builds `tests/portable` for Windows, and prepares Wine's prefix.
 
 use std::{env, fs, process::Command};
 
@@ -19,7 +19,7 @@ const WINDOWS: usize = 1;
 const LINUX: usize = 2;
 
 #[test]
-#[ignore = "make test-wine"]
+#[ignore = "make platforms"]
 fn windows_nodes_find_a_linux_daemon_by_gossip() {
     lab::run(2, |lab| {
         let daemon = start_daemon(lab, "[topologies.default]\nstrategy = 'authenticated_gossip'");
@@ -29,7 +29,7 @@ fn windows_nodes_find_a_linux_daemon_by_gossip() {
 
 /// The nodes aren't told a name server, so they have to ask Windows. Wine takes its answer from `resolv.conf`.
 #[test]
-#[ignore = "make test-wine"]
+#[ignore = "make platforms"]
 fn windows_nodes_find_a_linux_daemon_by_dns() {
     lab::run(2, |lab| {
         let server = lab.address(LINUX);
@@ -138,7 +138,7 @@ struct WindowsNode {
 
 impl WindowsNode {
     fn start(lab: &Lab, name: &str, topology: &Value) -> Self {
-        let program = env::var("WINDOWS_NODE").expect("WINDOWS_NODE isn't set; run `make test-wine`");
+        let program = env::var("WINDOWS_NODE").expect("WINDOWS_NODE isn't set; run `make platforms`");
         let mut command = on_windows_machine(lab);
         command.args(["wine", &program, name, &topology.to_string()]).env("CLUSTER_SECRET", SECRET);
 

@@ -4,7 +4,7 @@ Each scenario must end with exactly one cluster that has all machines, and that 
 control lists the machines' first addresses instead of their names, and its result is only reported.
 
 A machine has its own network, host name, resolver, /run and /var/lib, and a loop stands in for systemd's Restart=always.
-The programs must be on the PATH. `make test-stable-names` installs them, and starts this script in namespaces.
+The programs must be on the PATH. `make lab SUITE=stable-names` installs them, and starts this script in namespaces.
 """
 
 import argparse

@@ -1,4 +1,5 @@
-//! Real processes on loopback, on whichever platform runs the test. `make test-wine` has the cluster of several.
+//! Real processes on loopback, on whichever platform runs the test. `make platforms` has the cluster of
+//! several.
 #![cfg(test)]
 
 use std::{

@@ -1,5 +1,5 @@
 # Checks how the container entrypoint handles signals and exits. It runs as process 1, with its own network and /run.
-# `make test-docker` has whole deploys. This script is root in new namespaces, and its argument is the program.
+# `make lab SUITE=docker` has whole deploys. This script is root in new namespaces, and its argument is the program.
 set -Eeuo pipefail
 repository=$(realpath "$(dirname "$0")/../../..")
 example=$repository/examples/compose

@@ -1,4 +1,5 @@
-//! Several services and several users on one machine. `make test-machines` covers the same under systemd.
+//! Several services and several users on one machine. `make lab SUITE=machines` covers the same under
+//! systemd.
 
 use std::{
     net::SocketAddr,

@@ -1,4 +1,5 @@
-//! Quick checks of the files in `deploy/kubernetes`. `make test-pods` applies them to a real control plane.
+//! Quick checks of the files in `deploy/kubernetes`. `make lab SUITE=pods` applies them to a real
+//! control plane.
 
 use std::{
     fs,

@@ -14,11 +14,11 @@ fn exists(name: &str) -> bool {
     let root = repository();
     let has_rule = |text: &str| has_code(&root.join("scripts/make"), "mk", text);
 
+    if let Some(suite) = name.strip_prefix("make lab SUITE=") {
+        return has_rule(&format!("\nlab-{suite}:"));
+    }
     if let Some(target) = name.strip_prefix("make ") {
         return has_rule(&format!("\n{target}:"));
-    }
-    if let Some(suite) = name.strip_prefix("tests.lab.") {
-        return has_rule(&format!("$(LAB).{suite} "));
     }
     if name.ends_with(".exs") {
         return root.join("elixir/test").join(name).is_file();

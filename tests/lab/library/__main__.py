@@ -1,4 +1,7 @@
-"""Tests the examples of the `libcluster` crate, or compares it with chitchat. `make library-build` builds the programs."""
+"""Tests the examples of the `libcluster` crate, or compares it with chitchat.
+
+`make lab SUITE=library` builds the programs.
+"""
 
 import argparse
 from pathlib import Path

@@ -4,7 +4,7 @@ etcd, the API server, the controllers, the scheduler, kube-proxy, CoreDNS and ku
 kubelet (nodes.py, kubelet.py) and the network plugin (network.py), because those need privileges and a container
 registry. Each scenario has its own namespace, nodes and CoreDNS (cluster.py), so several can run at once.
 
-Run it with `make test-pods`, which starts it in namespaces of its own.
+Run it with `make lab SUITE=pods`, which starts it in namespaces of its own.
 """
 
 import argparse

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs one version for `make test-upgrade`: the daemon, two plugins, and an Elixir release.
+# Installs one version for `make lab SUITE=upgrade`: the daemon, two plugins, and an Elixir release.
 #
 #     tests/lab/upgrade/install.sh SOURCE BUILD DESTINATION    BUILD is the directory target/debug of the source
 set -euo pipefail

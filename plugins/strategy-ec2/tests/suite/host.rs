@@ -93,7 +93,9 @@ impl Drop for Daemon {
 }
 
 fn program() -> PathBuf {
-    std::env::var_os("CLUSTER_HOST").expect("CLUSTER_HOST is not set: run the tests with `make ec2`").into()
+    std::env::var_os("CLUSTER_HOST")
+        .expect("CLUSTER_HOST is not set: run the tests with `make test-real PARTS=ec2`")
+        .into()
 }
 
 /// The tests of the guide cannot run these blocks, because they do not have this plugin.

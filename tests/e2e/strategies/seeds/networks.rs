@@ -1,4 +1,5 @@
-//! Machines with more than one network. `make test-docker` has the same layouts on a real container engine.
+//! Machines with more than one network. `make lab SUITE=docker` has the same layouts on a real container
+//! engine.
 
 use std::time::Duration;
 

@@ -1,0 +1,97 @@
+# The Python suites in tests/lab, which run real programs on networks of Linux namespaces. `make lab SUITE=NAME` runs the
+# rule lab-NAME, and `make lab` lists the rules' descriptions.
+
+LAB := python3 -B -m tests.lab
+DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+
+define LIST_SUITES
+echo 'Run a suite with `make lab SUITE=NAME`, and add OPTIONS=--help to see its options.'; \
+awk -F ':.*#: ' '/^lab-[a-z-]+:.*#: / { printf "  %-14s %s\n", substr($$1, 5), $$2 }' scripts/make/lab.mk
+endef
+
+.PHONY: lab
+lab: $(SUITE:%=lab-%) ## Run a suite on simulated networks, or list the suites. Options: SUITE, OPTIONS
+ifndef SUITE
+	@$(LIST_SUITES)
+endif
+
+lab-%:
+	@{ echo "error: there is no suite named '$*'"; $(LIST_SUITES); } >&2; exit 2
+
+.PHONY: lab-detector
+lab-detector: plugins setup-bench #: Measure the failure detector next to Serf and memberlist
+	$(LAB).detector --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(OPTIONS)
+
+.PHONY: lab-docker
+lab-docker: debug setup-tests #: The Compose example on Docker and Swarm. Needs root, Debian 12 and micromamba
+	scripts/setup/tests.sh docker
+	$(WITH) root ip python3 -- $(LAB).docker --program "$(TARGET)/debug/cluster-host" --tools "$(TARGET)/real" $(OPTIONS)
+
+.PHONY: lab-failover
+lab-failover: debug setup-real #: Erlang's failover when a source drops a node, next to libcluster's rule. Needs micromamba
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).failover $(OPTIONS)
+
+.PHONY: lab-fixed-servers
+lab-fixed-servers: debug setup-real #: HAProxy with our DNS, next to a fixed server list. Needs micromamba
+	$(WITH) namespaces ip nft python3 -- $(LAB).fixed_servers $(DEBUG_BUILD) $(OPTIONS)
+
+.PHONY: lab-library
+lab-library: library-build setup-tests #: The Rust library's examples, through restarts and dead machines
+	cd examples && $(CARGO) fmt --check
+	$(WITH) namespaces ip nft python3 -- $(LAB).library cache --programs "$(TARGET)/library/debug" $(OPTIONS)
+	$(WITH) namespaces ip nft python3 -- $(LAB).library ractor --programs "$(TARGET)/library/debug" $(OPTIONS)
+
+# These programs have their own Cargo workspace, so the other checks do not include them.
+.PHONY: library-build
+library-build:
+	$(CARGO) build --manifest-path examples/Cargo.toml --target-dir "$(TARGET)/library"
+
+.PHONY: lab-load
+lab-load: debug setup-tests #: A daemon with 5,000 members, whose clients must not delay its failure detector
+	$(WITH) namespaces ip python3 -- $(LAB).load --test $(DEBUG_BUILD) $(OPTIONS)
+
+.PHONY: lab-machines
+lab-machines: debug setup-tests #: The guides, on three machines with a real systemd. Needs root and Debian 12
+	scripts/setup/tests.sh machines
+	$(WITH) root ip python3 -- $(LAB).machines $(DEBUG_BUILD) --packages "$(TARGET)/machines" $(OPTIONS)
+
+.PHONY: lab-netsplits
+lab-netsplits: OPTIONS ?= --runs 1 --variants tcp tls delay dns custom
+lab-netsplits: debug setup-real #: `disconnect_after` with real Erlang nodes under traffic. Needs micromamba
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- $(LAB).netsplits $(OPTIONS)
+
+.PHONY: lab-networks
+lab-networks: debug setup-test-all #: The failure detector and gossip under the faults of real networks
+	$(WITH) namespaces ip nft python3 faketime -- $(LAB).detector --test $(DEBUG_BUILD) $(OPTIONS)
+
+.PHONY: lab-pods
+lab-pods: debug setup-real #: deploy/kubernetes on a real control plane, through rollouts and power losses. Needs micromamba
+	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh \
+	    $(LAB).pods $(DEBUG_BUILD) --bundle "$(BUNDLE)" --directory "$(TARGET)/pods" $(OPTIONS)
+
+.PHONY: lab-stable-names
+lab-stable-names: debug setup-real #: etcd and NATS with the guide's stable names. Needs micromamba
+	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh \
+	    $(LAB).stable_names --program "$(TARGET)/debug/cluster-host" $(OPTIONS)
+
+.PHONY: lab-state
+lab-state: debug setup-tests #: The state directory on slow disks, and through crashes
+	$(WITH) namespaces ip python3 -- $(LAB).state --test $(DEBUG_BUILD) $(OPTIONS)
+
+# Commit of the last release. Until 0.1 is published, it is the last commit that changed the formats of 0.1.
+UPGRADE_FROM ?= 70f723af56890ce0b7326342b3fe8e6fcaf33441
+UPGRADE := $(TARGET)/upgrade
+
+.PHONY: lab-upgrade
+lab-upgrade: upgrade-source debug setup-real #: Rolling upgrades from the last release or from UPGRADE_FROM=COMMIT, and rollbacks. Needs micromamba
+	$(CARGO) build --locked --manifest-path "$(UPGRADE)/source/Cargo.toml" --target-dir "$(UPGRADE)/build" \
+	    --package cluster-host --package cluster-host-bundle
+	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
+	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
+	$(WITH) namespaces ip nft python3 erlang -- $(LAB).upgrade "$(UPGRADE)" $(OPTIONS)
+
+.PHONY: upgrade-source
+upgrade-source:
+	@git cat-file -e '$(UPGRADE_FROM)^{commit}' || { echo "error: UPGRADE_FROM=$(UPGRADE_FROM) is missing here; use a complete clone" >&2; exit 1; }
+	mkdir -p "$(UPGRADE)/source"
+	GIT_INDEX_FILE="$(abspath $(UPGRADE))/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'
