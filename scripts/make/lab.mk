@@ -78,8 +78,8 @@ lab-stable-names: debug setup-real #: etcd and NATS with the guide's stable name
 lab-state: debug setup-tests #: The state directory on slow disks, and through crashes
 	$(WITH) namespaces ip python3 -- $(LAB).state --test $(DEBUG_BUILD) $(OPTIONS)
 
-# Commit of the last release. Until 0.1 is published, it is the last commit that changed the formats of 0.1.
-UPGRADE_FROM ?= 70f723af56890ce0b7326342b3fe8e6fcaf33441
+# The old version: the last release's tag, unless you name a commit.
+UPGRADE_FROM ?= $(shell git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null)
 UPGRADE := $(TARGET)/upgrade
 
 .PHONY: lab-upgrade
@@ -92,6 +92,8 @@ lab-upgrade: upgrade-source debug setup-real #: Rolling upgrades from the last r
 
 .PHONY: upgrade-source
 upgrade-source:
-	@git cat-file -e '$(UPGRADE_FROM)^{commit}' || { echo "error: UPGRADE_FROM=$(UPGRADE_FROM) is missing here; use a complete clone" >&2; exit 1; }
+	$(if $(UPGRADE_FROM),,$(error this clone has no release tag to upgrade from; name a commit, as in UPGRADE_FROM=origin/main))
+	@git cat-file -e '$(UPGRADE_FROM)^{commit}' 2>/dev/null || \
+	    { echo "error: this clone has no commit '$(UPGRADE_FROM)'; check UPGRADE_FROM, or fetch the commit" >&2; exit 2; }
 	mkdir -p "$(UPGRADE)/source"
 	GIT_INDEX_FILE="$(abspath $(UPGRADE))/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'
