@@ -1,4 +1,5 @@
-# The long runs behind docs/reference/reliability.md, the recipes for other programs, and the other suites that take too long for each commit.
+# The long runs behind docs/reference/reliability.md, the builds for other platforms, the recipes for other
+# programs, and the other suites that take too long for each commit.
 name: Nightly
 
 on:
@@ -18,6 +19,7 @@ jobs:
           - sim
           - fuzz
           - soak
+          - platforms
           - test-real PARTS="recipes dialyzer"
           - lab SUITE=stable-names
           - lab SUITE=library

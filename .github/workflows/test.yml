@@ -31,7 +31,6 @@ jobs:
           - lab SUITE=pods
           - test-real PARTS="plugin-release ec2"
           - semver
-          - platforms
           - test-elixir
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }
