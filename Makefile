@@ -14,6 +14,9 @@ PLUGINS ?= gossip epmd dns k8s postgres basic
 # Profile of Cargo. `dist` adds link-time optimisation, which takes several times as long.
 PROFILE ?= release
 TARGET := $(or $(CARGO_TARGET_DIR),target)
+# The same as an absolute path, which may contain spaces or quotes. So recipes read it as "$$TARGET_ROOT", and make's
+# functions, which split at spaces, never see it.
+export TARGET_ROOT := $(if $(filter /%,$(firstword $(TARGET))),,$(CURDIR)/)$(TARGET)
 PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
 IS_MAC := $(filter Darwin,$(shell uname))

@@ -264,7 +264,7 @@ defmodule TestServers do
 
   @doc "Returns a program that runs `cluster-host` with this DNS server and with a token for Kubernetes."
   def program do
-    path = Path.join(System.tmp_dir!(), "cluster-host-in-pod-#{System.pid()}")
+    path = Path.join(System.tmp_dir!(), "cluster-host-in-pod-#{System.unique_integer([:positive])}")
 
     File.write!(path, """
     #!/usr/bin/env -S unshare --mount sh -e
@@ -273,11 +273,12 @@ defmodule TestServers do
     mount -t tmpfs tmpfs /run
     mkdir -p /run/secrets/kubernetes.io/serviceaccount
     echo token > /run/secrets/kubernetes.io/serviceaccount/token
-    exec "#{Application.app_dir(:cluster_host, "priv/cluster-host")}" "$@"
+    exec "$0.real" "$@"
     """)
 
     File.chmod!(path, 0o755)
-    ExUnit.Callbacks.on_exit(fn -> Enum.each([path, path <> ".conf"], &File.rm/1) end)
+    File.ln_s!(Application.app_dir(:cluster_host, "priv/cluster-host"), path <> ".real")
+    ExUnit.Callbacks.on_exit(fn -> Enum.each([path, path <> ".conf", path <> ".real"], &File.rm/1) end)
     path
   end
 

@@ -96,4 +96,4 @@ upgrade-source:
 	@git cat-file -e '$(UPGRADE_FROM)^{commit}' 2>/dev/null || \
 	    { echo "error: this clone has no commit '$(UPGRADE_FROM)'; check UPGRADE_FROM, or fetch the commit" >&2; exit 2; }
 	mkdir -p "$(UPGRADE)/source"
-	GIT_INDEX_FILE="$(abspath $(UPGRADE))/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'
+	GIT_INDEX_FILE="$$TARGET_ROOT/upgrade/source/.index" git --work-tree "$(UPGRADE)/source" read-tree --reset -u '$(UPGRADE_FROM)'

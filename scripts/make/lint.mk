@@ -73,5 +73,5 @@ reference: ## Generate configuration.md and cli.md in docs/reference/
 .PHONY: docs
 docs: ## Build the documentation site into target/site/, and check its links. Needs micromamba
 	scripts/setup/tests.sh docs
-	"$(TARGET)/real/docs/bin/mdbook" build --dest-dir "$(abspath $(TARGET))/site"
+	"$(TARGET)/real/docs/bin/mdbook" build --dest-dir "$$TARGET_ROOT/site"
 	scripts/site/check_links.py "$(TARGET)/site"

@@ -1,8 +1,8 @@
 # Other platforms, from Linux. docs/operations/platforms.md says what each step shows.
 
 # These builds use another compiler, which would invalidate the results in the usual directory.
-PLATFORMS := $(abspath $(TARGET))/platforms
-CROSS := PATH=$(abspath $(TARGET))/cross/bin:$$PATH
+PLATFORMS := $$TARGET_ROOT/platforms
+CROSS := PATH="$$TARGET_ROOT"/cross/bin:$$PATH
 FOR_MACOS := --target aarch64-apple-darwin --target-dir "$(PLATFORMS)"
 WINDOWS_PACKAGES := $(addprefix --package ,libcluster cluster-sdk strategy-gossip strategy-dns strategy-k8s)
 
@@ -38,17 +38,17 @@ link-macos-example: setup-platforms
 macos: setup-platforms
 	$(CROSS) cargo-zigbuild clippy --locked $(FOR_MACOS) --package 'cluster-*' --package 'strategy-*' -- --deny warnings
 	$(CROSS) cargo-zigbuild rustc --locked $(FOR_MACOS) --package cluster-host --bin cluster-host -- \
-	    -L "framework=$(CURDIR)/scripts/cross/frameworks"
+	    -L "framework=$$PWD/scripts/cross/frameworks"
 
 # The tests share Wine's prefix, so they take turns. The DLL is the one that Wine 8 lacks.
 .PHONY: test-wine
 test-wine: RUST_TEST_THREADS = 1
-test-wine: export WINDOWS_NODE = $(PLATFORMS)/x86_64-pc-windows-msvc/debug/portable-node.exe
-test-wine: export WINEPREFIX = $(PLATFORMS)/wine
+test-wine: export WINDOWS_NODE = $(TARGET_ROOT)/platforms/x86_64-pc-windows-msvc/debug/portable-node.exe
+test-wine: export WINEPREFIX = $(TARGET_ROOT)/platforms/wine
 test-wine: export WINEDEBUG = -all
 test-wine: debug fetch setup-tests windows-build
 	$(WITH) namespaces ip -- scripts/isolated.sh sh -c 'wineboot --init && wineserver --wait'
-	cp "$(PLATFORMS)/windows-shims/bcryptprimitives.dll" "$(dir $(WINDOWS_NODE))"
+	cp "$(PLATFORMS)/windows-shims/bcryptprimitives.dll" "$$(dirname "$$WINDOWS_NODE")"
 	$(WITH) namespaces ip nft -- scripts/isolated.sh $(RUST_TESTS) --ignored wine::
 
 # The tests that don't need Linux, which `make test` runs on a Mac.

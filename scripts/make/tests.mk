@@ -8,8 +8,8 @@ export PROPTEST_RNG_SEED ?= 1
 # By default, idle threads of Erlang spin. On a busy machine, a node then needs ten times as long to start.
 export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 
-REAL_SERVERS := $(subst $() ,:,$(patsubst %,$(abspath $(TARGET))/real/%/bin,servers kubectl postgres nginx caddy python))
-REAL_BEAM := $(abspath $(TARGET))/real/beam/bin
+REAL_SERVERS := $(subst $() ,:,$(patsubst %,"$$TARGET_ROOT"/real/%/bin,servers kubectl postgres nginx caddy python))
+REAL_BEAM := "$$TARGET_ROOT"/real/beam/bin
 BUNDLE := $(TARGET)/debug/cluster-host-bundle
 # NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
 WITH := scripts/with-tools.sh
@@ -133,7 +133,7 @@ real-plugin-release: debug fetch setup-tests
 	$(WITH) namespaces ip -- scripts/isolated.sh $(RUST_TESTS) --ignored authoring::release::
 
 # The plugin has its own Cargo workspace, so the other checks do not include it. The server moto simulates AWS.
-EC2_TARGET := $(abspath $(TARGET))/ec2
+EC2_TARGET := $$TARGET_ROOT/ec2
 
 .PHONY: real-ec2
 real-ec2: ec2-build debug setup-deny

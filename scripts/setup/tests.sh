@@ -24,9 +24,12 @@ unpack() {
     ((${#new[@]} > 0)) && (cd "$state" && "${apt[@]}" download "${new[@]}") || return
     for file in "$state"/*.deb; do dpkg-deb --extract "$file" "$tools" || return; done
     rm -r "$state"
-    # Debian's two start scripts of Erlang have a fixed directory. A node starts its peers with the one in erts-*.
+    # Debian's two start scripts of Erlang have a fixed directory, so make them derive it from their own path. A node
+    # starts its peers with the one in erts-*.
+    # shellcheck disable=SC2016 # the start script expands this
+    local own_directory='ROOTDIR=$(realpath "$0"); ROOTDIR=${ROOTDIR%/lib/erlang/*}/lib/erlang'
     for file in "$tools"/usr/lib/erlang/{,erts-*/}bin/erl; do
-        [[ ! -e $file ]] || sed -i "s|ROOTDIR=/usr/lib/erlang|ROOTDIR='$tools/usr/lib/erlang'|" "$file"
+        [[ ! -e $file ]] || sed -i "s|ROOTDIR=/usr/lib/erlang|$own_directory|" "$file"
     done
 }
 

@@ -4,6 +4,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
+    os::unix::fs::symlink,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -327,10 +328,8 @@ fn a_hook_with_debounce_runs_at_the_start_and_once_for_a_burst_and_reaches_the_a
     let fixture = Fixture::new();
     let (list, runs) = (fixture.directory.path().join("nodes"), fixture.directory.path().join("runs"));
     fs::remove_file(&list).unwrap();
-    let script = format!(
-        "echo $CLUSTER_EVENT $({} members --state up | grep -c @) >> DIR/runs",
-        env!("CARGO_BIN_EXE_cluster-host")
-    );
+    symlink(env!("CARGO_BIN_EXE_cluster-host"), fixture.directory.path().join("cluster-host")).unwrap();
+    let script = "echo $CLUSTER_EVENT $(DIR/cluster-host members --state up | grep -c @) >> DIR/runs";
     let mut host = fixture.start(&format!(
         "[[on_event]]\nname = \"file\"\ndebounce = \"500ms\"\ncommand = [\"sh\", \"-c\", {script:?}]"
     ));

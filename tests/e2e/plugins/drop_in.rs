@@ -19,12 +19,11 @@ struct Checkout(TempDir);
 impl Checkout {
     fn with(plugins: &[&str]) -> Self {
         let checkout = Self(private_directory());
-        checkout
-            .run(&format!("mkdir target plugins; ln -s '{}' target/", env!("CARGO_BIN_EXE_cluster-host")));
+        checkout.run(r#"mkdir target plugins; ln -s "$PROGRAM" target/"#);
 
         // Cargo leaves a library with every permission that the umask allows.
         for plugin in plugins {
-            checkout.run(&format!("cp '{}' target/; chmod +rwx target/{plugin}", built(plugin).display()));
+            checkout.run(&format!(r#"cp "$BUILT/{plugin}" target/; chmod +rwx target/{plugin}"#));
         }
         checkout
     }
@@ -34,15 +33,18 @@ impl Checkout {
         // The program finds its directory through its real path, so a symbolic link wouldn't do.
         self.run("mkdir -p prefix/bin prefix/lib/cluster-host/plugins; cp target/cluster-host prefix/bin/");
         self.run("ln -sf ../prefix/bin/cluster-host target/");
-        self.run(&format!("cp '{}' prefix/lib/cluster-host/plugins/", built(plugin).display()));
+        self.run(&format!(r#"cp "$BUILT/{plugin}" prefix/lib/cluster-host/plugins/"#));
     }
 
+    /// In the script, `$PROGRAM` is the built `cluster-host`, and `$BUILT` the directory of the built plugins.
     fn shell(&self, script: &str) -> Command {
         let home = self.0.path();
         let mut command = tied("sh");
         command.args(["-ec", &format!("{LOGIN}\nPATH=$PWD/target:$PATH\n{script}")]);
         command.current_dir(home).env("HOME", home).env("XDG_STATE_HOME", home);
         command.env("CLUSTER_HOST_API", "unix:one.sock");
+        command.env("PROGRAM", env!("CARGO_BIN_EXE_cluster-host"));
+        command.env("BUILT", built(GOSSIP).parent().unwrap());
         command
     }
 

@@ -187,15 +187,16 @@ mod lab {
     fn as_root_loads_plugins_if_memory_files_are_not_executable() {
         let fixture = Fixture::with(&[FAULTY]);
         fixture.configure(&pin("fixed", &fixture.file(FAULTY)));
-        let command = format!(
-            "echo 2 >/proc/sys/vm/memfd_noexec; grep -x 2 /proc/sys/vm/memfd_noexec; exec '{}' check --config '{}' --plugins '{}'",
-            env!("CARGO_BIN_EXE_cluster-host"),
-            fixture.path("host.toml").display(),
-            fixture.plugins.path().display()
-        );
-        let namespaces =
-            ["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", &command];
-        let (code, out, errors) = outcome(&Command::new("unshare").args(namespaces).output().unwrap());
+        let script =
+            r#"echo 2 >/proc/sys/vm/memfd_noexec; grep -x 2 /proc/sys/vm/memfd_noexec; exec "$0" "$@""#;
+        let mut command = Command::new("unshare");
+        command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", script]);
+        command
+            .args([env!("CARGO_BIN_EXE_cluster-host"), "check", "--config"])
+            .arg(fixture.path("host.toml"));
+        command.arg("--plugins").arg(fixture.plugins.path());
+
+        let (code, out, errors) = outcome(&command.output().unwrap());
         assert_eq!((code, out.as_str()), (Some(0), "2\nok: 1 topology, strategies: fixed\n"), "{errors}");
     }
 }
