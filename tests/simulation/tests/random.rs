@@ -1,5 +1,6 @@
-//! Clusters with random faults, in which the membership, gossip, a registry, a list, the failure detector,
-//! checks and draining run together. Each cluster has three phases:
+//! Clusters with random faults, in which the membership, its sources, the failure detector, checks and draining
+//! run together. The sources are gossip or seeds, a list, and a registry. Most clusters have just one of them,
+//! as most real ones do. Each cluster has three phases:
 //!
 //! 1. Random faults. Each daemon checks the rules of the membership after each input.
 //! 2. The faults end. Then the members of each daemon must agree with the simulated truth, and each daemon
@@ -13,7 +14,12 @@ use std::{cell::RefCell, env, fs, path::Path, time::Duration};
 
 use cluster_core::NodeName;
 use cluster_sdk::serde_json::json;
-use proptest::{collection::vec, prelude::*, sample::select, test_runner::TestRunner};
+use proptest::{
+    collection::vec,
+    prelude::*,
+    sample::{select, subsequence},
+    test_runner::TestRunner,
+};
 use simulation::{Cluster, Options, Source};
 
 /// Time after the last fault in which all daemons must agree. The sum of a slow answer, the heartbeat time-out,
@@ -48,6 +54,15 @@ struct Setup {
     registers: bool,
     detects: bool,
     needs_peers: bool,
+}
+
+/// What reports the nodes, each in a topology of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SourceKind {
+    /// Multicast, or seeds.
+    Gossip,
+    List,
+    Registry,
 }
 
 /// Event of the last phase. If it would harm the nodes of a setup, nothing happens.
@@ -160,14 +175,12 @@ fn scripts(nodes: usize, minutes: u64) -> impl Strategy<Value = Script> {
 }
 
 fn setups() -> impl Strategy<Value = Setup> {
-    (any::<[bool; 7]>(), proptest::bool::weighted(0.7), any::<bool>()).prop_map(
-        |(
-            [is_authenticated, connects, gossips, has_seeds, polls, registers, needs_peers],
-            detects,
-            missing_is_leaving,
-        )| {
-            // Something has to report the nodes, and to carry their checks.
-            let gossips = gossips || !(registers || (polls && detects));
+    (sources(), any::<[bool; 5]>(), proptest::bool::weighted(0.7)).prop_map(
+        |(sources, [is_authenticated, connects, has_seeds, missing_is_leaving, needs_peers], detects)| {
+            let gossips = sources.contains(&SourceKind::Gossip);
+            let polls = sources.contains(&SourceKind::List);
+            // A list doesn't carry the nodes' checks, so on its own it needs the failure detector.
+            let detects = detects || sources == [SourceKind::List];
             Setup {
                 is_authenticated,
                 connects,
@@ -175,12 +188,27 @@ fn setups() -> impl Strategy<Value = Setup> {
                 has_seeds: has_seeds && gossips && detects,
                 polls,
                 missing_is_leaving: missing_is_leaving && polls,
-                registers,
+                registers: sources.contains(&SourceKind::Registry),
                 detects,
                 needs_peers: needs_peers && connects,
             }
         },
     )
+}
+
+/// Four clusters in five have one source. The others are those in the middle of a migration, where two or three
+/// report the same nodes and can disagree.
+fn sources() -> impl Strategy<Value = Vec<SourceKind>> {
+    use SourceKind::{Gossip, List, Registry};
+
+    prop_oneof![
+        // This stands for two ways of finding nodes, so it gets twice the share.
+        8 => Just(vec![Gossip]),
+        4 => Just(vec![List]),
+        4 => Just(vec![Registry]),
+        3 => subsequence(vec![Gossip, List, Registry], 2),
+        1 => Just(vec![Gossip, List, Registry]),
+    ]
 }
 
 fn faults(nodes: usize) -> impl Strategy<Value = Fault> {
