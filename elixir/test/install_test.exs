@@ -19,7 +19,8 @@ defmodule InstallTest do
   setup do
     root = Path.join(System.tmp_dir!(), "install-#{System.unique_integer([:positive])}")
     File.mkdir_p!("#{root}/assets")
-    program = Application.app_dir(:cluster_host, "priv/cluster-host")
+    program = "#{root}/program"
+    File.ln_s!(Application.app_dir(:cluster_host, "priv/cluster-host"), program)
 
     # A script takes the place of the program, which is too large to compress in a test.
     for platform <- @platforms do

@@ -93,12 +93,11 @@ test-elixir: debug ## Test the package for Elixir and Erlang, with the OTP on th
 elixir-format:
 	$(WITH) erlang elixir -- env --chdir elixir mix format --check-formatted
 
-# `make test-real PARTS=NAME` runs the rule real-NAME.
+# `make test-real PARTS=NAME` runs the rule real-NAME. The default is all of them.
 REAL_PARTS := servers recipes elixir dialyzer plugin-release ec2 labs
-PARTS ?= $(REAL_PARTS)
 
 .PHONY: test-real
-test-real: $(PARTS:%=real-%) ## Test against real Kubernetes, Consul, proxies, OTP 29 and more. Needs micromamba. Options: PARTS
+test-real: $(addprefix real-,$(or $(PARTS),$(REAL_PARTS))) ## Test against real Kubernetes, Consul, proxies, OTP 29 and more. Needs micromamba. Options: PARTS
 
 real-%:
 	@echo "error: there is no part named '$*'; set PARTS to some of these: $(REAL_PARTS)" >&2; exit 2
@@ -143,7 +142,7 @@ real-ec2: ec2-build debug setup-deny
 	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
 	CARGO_TARGET_DIR="$(EC2_TARGET)"; \
 	cd plugins/strategy-ec2; \
-	$(CARGO) test --locked; \
+	$(CARGO) test --locked -- --include-ignored; \
 	export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=a AWS_EC2_METADATA_DISABLED=true; \
 	plugin=$$CARGO_TARGET_DIR/debug/deps/libstrategy_ec2.so; \
 	options="name = 'a@{ip}', regions = ['eu-west-1'], endpoint = 'http://127.0.0.1:1'"; \

@@ -82,7 +82,7 @@ fn long_a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk()
             .unwrap();
         host.terminate();
 
-        lab::tool("mount", &["-o", "remount,ro", DISK], "");
+        lab::tool("mount", &["-o", "remount,bind,ro", DISK], "");
         host.restart_with_state();
         assert_eq!(host.members()["members"][0]["attributes"]["maintenance"], "disk");
         assert_eq!(host.members()["members"][0]["state"], "leaving");

@@ -21,18 +21,18 @@ def run(script, **options):
 
 def build_package(program, plugins, directory):
     """Packs a build with the units, the scripts and the config file of the Debian package."""
-    sources = ROOT / "scripts/release/deb"
-    run(f"""
-        cd {directory}
-        mkdir -p deb/{{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}}
-        install -s {program} deb/usr/bin/
-        install -s -m 644 {plugins}/libstrategy_basic.so deb/usr/lib/cluster-host/plugins/
-        install -m 644 {ROOT}/deploy/systemd/*.service deb/usr/lib/systemd/system/
-        install -m 644 {sources}/cluster.toml deb/etc/cluster-host/
-        sed 's/#DEBHELPER#/systemctl enable --now cluster-host/' {sources}/postinst | install /dev/stdin deb/DEBIAN/postinst
-        printf 'Package: cluster-host\\nVersion: 0\\nArchitecture: all\\nMaintainer: none\\nDescription: a test\\n' > deb/DEBIAN/control
+    script = r"""
+        sources=$root/scripts/release/deb
+        mkdir -p deb/{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}
+        install -s "$program" deb/usr/bin/
+        install -s -m 644 "$plugins/libstrategy_basic.so" deb/usr/lib/cluster-host/plugins/
+        install -m 644 "$root"/deploy/systemd/*.service deb/usr/lib/systemd/system/
+        install -m 644 "$sources/cluster.toml" deb/etc/cluster-host/
+        sed 's/#DEBHELPER#/systemctl enable --now cluster-host/' "$sources/postinst" | install /dev/stdin deb/DEBIAN/postinst
+        printf 'Package: cluster-host\nVersion: 0\nArchitecture: all\nMaintainer: none\nDescription: a test\n' > deb/DEBIAN/control
         dpkg-deb -Znone --build deb cluster-host_0.deb > /dev/null
-    """)
+    """
+    run(script, cwd=directory, env={**os.environ, "root": ROOT, "program": program, "plugins": plugins})
     return directory / "cluster-host_0.deb"
 
 
