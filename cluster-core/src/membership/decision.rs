@@ -471,11 +471,13 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
     }
 }
 
-/// Rule 2: whether a source has dropped a member. libcluster disconnects a node at this point. Its sources can't say
-/// that a node isn't ready and leave it out instead, so that counts too.
+/// Rule 2: whether a source has dropped a member, by no longer listing it or by listing it as terminating.
+///
+/// Being unready doesn't count. In a brief outage of our own, we'd close the connection to a healthy pod that is just
+/// warming up, and `global` would then disconnect the ready ones from each other.
 fn is_dropped(source: &Source<'_>) -> bool {
     let is_missing = matches!(source.status.absence(), Some(Absence::Missing { others_since: Some(_) }));
-    !source.prune.never && (is_missing || source.service.readiness != Readiness::Ready)
+    !source.prune.never && (is_missing || source.service.readiness >= Readiness::Leaving)
 }
 
 fn is_connected(evidence: &Evidence<'_>) -> bool {

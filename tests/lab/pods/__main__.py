@@ -21,10 +21,11 @@ from tests.lab.pods import network
 from tests.lab.pods.cluster import Cluster
 from tests.lab.pods.control_plane import ControlPlane
 from tests.lab.pods.images import Registry
-from tests.lab.pods.scenarios import elixir, failover, sidecar
+from tests.lab.pods.scenarios import elixir, failover, outages, sidecar
 
 # The slowest ones come first, so that the run doesn't end with one long scenario on its own.
-SCENARIOS = {scenario.__name__: scenario for module in (failover, sidecar, elixir) for scenario in module.SCENARIOS}
+MODULES = (failover, outages, sidecar, elixir)
+SCENARIOS = {scenario.__name__: scenario for module in MODULES for scenario in module.SCENARIOS}
 OUTPUT_LOCK = threading.Lock()
 
 
@@ -45,7 +46,10 @@ def main():
 
     names = options.scenarios or list(SCENARIOS)
     with ThreadPoolExecutor(options.jobs) as pool:
-        runs = [pool.submit(run, name, number, plane, registry, logs) for number, name in enumerate(names, 1)]
+        runs = [
+            pool.submit(run, name, Cluster(number, plane, registry, logs / name, options.outages))
+            for number, name in enumerate(names, 1)
+        ]
     failed = [name for name, outcome in zip(names, runs) if not outcome.result()]
 
     print(f"{len(names) - len(failed)} of {len(names)} scenarios passed. The logs are in {logs}.", file=sys.stderr)
@@ -65,6 +69,7 @@ def parse_options():
     parser.add_argument("--bundle", type=path, required=True, help="cluster-host-bundle, for the Elixir package")
     parser.add_argument("--directory", type=path, required=True, help="where to put the images and the logs")
     parser.add_argument("--jobs", type=int, default=4, help="how many scenarios run at once (default: 4)")
+    parser.add_argument("--outages", type=int, default=3, help="how often a scenario cuts a pod off (default: 3)")
     parser.add_argument("scenarios", nargs="*", help=f"any of these (default: all): {' '.join(SCENARIOS)}")
     options = parser.parse_args()
 
@@ -74,10 +79,9 @@ def parse_options():
     return options
 
 
-def run(name, number, plane, registry, logs):
+def run(name, cluster):
     """Runs one scenario, prints its result, and returns whether it passed."""
     started = time.monotonic()
-    cluster = Cluster(number, plane, registry, logs / name)
     failure = ""
 
     try:

@@ -20,8 +20,9 @@ from tests.lab.processes import run
 
 
 class Cluster:
-    def __init__(self, number, plane, registry, logs):
+    def __init__(self, number, plane, registry, logs, outages):
         self.number = number
+        self.outages = outages
         self.plane = plane
         self.registry = registry
         self.logs = logs
@@ -41,9 +42,10 @@ class Cluster:
         self.figures = []
         self.background_errors = []
         self.closed = threading.Event()
-        self.started = time.monotonic()
+        self.started = None
 
     def __enter__(self):
+        self.started = time.monotonic()
         shutil.copytree(ROOT / "deploy/kubernetes", self.manifests)
 
         metadata = {

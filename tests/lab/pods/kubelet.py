@@ -46,13 +46,19 @@ class Pod:
 
         self.status_lock = threading.Lock()
         self.reported_status = None
+        self.is_kept_unready = False
 
     def __repr__(self):
         return f"{self.name} ({self.address} on {self.node})"
 
     @property
     def is_ready(self):
-        return all(container.is_ready for container in self.containers)
+        return not self.is_kept_unready and all(container.is_ready for container in self.containers)
+
+    def keep_unready(self, is_kept):
+        """Reports the pod as unready whatever its probes say, as a readiness gate does."""
+        self.is_kept_unready = is_kept
+        self.report()
 
     def start(self):
         (self.directory / "root").mkdir(parents=True)

@@ -87,6 +87,10 @@ class Link:
         """
         run("nsenter", f"--net={self.namespace}", "nft", "-f", "-", input=rules)
 
+    def come_back(self):
+        """Ends the silence."""
+        run("nsenter", f"--net={self.namespace}", "nft", "delete table inet power")
+
     def remove(self):
         run("ip", "-batch", "-", input=f"link delete {self.name}\nnetns delete {self.name}")
 

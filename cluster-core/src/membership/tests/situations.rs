@@ -29,8 +29,7 @@ const INTERRUPTIONS: [fn(&mut Scenario); 2] = [Scenario::restart, |it| it.replac
 
 #[test]
 fn a_source_drops_a_dead_machine() {
-    // Kubernetes reports as not ready, or as terminating, what libcluster's sources leave out.
-    for list in ["a", "a b?", "a b!"] {
+    for list in ["a", "a b!", "a b!?"] {
         let mut cluster = Scenario::with(Beam, "a b");
         cluster.dead.insert("b".into());
         cluster.wait(20);
@@ -40,6 +39,20 @@ fn a_source_drops_a_dead_machine() {
         cluster.wait(2);
         assert!(cluster.is_connected("a") && !cluster.is_connected("b"), "{list}");
     }
+}
+
+/// From here, a dead machine looks the same as a healthy one during an outage of our own.
+#[test]
+fn an_unready_node_stops_answering() {
+    let mut cluster = Scenario::with(Beam, "a b");
+    cluster.list("a b?");
+    cluster.dead.insert("b".into());
+    cluster.wait(40);
+    assert!(cluster.is_connected("b"));
+
+    cluster.list("a");
+    cluster.wait(2);
+    assert!(!cluster.is_connected("b"));
 }
 
 #[test]

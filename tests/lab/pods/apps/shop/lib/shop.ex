@@ -1,12 +1,21 @@
 defmodule Shop do
   @moduledoc """
-  A web service on port 4000. `/nodes` returns the connected nodes, and any other path returns the pod's name.
+  A web service on port 4000. `/nodes` returns the connected nodes, `/losses` the node of each connection that has
+  ever closed, `/calls` the nodes that answer a call, and any other path the pod's name.
   """
   use Application
 
   @impl true
   def start(_type, _arguments) do
-    Supervisor.start_link([{Task, &listen/0}], strategy: :one_for_one)
+    children = [Supervisor.child_spec({Task, &watch_nodes/0}, id: :losses), {Task, &listen/0}]
+    Supervisor.start_link(children, strategy: :one_for_one)
+  end
+
+  # The messages stay in the mailbox, where `/losses` reads them.
+  defp watch_nodes do
+    Process.register(self(), :losses)
+    :ok = :net_kernel.monitor_nodes(true)
+    Process.sleep(:infinity)
   end
 
   defp listen do
@@ -39,5 +48,15 @@ defmodule Shop do
   end
 
   defp body("/nodes"), do: Enum.join(Node.list(), " ")
+
+  defp body("/calls") do
+    Enum.join(for({:ok, node} <- :erpc.multicall(Node.list(), :erlang, :node, [], 2000), do: node), " ")
+  end
+
+  defp body("/losses") do
+    {:messages, messages} = Process.info(Process.whereis(:losses), :messages)
+    Enum.join(for({:nodedown, node} <- messages, do: node), " ")
+  end
+
   defp body(_path), do: System.fetch_env!("HOSTNAME")
 end
