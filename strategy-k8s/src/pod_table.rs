@@ -184,11 +184,7 @@ impl PodTable {
         let mut errors = Vec::new();
         for entry in self.misnamed.iter().filter_map(|pod| self.pods.get(pod)) {
             match &entry.state {
-                PodState::OwnPod(name) => {
-                    let own = self.policy.own.node.as_ref().map_or("", NodeName::as_str);
-                    let message = format!("the local node is named {own}, but other nodes connect to {name}");
-                    return Some(Reason::new(message).with_help(format!("set [node].name = \"{name}\"")));
-                }
+                PodState::OwnPod(name) => return Some(self.policy.own.wrong_name(name)),
                 PodState::NamingError(error) => errors.push(error),
                 _ => {}
             }
@@ -336,6 +332,12 @@ impl PodTable {
         let Some(entry) = self.pods.get_mut(pod) else {
             return;
         };
+        // Other notes pass by themselves, so the daemon doesn't log them as warnings. This one keeps the node alone.
+        if let PodState::OwnPod(name) = &state {
+            let reason = self.policy.own.wrong_name(name);
+            tracing::warn!(details = reason.message(), help = reason.help(), "local node has the wrong name");
+        }
+
         if matches!(state, PodState::NamingError(_) | PodState::OwnPod(_)) {
             self.misnamed.insert(pod.clone());
         } else {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use cluster_sdk::NodeName;
+use cluster_sdk::{NodeName, Reason};
 
 use crate::{
     config::{Include, IpFamily, KubernetesConfig},
@@ -64,6 +64,18 @@ impl OwnPod {
         let by_name =
             is_here && endpoint.pod.as_ref().is_some_and(|pod| self.pod.as_ref() == Some(&pod.name));
         by_name || self.address.is_some_and(|own| endpoint.address.parse() == Ok(own))
+    }
+
+    /// Explains that the other nodes expect the local one to have this name.
+    ///
+    /// The advice has to suit the daemon, the library and the Elixir package, which takes the name from Erlang.
+    pub(crate) fn wrong_name(&self, expected: &NodeName) -> Reason {
+        let own = self.node.as_ref().map_or("", NodeName::as_str);
+        let message = format!("the local node is named {own}, but other nodes connect to {expected}");
+        let help = format!(
+            "set the node's `name` to {expected}, or with the Elixir package, set RELEASE_NODE to that"
+        );
+        Reason::new(message).with_help(help)
     }
 
     /// Whether the local node has a different name.

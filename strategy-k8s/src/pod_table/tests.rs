@@ -334,7 +334,7 @@ fn ignores_this_pod_if_the_local_node_has_another_name() {
         table.handle_list(Scope::All, vec![pods.clone()]);
         assert_eq!(names(&table), expected, "{own:?}");
         assert_eq!(
-            table.note().is_some_and(|note| note.help().is_some_and(|help| help.contains("set [node].name"))),
+            table.note().is_some_and(|note| note.help().is_some_and(|help| help.contains("RELEASE_NODE"))),
             expects_note,
             "{own:?}"
         );

@@ -157,7 +157,7 @@ fn a_pod_does_not_connect_to_itself() {
     let other =
         site.launch(config("other@127.0.0.1", &topology, &site.access_options()), &[("POD_IP", "127.0.0.1")]);
     other.wait_up(&["other@127.0.0.1", B]);
-    wait_health(&other, "running", &["other@127.0.0.1", A, "[node].name"]);
+    wait_health(&other, "running", &["other@127.0.0.1", A, "RELEASE_NODE"]);
     let topology_status = other.topology("t");
     let note = topology_status["reason"].as_str().unwrap();
     let table = run(&other, "topologies");
@@ -165,7 +165,8 @@ fn a_pod_does_not_connect_to_itself() {
         table.lines().nth(1).is_some_and(|row| row.contains("running") && row.ends_with(note)),
         "{table}"
     );
-    other.wait_for("the note in the log", || other.log().contains(note).then_some(()));
+    let is_warning = |line: &str| line.contains("WARN") && line.contains(note);
+    other.wait_for("the warning in the log", || other.log().lines().any(is_warning).then_some(()));
     assert!(!other.log().contains("topology unhealthy"), "{}", other.log());
     assert_eq!((listeners[0].connections(), other.view().count("node_down")), (0, 0));
     other.wait_for("two connections to b", || (listeners[1].connections() == 2).then_some(()));
