@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use cluster_client::{Preview, Reload};
+use cluster_client::{ErrorKind, Preview, Reload};
 
 use super::{
     ApiArgs, CommandError, Exit,
@@ -47,10 +47,21 @@ pub(super) struct ReloadArgs {
 pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let path = format!("/v1/reload?dry_run={}", args.dry_run);
     let daemons = args.api.daemons().await?;
+    let has_several = daemons.len() > 1;
     let mut refusals = Vec::new();
 
-    // A daemon that isn't running reads the files when it starts.
-    for daemon in daemons.iter().filter(|daemon| daemon.node.is_ok()) {
+    for daemon in daemons {
+        match daemon.node {
+            Ok(_) => {}
+            // It will read the files when it starts.
+            Err(error) if error.kind == ErrorKind::NotRunning => continue,
+            // It's running but doesn't answer, so it may keep its old settings.
+            Err(error) => {
+                refusals.push(error);
+                continue;
+            }
+        }
+
         let response = match daemon.client.post(&path).await {
             Ok(response) => response,
             // Carry on, so that the operator hears of every daemon that needs a restart.
@@ -60,7 +71,7 @@ pub(super) async fn run(args: ReloadArgs, out: &mut dyn Write) -> Result<Exit, C
             }
         };
 
-        if daemons.len() > 1 && !args.json {
+        if has_several && !args.json {
             writeln!(out, "{}:", daemon.label())?;
         }
         if args.json {

@@ -95,6 +95,12 @@ prints 'stop and disable cluster-host@exporter' cluster-host reload
 prints 'stop and disable cluster-host@exporter' cluster-host status
 cp good.toml cluster.toml
 cluster-host reload --instance exporter
+
+# A daemon that hangs may keep its old settings, so a deploy script must not carry on.
+kill -STOP $exporter
+exits 3 cluster-host reload
+grep --quiet 'cluster-host@exporter' last.log
+kill -CONT $exporter
 kill $exporter && wait $exporter
 sed -i '/^services.exporter/d' cluster.toml
 exits 2 cluster-host run --config cluster.toml --instance exporter
