@@ -48,7 +48,7 @@ pub struct Reach {
     pub(crate) reaches_remote: bool,
     /// Whether a member on this machine is reached.
     pub(crate) reaches_nearby: bool,
-    /// When the daemon started, or last lost all contact.
+    /// When the daemon last lost all contact, if it ever has.
     pub(crate) cut_off_at: Option<Instant>,
     /// When it last gained contact.
     pub(crate) connected_at: Option<Instant>,
@@ -61,6 +61,9 @@ pub(crate) struct Outage {
     pub(crate) since: Instant,
     /// Whether the member runs on the daemon's own machine.
     pub(crate) is_nearby: bool,
+    /// Whether the member was already down before the daemon restarted, while that still had contact with others. A restart
+    /// interrupts all contact, but can't be the cause of such an outage.
+    pub(crate) predates_restart: bool,
 }
 
 /// Why the daemon has no contact with a member.
@@ -97,7 +100,7 @@ impl Reach {
     /// Whether an outage began around the time when the daemon last lost all contact, or later. If so, the same fault
     /// may have caused it.
     pub(crate) fn began_with_cut(&self, outage: Outage) -> bool {
-        self.cut_off_at <= Some(outage.since + LOSS_SPREAD_MAX)
+        !outage.predates_restart && self.cut_off_at <= Some(outage.since + LOSS_SPREAD_MAX)
     }
 
     /// Whether a member is missing only because it hasn't had its turn to answer since contact was gained.

@@ -514,3 +514,21 @@ fn the_old_color_serves_only_until_the_new_one_has_had_its_first_probe() {
 
     switch().describe(node("d5").with_failure("its check fails")).check("d", "");
 }
+
+#[test]
+fn a_restart_does_not_bring_back_an_instance_that_has_just_died() {
+    for seconds in [0, 3, 9] {
+        let mut daemon = Daemon::formed(None);
+        daemon.lose("d1", Unreachable).wait(seconds).check("d", "2");
+        daemon.restart().check("d", "2 stale");
+        daemon.list().answer("w3").check("d", "2 stale").answer("d2 w4").check("d", "2");
+    }
+}
+
+#[test]
+fn a_restart_keeps_the_last_instances_of_a_service_for_the_rest_of_their_time() {
+    let mut daemon = Daemon::formed(None);
+    daemon.lose("d1 d2", Unreachable).wait(3).check("d", "1 2 stale");
+    daemon.restart().check("d", "1 2 stale");
+    daemon.list().answer("w3 w4").wait(26).check("d", "1 2 stale").wait(1).check("d", "");
+}

@@ -65,16 +65,21 @@ impl Overview {
         for member in members {
             overview.remote.lost.set(&member.name, true);
             if member.state == MemberState::Down {
-                // Only the time matters. The first decision about the member replaces the rest.
+                // The first decision about the member replaces the kind and the place.
                 let since = now.instant_at(member.since);
-                let outage = Outage { kind: OutageKind::Stopped, since, is_nearby: false };
+                let outage = Outage {
+                    kind: OutageKind::Stopped,
+                    since,
+                    is_nearby: false,
+                    predates_restart: !is_isolated,
+                };
                 overview.reach.outages.insert(member.name.clone(), outage);
             }
         }
 
-        let last_loss = overview.reach.outages.values().map(|outage| outage.since).max();
-        // Unless we were already isolated, the restart itself counts as the moment we lost contact.
-        overview.reach.cut_off_at = if is_isolated { last_loss } else { Some(now.instant) };
+        if is_isolated {
+            overview.reach.cut_off_at = overview.reach.outages.values().map(|outage| outage.since).max();
+        }
         overview
     }
 
@@ -83,7 +88,8 @@ impl Overview {
         let Standing { contact, outage, is_nearby, has_expired } = standing;
         let previous = self.reach.outages.get(name).copied();
         let since = previous.map_or(now, |outage| outage.since);
-        match outage.map(|kind| Outage { kind, since, is_nearby }) {
+        let predates_restart = previous.is_some_and(|outage| outage.predates_restart);
+        match outage.map(|kind| Outage { kind, since, is_nearby, predates_restart }) {
             // Snapshots share the map until it is written to.
             outage if outage == previous => None,
             Some(outage) => self.reach.outages.insert(name.clone(), outage),
