@@ -16,6 +16,8 @@ use serde::Deserialize;
 struct Settings {
     /// A directory with third parties' plugin files.
     plugins: Option<PathBuf>,
+    /// The network to use, such as `eth1` or `10.0.0.0/8`, if the machine has several. Without any, write `lo`.
+    interface: Option<String>,
     cluster: TopologyConfig,
 }
 
@@ -31,10 +33,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         None => settings.cluster.resolve(&linked)?,
     };
 
-    let cluster = Cluster::builder("shop", Secret::env("CLUSTER_SECRET"))
+    let mut builder = Cluster::builder("shop", Secret::env("CLUSTER_SECRET"))
         .service("cache", 8080)
-        .topology("default", topology)
-        .start()?;
+        .topology("default", topology);
+    if let Some(interface) = &settings.interface {
+        builder = builder.interface(interface);
+    }
+    let cluster = builder.start()?;
 
     let mut caches = cluster.watch("cache");
     while let Some(list) = caches.next().await {

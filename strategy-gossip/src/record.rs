@@ -10,7 +10,7 @@ const RECORD_BYTES_MAX: usize = 1_020;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the name, the cluster, the addresses and the attributes need {0} bytes, but a heartbeat has room for \
-     {RECORD_BYTES_MAX}; shorten them under [node]"
+     {RECORD_BYTES_MAX}; shorten some of them"
 )]
 pub(crate) struct TooLarge(usize);
 
@@ -56,6 +56,6 @@ mod tests {
     #[test]
     fn a_larger_node_is_an_error_with_the_fix() {
         let error = record(&local(1_000)).unwrap_err().to_string();
-        assert!(error.ends_with("a heartbeat has room for 1020; shorten them under [node]"), "{error}");
+        assert!(error.ends_with("a heartbeat has room for 1020; shorten some of them"), "{error}");
     }
 }

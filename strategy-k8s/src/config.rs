@@ -240,7 +240,7 @@ impl KubernetesConfig {
         let mut errors = Vec::new();
         let basename = self.basename();
         if self.kubernetes_node_basename.is_none() {
-            let help = "write the part of the node names before the @, or set `service` in [node]";
+            let help = "write the part of the node names before the @, or give the local node a `service`";
             errors.push(ConfigError::new("kubernetes_node_basename", "is required").with_help(help));
         } else if basename.is_empty() || basename.contains('@') || basename.chars().any(char::is_whitespace) {
             let message = format!(

@@ -176,6 +176,33 @@ fn long_one_binary_forms_a_cluster_with_whichever_strategy_its_config_file_names
 }
 
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_the_config_file_picks_the_network_of_a_machine_that_has_none_or_several() {
+    lab::run(0, |_| {
+        let program = built(FAULTY).parent().unwrap().with_file_name("examples").join("by-name");
+        let directory = private_directory();
+        let file = directory.path().join("settings.toml");
+        let start = || Process::start(tied(&program).arg(&file).env("CLUSTER_SECRET", SECRET));
+
+        let two_networks = "link add lan up type bridge\naddress add 192.0.2.1/24 dev lan\n\
+                            link add vpn up type bridge\naddress add 100.64.0.5/32 dev vpn";
+        for (networks, interface, address) in [("", "lo", "127.0.0.1"), (two_networks, "lan", "192.0.2.1")] {
+            lab::tool("ip", &["-batch", "-"], networks);
+            let topology = "[cluster]\nstrategy = 'authenticated_gossip'";
+
+            // The example prints the error's `Debug` form, which escapes the quotes.
+            write_file(&file, topology);
+            start().wait_line(&format!(r#".interface(\"{interface}\")"#));
+
+            write_file(&file, &format!("interface = '{interface}'\n{topology}"));
+            for node in &[start(), start()] {
+                node.wait_line(&format!("instances: cache-7951@{address} cache@{address}"));
+            }
+        }
+    });
+}
+
+#[test]
 fn a_node_without_a_service_follows_a_kubernetes_service() {
     let site = Site::new();
     site.publish(["app@127.0.0.1"]);

@@ -42,8 +42,13 @@ impl Plugin for MissingPlugin {
 // This is here because opening depends on the registry, and not the other way around.
 impl Strategies for PluginRegistry {
     fn open(&self, name: &str) -> Result<PluginHandle, Reason> {
-        let source = self.find(ExportKind::Strategy, name);
-        let source = source.map_err(|error| Reason::new(error.message).with_help(error.help))?;
+        let source = self.find(ExportKind::Strategy, name).map_err(|error| {
+            // For an empty directory, the lookup's advice is about the daemon's command line.
+            let is_empty = self.sources().next().is_none() && self.files().is_empty();
+            let help =
+                if is_empty { "copy the plugin's file into the directory".to_owned() } else { error.help };
+            Reason::new(error.message).with_help(help)
+        })?;
         open_plugin(self, source, &IsolationConfig::ByPlugin).map_err(|error| error.to_string().into())
     }
 }

@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::{
     closure::{Discovered, Peer},
-    cluster::Cluster,
+    cluster::{Cluster, reserved_attribute},
     engine::{
         EngineBuilder,
         controller::Sockets,
@@ -342,22 +342,23 @@ impl ClusterBuilder {
         }
 
         let chosen = choose_address(&all, selector, &self.all_seeds(), None);
-        chosen.map(|chosen| chosen.address.addr()).map_err(|_candidates| {
+        chosen.map(|chosen| chosen.address.addr()).map_err(|candidates| {
             if all.is_empty() {
-                return StartError::invalid("address", "the system lists no addresses; pass one to `address`");
+                return StartError::invalid(
+                    "address",
+                    "the system lists no addresses; pass one to `.address(…)`",
+                );
             }
 
-            let list = Vec::from_iter(all.iter().map(ToString::to_string)).join(", ");
             if let Some(selector) = selector {
-                let problem = format!("{selector:?} must select one of [{list}]; pass that address's subnet");
+                let problem = format!(
+                    "{selector:?} must select one of [{}]; pass that address's subnet to `.interface(…)`",
+                    list(&all)
+                );
                 return StartError::invalid("interface", problem);
             }
 
-            let problem = format!(
-                "cannot tell at which of [{list}] the other nodes reach this one; pass one to `address`, or in a \
-                 container, pass \"*\" to `interface`"
-            );
-            StartError::invalid("address", problem)
+            StartError::invalid("address", undecided_address(&all, &candidates))
         })
     }
 
@@ -384,12 +385,9 @@ impl ClusterBuilder {
     }
 
     fn node(&self, address: IpAddr, detector_port: u16) -> Result<DesiredNode, StartError> {
-        for (key, method) in [(SERVICE_ATTRIBUTE, "service"), (ADVERTISE_ATTRIBUTE, "advertise")] {
-            if self.attributes.contains_key(key) {
-                return Err(StartError::invalid(
-                    format!("attribute {key:?}"),
-                    format!("it's reserved; call `{method}` instead"),
-                ));
+        for key in self.attributes.keys() {
+            if let Some(problem) = reserved_attribute(key) {
+                return Err(StartError::invalid(format!("attribute {key:?}"), problem));
             }
         }
 
@@ -448,6 +446,31 @@ impl ClusterBuilder {
                 .to_owned()),
         }
     }
+}
+
+/// Explains why none of the machine's addresses was chosen, and which method to call.
+fn undecided_address(all: &[InterfaceAddress], candidates: &[&InterfaceAddress]) -> String {
+    let loopback = all.iter().find(|it| it.address.addr().is_loopback()).map_or("lo", |it| &it.interface);
+    let on_this_machine = format!("for a cluster on this machine alone, call `.interface({loopback:?})`");
+
+    match candidates.first() {
+        // The network may just be late, and a node on loopback would then never find the others.
+        None => format!(
+            "none of [{}] is an IPv4 address that other machines can reach; {on_this_machine}, and otherwise wait \
+             for the network, or pass an address to `.address(…)`",
+            list(all)
+        ),
+        Some(first) => format!(
+            "cannot tell at which of [{}] the other nodes reach this one; choose one, as in `.interface({:?})`, or \
+             in a container, call `.interface(\"*\")`; {on_this_machine}",
+            list(candidates),
+            first.interface
+        ),
+    }
+}
+
+fn list(addresses: &[impl ToString]) -> String {
+    Vec::from_iter(addresses.iter().map(ToString::to_string)).join(", ")
 }
 
 /// Returns the entry for a registry, which is complete even for a topology that doesn't use the failure detector.

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use cluster_core::{
-    Endpoints, Event, Explanation, Node, NodeName, NodeUpdate, ServiceQuery, Snapshot, Start, Subscription,
-    Unknown,
+    Endpoints, Event, Explanation, MAINTENANCE_ATTRIBUTE, Node, NodeName, NodeUpdate, ROLES_ATTRIBUTE,
+    SERVICE_ATTRIBUTE, ServiceQuery, Snapshot, Start, Subscription, Unknown,
 };
 use cluster_detector::ADVERTISE_ATTRIBUTE;
 use futures_util::{StreamExt as _, stream};
@@ -133,11 +133,22 @@ impl Cluster {
     }
 
     async fn update(&self, update: NodeUpdate) -> Result<(), UpdateError> {
-        if update.attributes.contains_key(ADVERTISE_ATTRIBUTE) {
-            let problem =
-                format!("`{ADVERTISE_ATTRIBUTE}` tells the other nodes where this one is; use another key");
-            return Err(UpdateError::Invalid(problem));
+        for key in update.attributes.keys() {
+            if let Some(problem) = reserved_attribute(key) {
+                return Err(UpdateError::Invalid(format!("attribute {key:?}: {problem}")));
+            }
         }
         self.engine.handle().update_node(update).await.map(drop)
+    }
+}
+
+/// Returns why a program can't set an attribute, if it can't. The engine refuses these too, but its advice is for the daemon.
+pub(crate) fn reserved_attribute(key: &str) -> Option<&'static str> {
+    match key {
+        SERVICE_ATTRIBUTE => Some("it's reserved; call `.service(…)` on the builder instead"),
+        ADVERTISE_ATTRIBUTE => Some("it's reserved; call `.advertise(…)` on the builder instead"),
+        ROLES_ATTRIBUTE => Some("it's reserved for the roles that a daemon checks; use another key"),
+        MAINTENANCE_ATTRIBUTE => Some("it's reserved; to take the node out of service, call `set_draining`"),
+        _ => None,
     }
 }

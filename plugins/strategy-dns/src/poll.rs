@@ -110,7 +110,7 @@ impl Poller {
             let reason = Reason::new(
                 "cannot name the nodes: node_basename is not set, and the local node has no name",
             );
-            return Err(reason.with_help("set node_basename, or [node].name").into());
+            return Err(reason.with_help("set node_basename, or give the local node a name").into());
         };
         let resolver = create_resolver(options).await?;
 

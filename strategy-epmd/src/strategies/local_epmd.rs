@@ -62,7 +62,7 @@ impl Discover for LocalEpmd {
         errors.extend(interval_error(config.polling_interval));
         let error = match (&config.host, &local.name) {
             (None, None) => {
-                Some("is required, because the local node has no name; set host or [node].name".to_owned())
+                Some("is required, because the local node has no name; set host, or give it one".to_owned())
             }
             (None, Some(_)) => None,
             (Some(host), _) => host_error(host).or_else(|| name_type::mismatch(host, local)),

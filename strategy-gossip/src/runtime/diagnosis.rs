@@ -191,7 +191,7 @@ impl Observer<'_> {
             let first = *self.own_incarnation.get_or_insert(incarnation);
             if incarnation != first {
                 let message = format!("two nodes use the name {name}, one of them at {from}");
-                self.add("same name", message, "give each node its own name in [node]", true);
+                self.add("same name", message, "give each node its own `name`", true);
             }
             return;
         }

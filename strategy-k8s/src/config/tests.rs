@@ -67,7 +67,7 @@ fn reports_all_errors_together() {
     let check =
         |value: Value| parse(value).unwrap_err().iter().map(|error| format!("{error}\n")).collect::<String>();
     expect_test::expect![[r#"
-        kubernetes_node_basename: is required; write the part of the node names before the @, or set `service` in [node]
+        kubernetes_node_basename: is required; write the part of the node names before the @, or give the local node a `service`
         kubernetes_selector: is required, for example "app=myapp"; or set kubernetes_service_name
     "#]].assert_eq(&check(json!({})));
     expect_test::expect![[r#"

@@ -669,7 +669,7 @@ impl Topology {
             "no seed answers"
         };
         Reason::new(message).with_help(
-            "start a seed, or list some running daemons as seeds; if a seed is running, compare `secret` and \
+            "start a seed, or list some running nodes as seeds; if a seed is running, compare `secret` and \
              `cluster`, and allow the failure detector's port in the firewall",
         )
     }

@@ -29,6 +29,8 @@ fn a_setting_that_cannot_be_honored_is_an_error() {
         ),
         (base().timeout(Duration::ZERO), "timeout: "),
         (base().attribute("service", "db"), "attribute \"service\": it's reserved"),
+        (base().attribute("roles", "primary"), "attribute \"roles\": it's reserved"),
+        (base().attribute("maintenance", "disk"), "attribute \"maintenance\": it's reserved"),
         (base().attribute("key", &"x".repeat(700)), "attributes: they need"),
         (base().seeds(["http://seed"]), "topology default: the seed \"http://seed\""),
         (
@@ -47,6 +49,7 @@ fn a_setting_that_cannot_be_honored_is_an_error() {
     ] {
         let error = builder.start().unwrap_err().to_string();
         assert!(error.starts_with(expected), "{error}");
+        assert!(!error.contains("[node]") && !error.contains("cluster-host"), "{error}");
     }
 }
 

@@ -154,8 +154,8 @@ fn reports_two_nodes_with_the_same_name() {
     let config = lan.config(B, FAST);
     Setup::new(&config, lan.plugins.path()).diagnose().check(&expect![[r#"
         fail same name [lan] two nodes use the name b@127.0.0.1, one of them at 127.0.0.1
-          fix: give each node its own name in [node]
-        check failed: same name (lan): two nodes use the name b@127.0.0.1, one of them at 127.0.0.1; to fix it: give each node its own name in [node].
+          fix: give each node its own `name`
+        check failed: same name (lan): two nodes use the name b@127.0.0.1, one of them at 127.0.0.1; to fix it: give each node its own `name`.
     "#]]);
 }
 

@@ -54,7 +54,7 @@ use crate::engine::{
 pub const UNWATCHED_HELP: &str =
     "if this node dies, it will take longer to notice; run `cluster-host doctor` to find the cause";
 /// Advice for two running daemons with the same node name.
-pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own name in [node]";
+pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own `name`";
 /// Advice for a member whose daemon answers, but not at any address that it announces.
 pub const MISADDRESSED_HELP: &str = "put both on one network, and on that node, set `interface` to it, or in a container to \
                                      \"*\"; behind NAT, publish its port and list that in `addresses`";
