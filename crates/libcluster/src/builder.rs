@@ -225,6 +225,7 @@ impl ClusterBuilder {
         self.check_bind_reaches(address)?;
 
         let thread = EngineBuilder::start_thread()?;
+        let timer = thread.timer();
         let on_thread = thread.enter();
         let sockets = self.bind_sockets()?;
         drop(on_thread);
@@ -256,7 +257,7 @@ impl ClusterBuilder {
         let engine = EngineBuilder::with_sockets(desired, thread, Some(sockets))?
             .with_ready(self.is_ready)
             .start(EventWriter::starting_with(Snapshot::default()));
-        Ok(Cluster { engine, node: listing, local_addr })
+        Ok(Cluster { engine, node: listing, local_addr, timer })
     }
 
     fn change_default(mut self, change: impl FnOnce(Topology) -> Topology) -> Self {

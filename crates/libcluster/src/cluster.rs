@@ -12,6 +12,7 @@ use futures_util::{StreamExt as _, stream};
 use crate::{
     engine::{
         Engine,
+        clock::Timer,
         controller::{Stop, UpdateError},
     },
     watch::Watch,
@@ -29,6 +30,8 @@ pub struct Cluster {
     pub(crate) engine: Engine,
     pub(crate) node: Node,
     pub(crate) local_addr: SocketAddr,
+    /// The engine's, because the application may not use tokio.
+    pub(crate) timer: Timer,
 }
 
 impl Cluster {
@@ -53,7 +56,7 @@ impl Cluster {
         if self.engine.handle().log().is_closed() {
             return Watch(stream::empty().boxed());
         }
-        Watch(self.engine.handle().follow(service.into()))
+        Watch(self.engine.handle().follow_with(service.into(), self.timer.clone()))
     }
 
     /// Returns the list that [`watch`](Self::watch) would yield right now.

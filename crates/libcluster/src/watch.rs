@@ -16,7 +16,7 @@ use crate::engine::endpoints::EndpointUpdate;
 /// A service's endpoints: first the current list, and then the complete list after each change.
 ///
 /// While the endpoints are [`Unknown`](crate::Unknown), as they are just after the start, this yields nothing, so that you
-/// keep using the last list. A slow reader skips to the latest one. It's also a [`Stream`].
+/// keep using the last list. A slow reader skips to the latest one. It's also a [`Stream`], and any executor can poll it.
 #[must_use]
 pub struct Watch(pub(crate) BoxStream<'static, Arc<EndpointUpdate>>);
 

@@ -7,7 +7,33 @@ use std::{
 };
 
 use cluster_core::Now;
-use tokio::runtime::{Builder, Runtime};
+use tokio::{
+    runtime::{Builder, Handle, Runtime},
+    task::JoinSet,
+};
+
+/// The runtime whose timers a stream uses.
+#[derive(Debug, Clone)]
+pub(crate) enum Timer {
+    /// The one that polls the stream. A server's many streams then cost the controller's thread nothing.
+    Ambient,
+    /// Another one, so that the stream can be polled outside tokio.
+    On(Handle),
+}
+
+impl Timer {
+    /// Like [`sleep_until`]. If the other runtime has shut down, this waits forever.
+    pub(crate) async fn sleep_until(&self, deadline: Option<Instant>) {
+        let (Self::On(runtime), Some(_)) = (self, deadline) else { return sleep_until(deadline).await };
+
+        // A timer panics once its runtime is gone, whereas a task is just cancelled. The set aborts it if we're dropped.
+        let mut task = JoinSet::new();
+        task.spawn_on(sleep_until(deadline), runtime);
+        if !matches!(task.join_next().await, Some(Ok(()))) {
+            std::future::pending::<()>().await;
+        }
+    }
+}
 
 /// Reads both the monotonic clock and the wall clock.
 #[expect(clippy::disallowed_methods, reason = "all other code gets the time from this function")]

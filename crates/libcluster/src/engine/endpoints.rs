@@ -12,7 +12,7 @@ use futures_util::{Stream, stream};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::engine::clock;
+use crate::engine::clock::{self, Timer};
 
 /// One version of a service's endpoints, which all streams with the same query share.
 #[derive(Debug)]
@@ -96,19 +96,23 @@ impl Followers {
     }
 
     /// Yields the current result and then every change, until the host stops. A slow reader skips results.
-    pub(crate) fn follow(&self, query: ServiceQuery) -> impl Stream<Item = Arc<EndpointUpdate>> + use<> {
+    pub(crate) fn follow(
+        &self,
+        query: ServiceQuery,
+        timer: Timer,
+    ) -> impl Stream<Item = Arc<EndpointUpdate>> + use<> {
         let (list, changes) = self.subscribe(query);
-        stream::unfold((list, changes, Weak::new()), |(list, mut changes, last)| async move {
+        stream::unfold((list, changes, timer, Weak::new()), |(list, mut changes, timer, last)| async move {
             loop {
                 let (update, expiry) = list.latest();
                 let version = Arc::downgrade(&update);
                 if !version.ptr_eq(&last) {
-                    return Some((update, (list, changes, version)));
+                    return Some((update, (list, changes, timer, version)));
                 }
 
                 tokio::select! {
                     changed = changes.changed() => changed.ok()?,
-                    () = clock::sleep_until(expiry) => {}
+                    () = timer.sleep_until(expiry) => {}
                 }
             }
         })
@@ -214,10 +218,11 @@ mod tests {
         Epoch, Liveness, LogOptions, Membership, Node, Now, Observation, Report, View,
         membership::{MembershipOptions, TopologySpec},
     };
-    use futures_util::StreamExt as _;
-    use test_support::DEADLINE;
+    use futures_util::{FutureExt as _, StreamExt as _};
+    use test_support::{DEADLINE, wait_until};
 
     use super::*;
+    use crate::engine::runtime_thread::RuntimeThread;
 
     /// A daemon with one instance each of `db`, `web` and `cache`, whose membership lives in the past.
     struct Daemon {
@@ -286,7 +291,7 @@ mod tests {
     async fn a_stream_sleeps_through_changes_to_other_services_but_not_through_an_isolation() {
         let mut daemon = Daemon::start();
         let [mut db, mut other] =
-            ["DB", "other"].map(|service| Box::pin(daemon.followers.follow(service.into())));
+            ["DB", "other"].map(|service| Box::pin(daemon.followers.follow(service.into(), Timer::Ambient)));
         let [db_woken, other_woken] = [sleep(db.as_mut()), sleep(other.as_mut())];
 
         daemon.lose("web", clock::now());
@@ -302,7 +307,7 @@ mod tests {
         let mut daemon = Daemon::start();
         let queries = ["db".into(), "db".into(), ServiceQuery::from("db").with_tag("primary")];
         let [mut first, mut second, mut tagged] =
-            queries.map(|query| Box::pin(daemon.followers.follow(query)));
+            queries.map(|query| Box::pin(daemon.followers.follow(query, Timer::Ambient)));
 
         let before = first.next().await.unwrap();
         assert!(Arc::ptr_eq(&before, &second.next().await.unwrap()));
@@ -320,8 +325,25 @@ mod tests {
         let mut daemon = Daemon::start();
         daemon.lose("db", seconds_ago(28));
 
-        let lists = daemon.followers.follow("db".into()).map(|list| list.result.clone().unwrap().endpoints);
+        let lists = daemon
+            .followers
+            .follow("db".into(), Timer::Ambient)
+            .map(|list| list.result.clone().unwrap().endpoints);
         let is_emptied = lists.any(async |endpoints| endpoints.is_empty());
         assert!(tokio::time::timeout(DEADLINE, is_emptied).await.unwrap());
+    }
+
+    #[test]
+    fn a_stream_can_wait_for_an_expiry_outside_tokio() {
+        let mut daemon = Daemon::start();
+        daemon.lose("db", seconds_ago(28));
+
+        let thread = RuntimeThread::start("timers").unwrap();
+        let mut lists = Box::pin(daemon.followers.follow("db".into(), thread.timer()));
+        let woken = sleep(lists.as_mut());
+        wait_until("the expiry", || woken.0.load(Relaxed));
+
+        let last = lists.next().now_or_never().unwrap().unwrap();
+        assert_eq!(last.result.as_ref().unwrap().endpoints, []);
     }
 }

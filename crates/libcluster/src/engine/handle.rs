@@ -15,6 +15,7 @@ use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
 use crate::{
     engine::{
+        clock::Timer,
         controller::{Command, UpdateError},
         counters::Counters,
         desired::DesiredState,
@@ -76,10 +77,18 @@ impl EngineHandle {
         current_endpoints(&self.log, query)
     }
 
-    /// Yields the result of [`Self::endpoints`] now and after each change, until the engine stops.
+    /// Yields the result of [`Self::endpoints`] now and after each change, until the engine stops. Poll it on a tokio runtime.
     pub fn follow(&self, query: ServiceQuery) -> BoxStream<'static, Arc<EndpointUpdate>> {
+        self.follow_with(query, Timer::Ambient)
+    }
+
+    pub(crate) fn follow_with(
+        &self,
+        query: ServiceQuery,
+        timer: Timer,
+    ) -> BoxStream<'static, Arc<EndpointUpdate>> {
         self.counters.endpoints_requested();
-        self.followers.follow(query).fuse().boxed()
+        self.followers.follow(query, timer).fuse().boxed()
     }
 
     /// Returns each topology's statistics. Their health is in the [snapshot](Self::members).

@@ -8,7 +8,7 @@ use tokio::{
     task::JoinHandle,
 };
 
-use crate::engine::clock;
+use crate::engine::clock::{self, Timer};
 
 /// A thread that runs tasks until this is dropped. It's for work that the application's own tasks must not delay.
 #[derive(Debug)]
@@ -40,6 +40,10 @@ impl RuntimeThread {
     /// While the guard lives, the caller's new sockets, timers and tasks belong to this thread.
     pub fn enter(&self) -> EnterGuard<'_> {
         self.runtime.enter()
+    }
+
+    pub(crate) fn timer(&self) -> Timer {
+        Timer::On(self.runtime.clone())
     }
 
     /// Runs the thread's main task. The thread and its other tasks end with it.
