@@ -203,6 +203,20 @@ fn long_the_config_file_picks_the_network_of_a_machine_that_has_none_or_several(
 }
 
 #[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_a_node_that_starts_right_after_another_was_dropped_gets_the_same_default_port() {
+    lab::run(0, |_| {
+        let builder = Cluster::builder("library", Secret::inline(SECRET)).seeds(["127.0.0.1"]);
+        let _peer = builder.clone().start().unwrap();
+        for _ in 0..3 {
+            let node = builder.clone().start().unwrap();
+            assert_eq!(node.name().as_str(), "node-7951@127.0.0.1");
+            wait_up(&node, 2);
+        }
+    });
+}
+
+#[test]
 fn a_node_without_a_service_follows_a_kubernetes_service() {
     let site = Site::new();
     site.publish(["app@127.0.0.1"]);

@@ -10,13 +10,14 @@ use std::{
 };
 
 use cluster_core::{Node, NodeName, SERVICE_ATTRIBUTE, Snapshot, TopologyName};
-use cluster_detector::ADVERTISE_ATTRIBUTE;
+use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_sdk::{Configured, Secret};
 use tracing::{info, warn};
 
 use crate::{
     closure::{Discovered, Peer},
     cluster::{Cluster, reserved_attribute},
+    dropped::{DropNotice, wait_for_ports},
     engine::{
         EngineBuilder,
         controller::Sockets,
@@ -209,7 +210,8 @@ impl ClusterBuilder {
 
     /// Starts the node, without waiting for any other. If it has closures, call this from the runtime that should run them.
     ///
-    /// To choose among several addresses, this may block while it looks up the seeds.
+    /// To choose among several addresses, this may block while it looks up the seeds. If this process has just dropped a
+    /// node, it also waits up to a second for that one's port, so that the new node gets the same port and name.
     ///
     /// # Errors
     /// Returns a [`StartError`] if a setting is invalid, the secret can't be read, or the port is taken. Seeds that don't
@@ -231,6 +233,7 @@ impl ClusterBuilder {
         drop(on_thread);
 
         let bound = sockets.address;
+        let drop_notice = DropNotice(sockets.watch());
         let public = self.advertise.unwrap_or_else(|| SocketAddr::new(address, bound.port()));
         let local_addr =
             if bound.ip().is_unspecified() { SocketAddr::new(address, bound.port()) } else { bound };
@@ -257,7 +260,7 @@ impl ClusterBuilder {
         let engine = EngineBuilder::with_sockets(desired, thread, Some(sockets))?
             .with_ready(self.is_ready)
             .start(EventWriter::starting_with(Snapshot::default()));
-        Ok(Cluster { engine, node: listing, local_addr, timer })
+        Ok(Cluster { engine, node: listing, local_addr, timer, _drop_notice: drop_notice })
     }
 
     fn change_default(mut self, change: impl FnOnce(Topology) -> Topology) -> Self {
@@ -366,8 +369,15 @@ impl ClusterBuilder {
     fn bind_sockets(&self) -> Result<Sockets, StartError> {
         let port = self.bind.map_or(PORT_DEFAULT.get(), |address| address.port());
         let bound = match self.bind {
-            Some(address) if port != 0 => Sockets::bind_at(address),
-            bind => Sockets::bind(bind.map(|address| address.ip()), port),
+            Some(address) if port == 0 => Sockets::bind(Some(address.ip()), port),
+            Some(address) => {
+                wait_for_ports(&(port..=port));
+                Sockets::bind_at(address)
+            }
+            None => {
+                wait_for_ports(&(port..=port + PORTS - 1));
+                Sockets::bind(None, port)
+            }
         };
         bound.map_err(|error| StartError::Bind { port, error })
     }

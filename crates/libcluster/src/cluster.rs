@@ -10,6 +10,7 @@ use cluster_detector::ADVERTISE_ATTRIBUTE;
 use futures_util::{StreamExt as _, stream};
 
 use crate::{
+    dropped::DropNotice,
     engine::{
         Engine,
         clock::Timer,
@@ -32,6 +33,7 @@ pub struct Cluster {
     pub(crate) local_addr: SocketAddr,
     /// The engine's, because the application may not use tokio.
     pub(crate) timer: Timer,
+    pub(crate) _drop_notice: DropNotice,
 }
 
 impl Cluster {

@@ -9,6 +9,7 @@ mod builder;
 mod closure;
 mod cluster;
 mod config;
+mod dropped;
 #[cfg(feature = "engine")]
 pub mod engine;
 #[cfg(not(feature = "engine"))]

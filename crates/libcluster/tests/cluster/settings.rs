@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::ready, time::Duration};
 
 use libcluster::{Cluster, Secret, StartError, Topology};
 
-use crate::node;
+use crate::{node, wait_up};
 
 #[test]
 fn a_setting_that_cannot_be_honored_is_an_error() {
@@ -71,4 +71,23 @@ async fn a_chosen_port_is_used_exactly_and_is_free_again_after_leaving() {
 
     first.leave().await;
     assert_eq!(builder.start().unwrap().local_addr().port(), port);
+}
+
+/// A node without peers has nobody to say goodbye to, and would free its port too quickly to show anything.
+#[tokio::test]
+async fn a_node_that_starts_right_after_another_was_dropped_gets_its_port_and_name() {
+    let peer = node("successor").start().unwrap();
+    let builder =
+        node("successor").bind(([127, 0, 0, 1], test_support::free_port())).seeds([peer.local_addr()]);
+
+    let mut current = builder.clone().start().unwrap();
+    let name = current.name().clone();
+    for _ in 0..3 {
+        wait_up(&current, 2).await;
+        drop(current);
+        current = builder.clone().start().unwrap();
+        assert_eq!(*current.name(), name);
+    }
+    wait_up(&current, 2).await;
+    wait_up(&peer, 2).await;
 }

@@ -44,7 +44,7 @@ use self::{
 pub(crate) use self::{
     commands::Command,
     context::Context,
-    failure_detector::{FailureDetector, Sockets},
+    failure_detector::{FailureDetector, SocketWatch, Sockets},
     local_node::{LocalNodeTracker, incarnation_at},
 };
 pub use self::{

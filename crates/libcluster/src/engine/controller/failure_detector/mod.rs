@@ -32,7 +32,7 @@ use cluster_sdk::SecretError;
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};
 
-pub(crate) use self::socket::Sockets;
+pub(crate) use self::socket::{SocketWatch, Sockets};
 use self::{
     address_tests::{AddressTests, Outcome},
     guard::GuardRuntime,

@@ -3,9 +3,12 @@
 use std::{
     io::{self, ErrorKind},
     net::{self, IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Instant,
 };
 
 use cluster_detector::PORTS;
+use parking_lot::{Condvar, Mutex};
 use socket2::{Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -23,6 +26,43 @@ pub(crate) struct Sockets {
     /// Linux holds datagrams for a dead neighbor in the send buffer until ARP gives up after 3 s. About 250 of
     /// them fill the buffer, and the socket then refuses datagrams for live machines as well.
     spare: Option<Socket>,
+    /// Fields are dropped in order, so the port is free by the time that this one reports it.
+    close_signal: CloseSignal,
+}
+
+/// Tells other threads whether some [`Sockets`] are still open.
+#[derive(Debug, Clone)]
+pub(crate) struct SocketWatch {
+    pub(crate) port: u16,
+    state: Arc<CloseState>,
+}
+
+#[derive(Debug, Default)]
+struct CloseState {
+    is_closed: Mutex<bool>,
+    changed: Condvar,
+}
+
+#[derive(Debug, Default)]
+struct CloseSignal(Arc<CloseState>);
+
+impl SocketWatch {
+    pub(crate) fn is_open(&self) -> bool {
+        !*self.state.is_closed.lock()
+    }
+
+    /// Blocks until the sockets are closed, or until the deadline.
+    pub(crate) fn wait_closed(&self, deadline: Instant) {
+        let mut is_closed = self.state.is_closed.lock();
+        self.state.changed.wait_while_until(&mut is_closed, |is_closed| !*is_closed, deadline);
+    }
+}
+
+impl Drop for CloseSignal {
+    fn drop(&mut self) {
+        *self.0.is_closed.lock() = true;
+        self.0.changed.notify_all();
+    }
 }
 
 impl Sockets {
@@ -54,7 +94,12 @@ impl Sockets {
             udp: UdpSocket::from_std(udp)?,
             tcp: TcpListener::from_std(tcp)?,
             spare: None,
+            close_signal: CloseSignal::default(),
         })
+    }
+
+    pub(crate) fn watch(&self) -> SocketWatch {
+        SocketWatch { port: self.address.port(), state: Arc::clone(&self.close_signal.0) }
     }
 
     /// Sends a datagram from the main socket, without blocking.
