@@ -49,6 +49,12 @@ pub struct Endpoint {
     #[cfg_attr(feature = "schemars", schemars(skip_serializing_if = "std::ops::Not::not"))]
     #[builder(default)]
     pub is_self: bool,
+    /// A number that grows each time the node restarts, so that a quick restart shows although nothing else has changed.
+    ///
+    /// Only the `libcluster` crate's lists have it. The daemon's API leaves it out, because proxies would reload for nothing.
+    #[serde(skip)]
+    #[builder(default)]
+    pub incarnation: Option<u64>,
     /// Its first working address with a port, as `host:port`. If no address has a port, only a host.
     pub address: String,
     /// Its attributes.

@@ -131,6 +131,14 @@ impl Cluster {
         self.engine.stop(Stop::Leave).await;
     }
 
+    /// Stops this node without a goodbye, so that the other nodes see a crash. It's meant for tests of failover.
+    ///
+    /// Like [`leave`](Self::leave), this drops the node's connections and frees its port. The others report the node as `down`
+    /// once their `timeout` has passed, and keep it as a member.
+    pub async fn abort(&self) {
+        self.engine.stop(Stop::Restart).await;
+    }
+
     /// Returns the engine underneath, for its counters or for `cluster_host::ApiServer`.
     #[cfg(feature = "engine")]
     pub fn engine(&self) -> &crate::engine::EngineHandle {

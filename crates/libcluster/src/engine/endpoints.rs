@@ -184,6 +184,7 @@ fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<End
             Endpoint::builder()
                 .node(member.name.clone())
                 .is_self(member.is_self)
+                .incarnation(member.incarnation)
                 .address(address.to_owned())
                 .attributes(member.attributes.clone())
                 .build(),

@@ -1,5 +1,7 @@
 //! Joining, readiness, attributes, draining and leaving.
 
+use std::time::Duration;
+
 use libcluster::{Delivery, EventKind, MemberState, Secret, Topology, UpdateError};
 use tokio::task::JoinSet;
 
@@ -97,6 +99,44 @@ async fn dropping_a_cluster_makes_it_leave() {
     drop(second);
     wait_until(&first, |it| it.members.len() == 1).await;
     while in_time(events.next()).await.is_some() {}
+}
+
+#[tokio::test]
+async fn an_aborted_node_is_down_and_stays_a_member() {
+    let builder = node("abort").timeout(Duration::from_secs(1));
+    let first = builder.clone().start().unwrap();
+    let second = builder.seeds([first.local_addr()]).start().unwrap();
+    wait_up(&first, 2).await;
+
+    second.abort().await;
+    let members = wait_until(&first, |it| it.up().count() == 1).await;
+    assert_eq!(members.members.get(second.name()).unwrap().state, MemberState::Down);
+}
+
+/// The watch isn't read while the node is away, so the lists before and after differ in nothing else.
+#[tokio::test]
+async fn a_watch_shows_a_quick_restart() {
+    let observer = node("quick").start().unwrap();
+    let address = ([127, 0, 0, 1], test_support::free_port());
+    let builder = node("quick").service("cache", 1).bind(address).seeds([observer.local_addr()]);
+    let mut watch = observer.watch("cache");
+
+    let mut previous = None;
+    for _ in 0..2 {
+        let instance = builder.clone().start().unwrap();
+        let incarnation = instance.members().local().unwrap().incarnation;
+        assert!(incarnation > previous);
+        wait_until(&observer, |it| {
+            it.up().any(|member| !member.is_self && member.incarnation == incarnation)
+        })
+        .await;
+
+        while in_time(watch.next()).await.unwrap().endpoints.first().and_then(|it| it.incarnation)
+            != incarnation
+        {}
+        instance.abort().await;
+        previous = incarnation;
+    }
 }
 
 #[tokio::test]
