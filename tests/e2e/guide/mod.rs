@@ -22,6 +22,7 @@
 //! machine, and never contains a step that they need. Each page starts after `make install`. `$GUIDE_SOURCE`
 //! is the repository.
 
+mod deploy;
 mod examples;
 mod libcluster;
 mod links;
