@@ -1,6 +1,7 @@
 //! `cluster-host run`: runs the daemon in the foreground.
 
 use std::{
+    collections::BTreeSet,
     net::IpAddr,
     path::{Path, PathBuf},
     pin::pin,
@@ -38,7 +39,7 @@ use crate::{
     },
     host::{Host, HostBuilder, HostHandle, holds, readiness, systemd::SystemdNotifier},
     io::log_queue::LOG_QUEUE,
-    net::{ALL_INTERFACES, InterfaceAddress, ListenAddress, ListenError, Listener, announced_addresses},
+    net::{InterfaceAddress, ListenAddress, ListenError, Listener, every_address},
     platform,
     reload::Fingerprint,
     state::MachineHold,
@@ -360,15 +361,22 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
     tasks.spawn(readiness::record(host.handle().clone()));
     if watch {
         tasks.spawn(reload_on_changes(host.handle().clone()));
-        if let Some(DerivedAddress { address, announces_all: true, .. }) = &derived_address {
-            tasks.spawn(reload_on_other_addresses(host.handle().clone(), address.address.addr()));
+    }
+    // Losing this address ends the daemon, unless a reload can move the node to another without renaming it.
+    let mut essential = derived_address;
+    if watch && let Some(DerivedAddress { address, announces_all: true, .. }) = &essential {
+        let own = address.address.addr();
+        let is_in_name = host.handle().node().is_some_and(|name| name.host().parse() == Ok(own));
+        tasks.spawn(reload_on_other_addresses(host.handle().clone(), is_in_name.then_some(own)));
+        if !is_in_name {
+            essential = None;
         }
     }
     // With `--stdio`, the parent process has everything that a restart needs.
     if !args.stdio {
         tasks.spawn(host.handle().clone().watch_restart_risks());
     }
-    let mut moved = pin!(address_change(args.config.as_deref(), service.as_deref(), derived_address).fuse());
+    let mut moved = pin!(address_change(args.config.as_deref(), service.as_deref(), essential).fuse());
     let (cause, leaves, exit) = loop {
         tokio::select! {
             // During system shutdown, SIGTERM comes right after SIGQUIT.
@@ -425,14 +433,21 @@ async fn reload_on_changes(handle: HostHandle) {
     }
 }
 
-/// Keeps the addresses of `interface = "*"` current, as networks come and go.
-async fn reload_on_other_addresses(handle: HostHandle, own: IpAddr) {
-    let current = || announced_addresses(&InterfaceAddress::all(), Some(ALL_INTERFACES), own);
-    let mut announced = current();
+/// Keeps the addresses of `interface = "*"` current, as networks come and go. `in_name` is the address in the node's name.
+async fn reload_on_other_addresses(handle: HostHandle, in_name: Option<IpAddr>) {
+    let selected =
+        |all: &[InterfaceAddress]| BTreeSet::from_iter(every_address(all).iter().map(|it| it.address.addr()));
+
+    let mut announced = selected(&InterfaceAddress::all());
     loop {
         tokio::time::sleep(ADDRESS_CHANGE_INTERVAL).await;
-        let addresses = current();
-        if addresses != announced {
+        let all = InterfaceAddress::all();
+        let addresses = selected(&all);
+
+        // A reload would fail without any address, or if it had to rename the node.
+        let keeps_name = in_name.is_none_or(|own| all.iter().any(|it| it.address.addr() == own));
+        let can_reload = keeps_name && !addresses.is_empty();
+        if can_reload && addresses != announced {
             info!(?addresses, "addresses of the machine changed; reloading");
             announced = addresses;
             // The result is logged.

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use hickory_proto::rr::RecordType;
 use libcluster::{Cluster, Secret};
+use serde_json::json;
+use test_support::server::{Reply, Server};
 
 use super::{CLUSTER, wait_status};
 use crate::harness::{
@@ -81,6 +83,38 @@ fn long_each_daemon_hands_out_an_address_that_it_can_reach() {
         // Without its own address, the node can't pass a check, so the daemon exits for a restart under a new name.
         ip(1, "address delete 10.77.0.1/16 dev eth0");
         assert_eq!(seed.wait_end().code(), Some(1));
+    });
+}
+
+/// Podman orders a container's interfaces at random, and gives it a new address at each restart.
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_a_node_that_is_named_after_its_host_outlives_its_addresses() {
+    lab::run(3, |lab| {
+        add_second_network(lab);
+        let _application = lab.within(1, || Server::at(([0, 0, 0, 0], 80).into(), |_| Reply::new(200, "")));
+        let worker = start(lab, 2, "10.77.0.2", "node = { service = 'worker', interface = '*' }");
+        let node =
+            "node = { name = 'web@one', service = 'web', port = 80, interface = '*', check.http = '/' }";
+        let mut web = start(lab, 1, "10.77.0.2", node);
+        let wait_addresses = |addresses: &[&str]| {
+            worker.wait(&format!("web@one at {addresses:?}"), |view| {
+                let member = view.members.get("web@one");
+                member.is_some_and(|it| it["state"] == "up" && it["addresses"] == json!(addresses))
+            });
+        };
+        wait_addresses(&["10.77.0.1:80", "10.88.0.1:80"]);
+
+        // It loses the address that its check uses.
+        ip(1, "address delete 10.77.0.1/16 dev eth0");
+        wait_addresses(&["10.88.0.1:80"]);
+        assert_eq!(web.ended(), None);
+
+        web.kill();
+        ip(1, "address flush dev eth0\naddress add 10.77.0.21/16 dev eth0");
+        web.restart_with_state();
+        wait_addresses(&["10.77.0.21:80"]);
+        wait_status(&worker, &["no warnings"]);
     });
 }
 

@@ -101,7 +101,7 @@ pub fn announced_addresses(all: &[InterfaceAddress], selector: Option<&str>, own
 }
 
 /// Returns the addresses that [`ALL_INTERFACES`] selects, IPv4 first. Temporary IPv6 addresses would soon expire.
-fn every_address(all: &[InterfaceAddress]) -> Vec<&InterfaceAddress> {
+pub fn every_address(all: &[InterfaceAddress]) -> Vec<&InterfaceAddress> {
     let temporary = platform::temporary_addresses();
     let mut addresses = InterfaceAddress::candidates(all, Some(ALL_INTERFACES));
     addresses.retain(|it| !temporary.contains(&it.address.addr()));
