@@ -288,6 +288,10 @@ impl Connection {
             };
             self.since = saved.since;
             self.reason = saved.reason.clone().filter(is_own);
+            // We know that it's down. If it were merely unknown, an isolated daemon would think that it has contact again.
+            if self.reason.is_some() {
+                self.down_since = Some(context.now);
+            }
         } else if context.spec.connections_persist {
             // The connection has probably outlived the daemon, so it counts as up until the connector says otherwise.
             let until = later(context.now.instant, UNKNOWN_MAX);

@@ -29,7 +29,7 @@ fn exists(name: &str) -> bool {
 
     // That leaves a crate, a test in it, or a lab's scenario.
     has_code(&root, "toml", &format!("[package]\nname = \"{name}\""))
-        || has_code(&root, "rs", &format!("fn {name}()"))
+        || has_code(&root, "rs", &format!("fn {name}("))
         || has_code(&root.join("tests/lab"), "py", &format!("\ndef {name}("))
 }
 

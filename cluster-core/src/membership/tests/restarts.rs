@@ -1,4 +1,6 @@
-//! A restart of the daemon changes no target.
+//! A restart of the daemon changes no state, no endpoint and no target.
+
+mod history;
 
 use proptest::prelude::*;
 
@@ -7,7 +9,7 @@ use super::{
     script::{ERL, Op, accept_all, name, topology},
     world::World,
 };
-use crate::{Liveness, MemberState, ReasonCode};
+use crate::{Instances, Liveness, MemberState, ReasonCode, Selected};
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -157,5 +159,24 @@ fn an_unchanged_node_is_judged_again_when_its_topology_switches_to_heartbeats() 
         world.run(&Op::Heartbeats("t", has_heartbeats));
         world.run(&Op::Part("t", part, "a!".into()));
         assert_eq!(world.membership.members[&name("a")].reason_code(), Some(reason), "{}", world.output);
+    }
+}
+
+/// Only the connections can show that this daemon is cut off, and their first attempts take 5 s to fail.
+#[test]
+fn a_daemon_without_a_failure_detector_stays_isolated_across_a_restart() {
+    let mut cluster = Scenario::with(Connect::Beam, "a b");
+    cluster.crash("a b");
+    cluster.wait(40);
+    cluster.restart();
+    cluster.list("a b");
+
+    for _ in 0..10 {
+        cluster.wait(1);
+        let snapshot = cluster.membership.snapshot();
+        let selected =
+            Selected::new(&snapshot, Instances::Service { name: "t", tag: None }, cluster.now().instant);
+        assert!(snapshot.is_isolated);
+        assert_eq!(selected.unwrap().endpoints.len(), 2);
     }
 }
