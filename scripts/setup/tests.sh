@@ -168,7 +168,7 @@ docker)
         --dest "$real/python-image/wheels" gunicorn==23.0.0 httpx==0.28.1 httpx-sse==0.4.3
     conda_environment compose docker-compose=5.5
     ;;
-faults) install_packages libfaketime postgresql patroni python3-etcd etcd-server ;;
+faults) install_packages libfaketime postgresql pgbouncer patroni python3-etcd etcd-server ;;
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 docs) conda_environment docs mdbook=0.5.2 ;;
 ruff) conda_environment ruff ruff=0.16.9 ;;

@@ -2,4 +2,5 @@
 //! runs them afterwards.
 
 mod patroni;
+mod pgbouncer;
 mod restarts;
