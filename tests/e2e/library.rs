@@ -69,7 +69,7 @@ fn long_an_offline_laptop_uses_loopback_unless_its_seeds_are_elsewhere() {
             assert!(first.name().as_str().ends_with("@127.0.0.1"), "{}", first.name());
 
             let error = with_seed("192.0.2.1").service("cache", 8003).start().unwrap_err();
-            assert!(error.to_string().contains("pass one to `address`"), "{error}");
+            assert!(error.to_string().contains(r#"`.interface("lo")`"#), "{error}");
         });
     });
 }

@@ -12,7 +12,7 @@ use axum::{
     routing::{MethodRouter, get, patch, post, put},
 };
 use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
-use cluster_core::{Cursor, NodeName, Scope, Snapshot};
+use cluster_core::{Cursor, Instances, NodeName, Scope, Snapshot};
 use libcluster::{UpdateError, engine::current_endpoints};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -437,7 +437,7 @@ async fn service_endpoints(
     let mut query = ServiceQuery::from(service.as_str());
     query.tag = tag;
     query.peers = peers;
-    state.backend.counters().engine.endpoints_requested();
+    state.backend.counters().engine.endpoints_requested(Instances::Service { name: &service, tag: None });
     if !follow {
         return respond_json(&current_endpoints(state.backend.log(), &query)?);
     }

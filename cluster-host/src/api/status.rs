@@ -2,7 +2,10 @@
 //!
 //! `status`, `doctor` and the web page all show these checks, so they can't disagree.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
@@ -10,7 +13,7 @@ use cluster_core::{
 };
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, CheckResult};
-use libcluster::engine::{MISADDRESSED_HELP, NAME_CONFLICT_HELP, UNWATCHED_HELP};
+use libcluster::engine::{AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, UNWATCHED_HELP};
 
 use super::backend::Backend;
 use crate::{
@@ -54,13 +57,15 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
         checks.add(check);
     }
     checks.add_daemon(backend).await;
+    let demand = backend.counters().engine.demand().among(&snapshot);
+    checks.add_paths(&backend.counters().engine, &demand, &snapshot);
     for topology in backend.topologies() {
         checks.add_topology(&topology);
     }
     checks.add_members(&snapshot, holds.machine.is_some());
 
     let services = services(&snapshot);
-    let has_proxies = backend.counters().engine.serves_endpoints();
+    let has_proxies = demand != Demand::None;
     for service in &services {
         checks.add_service(service, has_proxies);
     }
@@ -72,7 +77,12 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
             "that is normal just after a start; otherwise, see the conditions in [ready]",
         ));
     }
-    Status::builder().services(services).checks(checks.0).build()
+
+    let requested = match demand {
+        Demand::Services(names) => Vec::from_iter(names),
+        Demand::None | Demand::Any => Vec::new(),
+    };
+    Status::builder().services(services).requested_services(requested).checks(checks.0).build()
 }
 
 fn services(snapshot: &Snapshot) -> Vec<Service> {
@@ -163,22 +173,6 @@ impl Checks {
             self.add(Check::warn("same name", conflict, NAME_CONFLICT_HELP));
         }
 
-        let relayed = few(backend.counters().engine.relayed_members().iter());
-        if !relayed.is_empty() {
-            self.add(Check::warn(
-                "members",
-                format!("only reachable through other members: {relayed}"),
-                "allow the failure detector's port between all machines; 'cluster-host doctor' tests each path",
-            ));
-        }
-
-        let misaddressed = few(backend.counters().engine.misaddressed_members().iter());
-        if !misaddressed.is_empty() {
-            let details =
-                format!("these members answer, but at none of their announced addresses: {misaddressed}");
-            self.add(Check::warn("addresses", details, MISADDRESSED_HELP));
-        }
-
         if backend.counters().unresolved_hosts.load(Relaxed) > 0 {
             let details =
                 "some members have a host name that doesn't resolve, so DNS can't return their addresses";
@@ -190,6 +184,33 @@ impl Checks {
         }
         if let Some(details) = backend.counters().incomplete_answer() {
             self.add(Check::warn("dns", details, INCOMPLETE_ANSWER_HELP));
+        }
+    }
+
+    /// Warns about the members that this machine's clients may not reach, unless they have no use for them.
+    fn add_paths(&mut self, counters: &Counters, demand: &Demand, snapshot: &Snapshot) {
+        let matters =
+            |name: &NodeName| snapshot.members.get(name).is_some_and(|member| demand.covers(member));
+
+        let relayed = few(counters.relayed_members().iter().filter(|name| matters(name)));
+        if !relayed.is_empty() {
+            self.add(Check::warn(
+                "members",
+                format!("only reachable through other members: {relayed}"),
+                "allow the failure detector's port between all machines; 'cluster-host doctor' tests each path",
+            ));
+        }
+
+        let mut by_problem: BTreeMap<AddressProblem, Vec<NodeName>> = BTreeMap::new();
+        for (name, problem) in counters.misaddressed_members() {
+            if matters(&name) {
+                by_problem.entry(problem).or_default().push(name);
+            }
+        }
+        for (problem, names) in by_problem {
+            // `doctor` fails a check named "addresses". A shadowed endpoint does answer, and may be the right one.
+            let check = if problem == AddressProblem::Shadowed { "endpoints" } else { "addresses" };
+            self.add(Check::warn(check, format!("{}: {}", problem.message(), few(names)), problem.help()));
         }
     }
 

@@ -33,14 +33,14 @@ pub(super) struct Instance<'a> {
 }
 
 impl<'a> Directory<'a> {
-    /// Finds the endpoints of `SERVICE` or `TAG.SERVICE`. A service whose own name has a dot takes precedence.
-    pub(super) fn service(self, name: &str) -> Found<'a> {
-        self.find(match name.rsplit_once('.') {
+    /// Reads a name as `SERVICE` or `TAG.SERVICE`. A service whose own name has a dot takes precedence.
+    pub(super) fn service(self, name: &str) -> Instances<'_> {
+        match name.rsplit_once('.') {
             Some((tag, service)) if self.snapshot.members.instances(name).next().is_none() => {
                 Instances::Service { name: service, tag: Some(tag) }
             }
             _ => Instances::Service { name, tag: None },
-        })
+        }
     }
 
     /// Returns a hash that changes whenever any service's endpoints or their attributes do.

@@ -97,7 +97,7 @@ impl Responder {
                 None => ResponseCode::FormErr,
                 // RFC 6891, section 6.1.3.
                 Some((_, 1..)) => ResponseCode::BADVERS,
-                Some((query, _)) => self.answer(query, directory, &mut response, &mut addresses),
+                Some((query, _)) => self.answer(query, directory, counters, &mut response, &mut addresses),
             }
         };
         let result = match response.metadata.response_code {
@@ -137,6 +137,7 @@ impl Responder {
         &self,
         query: &Query,
         directory: Directory<'_>,
+        counters: &Counters,
         response: &mut Message,
         addresses: &mut Vec<SocketAddr>,
     ) -> ResponseCode {
@@ -146,6 +147,10 @@ impl Responder {
         }
         let labels = query.name.iter().take(query.name.iter().len().saturating_sub(self.domain.iter().len()));
         let name = joined(labels.map(String::from_utf8_lossy), ".").to_ascii_lowercase();
+        let find = |instances: Instances<'_>| {
+            counters.engine.endpoints_requested(instances);
+            directory.find(instances)
+        };
         let found = match QuerySubject::parse(&name) {
             None => Some(Found::Nothing),
             // `PgBouncer` treats a name minus its first label as the zone, and resolves it again when the serial
@@ -157,9 +162,9 @@ impl Responder {
                 response.answers.push(self.soa(&query.name, serial));
                 None
             }
-            Some(QuerySubject::Service(service)) => Some(directory.service(&service)),
-            Some(QuerySubject::Peers(service)) => Some(directory.find(Instances::Peers(&service))),
-            Some(QuerySubject::Node(label)) => Some(directory.find(Instances::Node(&label))),
+            Some(QuerySubject::Service(service)) => Some(find(directory.service(&service))),
+            Some(QuerySubject::Peers(service)) => Some(find(Instances::Peers(&service))),
+            Some(QuerySubject::Node(label)) => Some(find(Instances::Node(&label))),
             Some(QuerySubject::Address(ip)) => {
                 addresses.extend(is_of_type(ip, query.query_type).then_some(SocketAddr::new(ip, 0)));
                 None

@@ -83,7 +83,6 @@ impl DnsServer {
 
 impl ServerState {
     fn respond(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        self.counters.engine.endpoints_requested();
         let (_, snapshot) = self.log.snapshot();
         let directory = Directory { snapshot: &snapshot, hosts: &self.hosts, now: clock::now() };
         let (result, response) = self.responder.respond(query, transport, directory, &self.counters);

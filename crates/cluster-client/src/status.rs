@@ -13,6 +13,11 @@ use typed_builder::TypedBuilder;
 pub struct Status {
     /// Services in the order of their names.
     pub services: Vec<Service>,
+    /// The services whose endpoints clients have asked for, in lower case. The warnings about paths and addresses cover
+    /// only their instances. It is absent if they cover all members.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[builder(default)]
+    pub requested_services: Vec<String>,
     /// What the daemon has checked. Causes tend to come before their effects.
     pub checks: Vec<StatusCheck>,
 }

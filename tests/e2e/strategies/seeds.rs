@@ -3,6 +3,7 @@
 mod firewalls;
 mod loopback;
 mod networks;
+mod published_ports;
 mod warnings;
 
 use std::{fs, path::Path};

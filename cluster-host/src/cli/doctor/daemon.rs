@@ -2,9 +2,12 @@
 
 use std::{collections::BTreeMap, os::unix::net::UnixStream, sync::Arc};
 
-use cluster_client::{Address, Client, Error as ClientError, Instance, SecretHolder, StatusCheck, Verdict};
+use cluster_client::{
+    Address, Client, Error as ClientError, Instance, SecretHolder, Status, StatusCheck, Verdict,
+};
 use cluster_core::{Explanation, Member, NodeName, Reason, TopologyName};
 use cluster_sdk::Check;
+use libcluster::engine::Demand;
 
 use super::{
     DoctorArgs, failure_detector,
@@ -87,7 +90,7 @@ impl Daemon {
 
         let daemon = Self { explanations: explain(client, &list.members).await, members: list.members };
         let secrets = client.secrets().await?;
-        let mut status = client.status().await?.checks;
+        let Status { checks: mut status, requested_services, .. } = client.status().await?;
 
         let check = match loaded {
             Some(loaded) => check_config(client, loaded, &status).await,
@@ -110,8 +113,9 @@ impl Daemon {
             && let Some(detector) = &loaded.config.failure_detector
         {
             daemon.check_neighbor_table(report);
-            failure_detector::check(detector, &loaded.config.cluster, local, &daemon.explanations, report)
-                .await;
+            let demand = Demand::Services(requested_services.into_iter().collect());
+            let cluster = &loaded.config.cluster;
+            failure_detector::check(detector, cluster, local, &daemon.explanations, &demand, report).await;
         }
         Ok(daemon)
     }

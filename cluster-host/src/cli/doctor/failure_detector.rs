@@ -6,7 +6,7 @@ use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_detector::{Paths, Transport, advertised_address};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
-use libcluster::engine::{UNSUPPORTED_HELP, test_paths};
+use libcluster::engine::{Demand, UNSUPPORTED_HELP, test_paths};
 
 use super::{
     report::{Phase, Report},
@@ -30,6 +30,8 @@ struct Group {
     /// Whether to warn rather than fail, because the cause is often intentional.
     is_warning: bool,
     port: u16,
+    /// Whether the members have set `advertise`, so that the advice must not suggest it.
+    advertises: bool,
 }
 
 /// Why a member fails the check.
@@ -65,6 +67,7 @@ pub(super) async fn check(
     cluster: &str,
     local: Option<&NodeName>,
     explanations: &BTreeMap<NodeName, Explanation>,
+    demand: &Demand,
     report: &mut Report,
 ) {
     // The daemon may be using a NAT mapping instead of the advertised address, but that address has to work too.
@@ -103,6 +106,12 @@ pub(super) async fn check(
                 None => continue,
             }
         };
+        // The member is alive, and nobody here needs a path to it.
+        let is_unused = known.member.as_ref().is_some_and(|member| !demand.covers(member));
+        if cause == Some(Cause::WrongAddress) && is_unused {
+            continue;
+        }
+
         // A listed node may not have started yet, and a libcluster node has no daemon.
         let is_up = known.member.as_ref().is_some_and(|member| member.is_up());
         let is_warning = known.failure_detector.is_none_or(|it| it == Liveness::Unanswered)
@@ -114,10 +123,11 @@ pub(super) async fn check(
         let is_in_name =
             |it: &&SocketAddr| it.port() == config.port.get() && it.ip().to_string() == name.host();
         let shown = format!("{name}{}", prefixed(" at ", address.filter(|it| !is_in_name(it))));
-        groups.entry(Group { cause, is_warning, port }).or_default().push(shown);
+        let advertises = cause.is_some() && known.member.as_deref().and_then(advertised_address).is_some();
+        groups.entry(Group { cause, is_warning, port, advertises }).or_default().push(shown);
     }
 
-    for (Group { cause, is_warning, port }, names) in groups {
+    for (Group { cause, is_warning, port, advertises }, names) in groups {
         let Some(cause) = cause else {
             let details = format!(
                 "{} of {} members answer by UDP and TCP, in both directions",
@@ -127,7 +137,7 @@ pub(super) async fn check(
             report.add(Phase::Daemon, Check::pass(NAME, details));
             continue;
         };
-        let reason = cause.reason(config, port);
+        let reason = cause.reason(config, port, advertises);
         let details = format!("{}: {reason}", few(&names));
         let fix = reason.help().unwrap_or_default();
         let check =
@@ -163,7 +173,7 @@ pub(super) async fn check_seeds(config: &Config, seeds: &[String], report: &mut 
         match cause(paths, *port, None) {
             None | Some(Cause::OtherNode(_)) => answering.push(name.host()),
             Some(cause) => {
-                let reason = cause.reason(detector, first_port).to_string();
+                let reason = cause.reason(detector, first_port, false).to_string();
                 failures.entry(reason).or_default().push(name.host());
             }
         }
@@ -203,7 +213,8 @@ fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> 
 }
 
 impl Cause {
-    fn reason(&self, config: &FailureDetectorConfig, port: u16) -> Reason {
+    fn reason(&self, config: &FailureDetectorConfig, port: u16, advertises: bool) -> Reason {
+        let nat_fix = if advertises { "check its `advertise`" } else { "set `advertise`" };
         let allow = |protocols| {
             if let Self::Blocked(_, Direction::Inbound) = self {
                 return match config.advertise {
@@ -218,7 +229,7 @@ impl Cause {
             }
             format!(
                 "allow {protocols} port {port} in the firewalls of both machines; behind NAT, publish the port and \
-                 set `advertise`"
+                 {nat_fix}"
             )
         };
         let (message, help): (&str, &str) = match self {
@@ -238,7 +249,7 @@ impl Cause {
             ),
             Self::OtherNode(other) => (
                 &format!("the daemon at its address belongs to {other}"),
-                "start its daemon with the `name` that the strategy reports; behind NAT, set `advertise`",
+                &format!("start its daemon with the `name` that the strategy reports; behind NAT, {nat_fix}"),
             ),
             Self::UnsupportedVersion(version) => {
                 (&format!("its daemon has an unsupported version: {version}"), UNSUPPORTED_HELP)
@@ -246,7 +257,7 @@ impl Cause {
             Self::NoListener => (
                 "its machine runs, but its daemon does not listen",
                 &format!(
-                    "start its daemon with [failure_detector] and port {port}; behind NAT, set `advertise`; for nodes \
+                    "start its daemon with [failure_detector] and port {port}; behind NAT, {nat_fix}; for nodes \
                      without a daemon, set `failure_detector = false` in the topology"
                 ),
             ),

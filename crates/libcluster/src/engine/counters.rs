@@ -2,12 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use cluster_core::{Event, EventKind, NodeName, membership::Dials};
+use cluster_core::{Event, EventKind, Instances, NodeName, membership::Dials};
 use cluster_detector::{DatagramResult, SuspicionEvent};
 use parking_lot::Mutex;
+
+use crate::engine::{address_problem::AddressProblem, demand::Demand};
 
 /// How many connectors get their own counter, since reloads can add any number of names.
 const CONNECTORS_MAX: usize = 64;
@@ -32,11 +34,11 @@ pub struct Counters {
     pub datagrams: Tally,
     /// The suspicions that were raised, refuted and confirmed.
     pub suspicions: Tally,
-    serves_endpoints: AtomicBool,
+    demand: Mutex<Demand>,
     dials: Mutex<Dials>,
     connector_restarts: Mutex<BTreeMap<String, u64>>,
     pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
-    pub(crate) misaddressed_members: Mutex<BTreeSet<NodeName>>,
+    pub(crate) misaddressed_members: Mutex<BTreeMap<NodeName, AddressProblem>>,
     name_conflicts: Mutex<Vec<String>>,
 }
 
@@ -50,7 +52,7 @@ impl Default for Counters {
             events: Tally::new(&EVENT_KINDS.map(EventKind::as_str)),
             datagrams: Tally::new(&DatagramResult::LABELS),
             suspicions: Tally::new(&SuspicionEvent::ALL.map(SuspicionEvent::as_str)),
-            serves_endpoints: AtomicBool::new(false),
+            demand: Mutex::default(),
             dials: Mutex::default(),
             connector_restarts: Mutex::default(),
             name_conflicts: Mutex::default(),
@@ -62,13 +64,18 @@ impl Default for Counters {
 
 impl Counters {
     /// Records that someone has asked for endpoints. Only then does the engine test the members' addresses.
-    pub fn endpoints_requested(&self) {
-        self.serves_endpoints.store(true, Relaxed);
+    pub fn endpoints_requested(&self, instances: Instances<'_>) {
+        self.demand.lock().add(instances);
     }
 
     /// Whether anyone has asked for endpoints.
     pub fn serves_endpoints(&self) -> bool {
-        self.serves_endpoints.load(Relaxed)
+        *self.demand.lock() != Demand::None
+    }
+
+    /// Returns which endpoints have been asked for.
+    pub fn demand(&self) -> Demand {
+        self.demand.lock().clone()
     }
 
     /// Returns how often each connector has restarted.
@@ -81,8 +88,8 @@ impl Counters {
         self.relayed_members.lock().clone()
     }
 
-    /// Returns the members whose daemons answer, but not at any address that they announce.
-    pub fn misaddressed_members(&self) -> BTreeSet<NodeName> {
+    /// Returns the members whose daemons answer, but whose endpoints probably don't lead to them.
+    pub fn misaddressed_members(&self) -> BTreeMap<NodeName, AddressProblem> {
         self.misaddressed_members.lock().clone()
     }
 

@@ -198,7 +198,7 @@ fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<End
         .build())
 }
 
-fn instances(query: &ServiceQuery) -> Instances<'_> {
+pub(crate) fn instances(query: &ServiceQuery) -> Instances<'_> {
     if query.peers {
         Instances::Peers(&query.service)
     } else {

@@ -19,7 +19,7 @@ use crate::{
         controller::{Command, UpdateError},
         counters::Counters,
         desired::DesiredState,
-        endpoints::{EndpointUpdate, Followers, current_endpoints},
+        endpoints::{EndpointUpdate, Followers, current_endpoints, instances},
         status::{SharedStatus, TopologyStats},
     },
     error::StartError,
@@ -70,7 +70,7 @@ impl EngineHandle {
     /// # Errors
     /// Fails if the endpoints are [`Unknown`]. In that case, keep using the last ones.
     pub fn endpoints(&self, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
-        self.counters.endpoints_requested();
+        self.counters.endpoints_requested(instances(query));
         if self.log.is_closed() {
             return Err(Unknown::Stopped);
         }
@@ -87,7 +87,7 @@ impl EngineHandle {
         query: ServiceQuery,
         timer: Timer,
     ) -> BoxStream<'static, Arc<EndpointUpdate>> {
-        self.counters.endpoints_requested();
+        self.counters.endpoints_requested(instances(&query));
         self.followers.follow(query, timer).fuse().boxed()
     }
 

@@ -14,11 +14,13 @@
 //! The engine opens no file except for its secrets. Saved state comes in as values, and goes out through [`EventStore`] and
 //! [`PeerStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
 
+mod address_problem;
 mod builder;
 mod check;
 pub mod clock;
 pub(crate) mod controller;
 mod counters;
+mod demand;
 pub(crate) mod desired;
 pub(crate) mod endpoints;
 mod handle;
@@ -37,13 +39,15 @@ pub(crate) mod writer;
 pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 
 pub use self::{
+    address_problem::AddressProblem,
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, MISADDRESSED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP,
-        UNWATCHED_HELP, seed_addresses, test_paths,
+        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP, UNWATCHED_HELP,
+        seed_addresses, test_paths,
     },
     counters::{Counters, Tally},
+    demand::Demand,
     desired::{
         ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
         DisconnectAfter, ErlangNode, ResolvedPlugin, SeedSource, Sources, TopologyChange, inherit_secret,

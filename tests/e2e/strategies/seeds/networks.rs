@@ -178,6 +178,38 @@ fn long_an_instance_that_only_answers_through_a_witness_is_reported() {
     });
 }
 
+/// The layout of a proxy: `web` is on both networks, while the watcher and the worker have one each.
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn long_warnings_only_cover_the_services_that_were_asked_for() {
+    lab::run(3, |lab| {
+        add_second_network(lab);
+        ip(2, "address delete 10.88.0.2/24 dev eth0");
+        let node = |service| format!("node = {{ service = '{service}', port = 80, interface = '*' }}");
+        let _web = start(lab, 1, "10.77.0.1", &node("web"));
+        let _worker = start(lab, WORKER, "10.88.0.1", &node("worker"));
+        let watcher = start(lab, 2, "10.77.0.1", "");
+        let doctor = || {
+            let command = format!("doctor --config {}", watcher.config_file().display());
+            outcome(&lab.within(2, || watcher.cli(&command)))
+        };
+
+        let warnings = ["through other members: worker@", "announced addresses: worker@"];
+        watcher.get("/v1/endpoints/misspelled");
+        wait_status(&watcher, &warnings);
+        let (code, printed, _) = doctor();
+        assert!(code == Some(1) && !printed.contains("`interface`"), "{printed}");
+
+        assert_eq!(endpoints(&watcher), ["10.77.0.1:80"]);
+        wait_status(&watcher, &["no warnings"]);
+        let (code, printed, _) = doctor();
+        assert_eq!(code, Some(0), "{printed}");
+
+        watcher.get("/v1/endpoints/worker");
+        wait_status(&watcher, &warnings);
+    });
+}
+
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
 fn long_more_addresses_than_a_node_can_announce_are_an_error() {

@@ -49,8 +49,7 @@ pub(crate) use self::{
 };
 pub use self::{
     failure_detector::{
-        MISADDRESSED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP,
-        seed_addresses, test_paths,
+        NAME_CONFLICT_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP, UNWATCHED_HELP, seed_addresses, test_paths,
     },
     local_node::UpdateError,
 };

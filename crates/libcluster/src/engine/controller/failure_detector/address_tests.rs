@@ -12,6 +12,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     ops::Bound,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,7 +22,10 @@ use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
 use super::streams::test_port;
-use crate::engine::net::host_and_port;
+use crate::engine::{
+    address_problem::AddressProblem,
+    net::{InterfaceAddress, host_and_port},
+};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// How many members take their turn per interval.
@@ -48,9 +52,10 @@ pub(super) enum Outcome {
     Inconclusive,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the facts are independent")]
 struct Paths {
+    member: Arc<Member>,
     /// The member's IP addresses, each with its application's port.
     addresses: BTreeMap<IpAddr, Option<u16>>,
     /// Whether clients connect to one of exactly these: the member has a port, and no host name.
@@ -75,6 +80,48 @@ enum Progress {
 }
 
 impl Paths {
+    fn new(member: Arc<Member>) -> Self {
+        Self {
+            member,
+            addresses: BTreeMap::new(),
+            are_endpoints: false,
+            has_worked: false,
+            is_impaired: false,
+            are_all_silent: false,
+            progress: Progress::Untested,
+        }
+    }
+
+    /// Returns what is wrong with the member's addresses. `direct` is where the detector reaches it without a witness.
+    fn problem(&self, direct: Option<IpAddr>, subnets: &[InterfaceAddress]) -> Option<AddressProblem> {
+        let is_on_our_network = |ip: IpAddr| subnets.iter().any(|own| own.address.contains(&ip));
+
+        if self.are_all_silent {
+            let shares_a_network = direct.is_some_and(is_on_our_network);
+            return Some(if shares_a_network {
+                AddressProblem::UnannouncedNetwork
+            } else {
+                AddressProblem::Unreachable
+            });
+        }
+
+        // Anyone can answer a test, but only the member itself can answer the detector.
+        let direct = direct?;
+        let is_proven = self.addresses.contains_key(&direct) || self.member.evidence.preferred_host.is_some();
+        if !self.are_endpoints || is_proven || is_on_our_network(direct) {
+            return None;
+        }
+        is_on_our_network(self.endpoint()?).then_some(AddressProblem::Shadowed)
+    }
+
+    /// Returns the address that clients get while the detector has heard the member at none of them.
+    fn endpoint(&self) -> Option<IpAddr> {
+        let with_port =
+            self.member.addresses.iter().map(|it| host_and_port(it)).filter(|(_, port)| port.is_some());
+        let mut hosts = with_port.filter_map(|(host, _)| host.parse().ok());
+        hosts.find(|ip| !self.member.evidence.unreachable_hosts.contains(ip))
+    }
+
     /// Whether the member needs a test. `direct` is the address at which the detector reaches it without a witness.
     fn is_due(&self, direct: Option<IpAddr>, serves_endpoints: bool) -> bool {
         if self.progress == Progress::Testing {
@@ -94,12 +141,13 @@ impl Paths {
 }
 
 impl AddressTests {
-    pub(super) fn set_member(&mut self, member: &Member) {
+    pub(super) fn set_member(&mut self, member: &Arc<Member>) {
         let hosts = Vec::from_iter(member.addresses_or_host().take(ADDRESSES_MAX).map(host_and_port));
         let addresses: BTreeMap<_, _> =
             hosts.iter().filter_map(|(host, port)| Some((host.parse().ok()?, *port))).collect();
 
-        let paths = self.members.entry(member.name.clone()).or_default();
+        let paths = self.members.entry(member.name.clone()).or_insert_with(|| Paths::new(Arc::clone(member)));
+        paths.member = Arc::clone(member);
         if paths.addresses != addresses {
             // Addresses only get marked unreachable once one of them has worked, so an existing mark proves
             // that one has. Starting from `false` could make the next test clear the mark.
@@ -112,9 +160,25 @@ impl AddressTests {
         paths.is_impaired = !member.evidence.unreachable_hosts.is_empty();
     }
 
-    /// Returns the members that clients can't reach at any address that they have announced.
-    pub(super) fn misaddressed(&self) -> impl Iterator<Item = &NodeName> {
-        self.members.iter().filter(|(_, it)| it.are_all_silent).map(|(name, _)| name)
+    /// Returns the living members whose endpoints probably don't lead to them. `subnets` are this machine's.
+    pub(super) fn problems(
+        &self,
+        detector: &Detector,
+        subnets: &[InterfaceAddress],
+        now: Instant,
+    ) -> Vec<(&Member, AddressProblem)> {
+        let mut problems = Vec::new();
+        for (name, paths) in self.members.iter().filter(|(name, _)| detector.is_alive(name)) {
+            if let Some(problem) = paths.problem(direct_address(detector, name, now), subnets) {
+                problems.push((&*paths.member, problem));
+            }
+        }
+        problems
+    }
+
+    /// Whether all of a member's addresses were silent in its last test.
+    pub(super) fn is_silent(&self, name: &NodeName) -> bool {
+        self.members.get(name).is_some_and(|paths| paths.are_all_silent)
     }
 
     pub(super) fn remove(&mut self, name: &NodeName) {
@@ -148,7 +212,7 @@ impl AddressTests {
             self.turn = Some((name.clone(), now + INTERVAL));
 
             let Some(daemon) = detector.address(name) else { continue };
-            let direct = (!detector.is_relayed(name, now)).then_some(daemon.ip());
+            let direct = direct_address(detector, name, now);
             if !detector.is_alive(name) || !paths.is_due(direct, serves_endpoints) {
                 continue;
             }
@@ -210,6 +274,12 @@ impl AddressTests {
         tested.retain(|_, works| !*works && paths.has_worked);
         Some(TestedHosts { reachable: reachable.into(), unreachable: tested.into_keys().collect() })
     }
+}
+
+/// Returns the address at which the detector reaches a member without a witness.
+fn direct_address(detector: &Detector, name: &NodeName, now: Instant) -> Option<IpAddr> {
+    let daemon = detector.address(name)?;
+    (!detector.is_relayed(name, now)).then_some(daemon.ip())
 }
 
 /// Tests each address, which works unless it fails twice.

@@ -46,7 +46,7 @@ use crate::engine::{
     clock,
     counters::Counters,
     desired::{DesiredTopology, DetectorOptions},
-    net::{local_hosts, neighbor_table_warning},
+    net::{InterfaceAddress, local_hosts, neighbor_table_warning},
     writer::PeerStore,
 };
 
@@ -55,9 +55,6 @@ pub const UNWATCHED_HELP: &str =
     "if this node dies, it will take longer to notice; run `cluster-host doctor` to find the cause";
 /// Advice for two running daemons with the same node name.
 pub const NAME_CONFLICT_HELP: &str = "stop one of them, or give it its own `name`";
-/// Advice for a member whose daemon answers, but not at any address that it announces.
-pub const MISADDRESSED_HELP: &str = "put both on one network, and on that node, set `interface` to it, or in a container to \
-                                     \"*\"; behind NAT, publish its port and list that in `addresses`";
 /// Advice for a member that only answers over TCP.
 pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's port for UDP too";
 /// Advice for a daemon that shares no protocol version with this one.
@@ -92,6 +89,8 @@ pub(crate) struct FailureDetector {
     peer_store: Option<Box<dyn PeerStore>>,
     lookups: Lookups,
     address_tests: AddressTests,
+    /// This machine's addresses and their subnets, as of the last refresh.
+    subnets: Vec<InterfaceAddress>,
     port_tests: JoinSet<(NodeId, Option<PortState>)>,
     refresh_at: Instant,
     /// Members that only answered over TCP at the last refresh.
@@ -147,6 +146,7 @@ impl FailureDetector {
             peer_store: None,
             lookups: Lookups::default(),
             address_tests: AddressTests::default(),
+            subnets: InterfaceAddress::all(),
             port_tests: JoinSet::new(),
             refresh_at: now + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
@@ -225,7 +225,7 @@ impl FailureDetector {
         self.follow_unwatched(snapshot);
         for event in events {
             if let Some(name) = &event.node {
-                self.follow_addresses(name, event.member.as_deref(), membership);
+                self.follow_addresses(name, event.member.as_ref(), membership);
             }
         }
     }
@@ -238,7 +238,7 @@ impl FailureDetector {
         }
     }
 
-    fn follow_addresses(&mut self, name: &NodeName, member: Option<&Member>, membership: &Membership) {
+    fn follow_addresses(&mut self, name: &NodeName, member: Option<&Arc<Member>>, membership: &Membership) {
         match member.filter(|member| !member.is_self && membership.is_watched(member)) {
             Some(member) => self.address_tests.set_member(member),
             None => self.address_tests.remove(name),
@@ -350,8 +350,11 @@ impl FailureDetector {
         }
 
         let is_relayed = self.protocol.detector()?.is_relayed(name, now);
+        let was_silent = self.address_tests.is_silent(name);
         let tested = self.address_tests.handle_outcome(name, outcome, is_relayed);
-        self.publish_misaddressed();
+        if self.address_tests.is_silent(name) != was_silent {
+            self.publish_misaddressed();
+        }
         tested
     }
 
@@ -480,6 +483,7 @@ impl FailureDetector {
         }
 
         self.write_peers(now);
+        self.subnets = InterfaceAddress::all();
         self.publish_misaddressed();
         self.protocol.set_local_hosts(local_ips());
         let Some(detector) = self.protocol.detector() else { return };
@@ -515,16 +519,19 @@ impl FailureDetector {
         self.is_neighbor_table_crowded = crowded.is_some();
     }
 
-    /// Shows the members that answer, but at none of their addresses, and logs the new ones.
+    /// Shows the members whose endpoints probably don't lead to them, and logs the new ones.
     fn publish_misaddressed(&self) {
         let Some(detector) = self.protocol.detector() else { return };
-        let members = self.address_tests.misaddressed().filter(|name| detector.is_alive(name));
-        let members = BTreeSet::from_iter(members.cloned());
+        let demand = self.counters.demand();
+        let problems = self.address_tests.problems(detector, &self.subnets, clock::now().instant);
 
-        let logged = std::mem::replace(&mut *self.counters.misaddressed_members.lock(), members.clone());
-        for node in members.difference(&logged) {
-            warn!(%node, help = MISADDRESSED_HELP, "node answers at none of its addresses");
+        let mut published = self.counters.misaddressed_members.lock();
+        for (member, problem) in &problems {
+            if published.get(&member.name) != Some(problem) && demand.covers(member) {
+                warn!(node = %member.name, details = problem.message(), help = problem.help(), "clients may not reach a node");
+            }
         }
+        *published = problems.into_iter().map(|(member, problem)| (member.name.clone(), problem)).collect();
     }
 
     /// Starts reading the secrets, and discards the result of any earlier read.

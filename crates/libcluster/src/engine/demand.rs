@@ -1,0 +1,76 @@
+//! Which endpoints clients have asked for. A member that none of them uses is worth neither a test nor a warning.
+
+use std::collections::BTreeSet;
+
+use cluster_core::{Instances, Member, Snapshot};
+
+/// How many services are remembered, since a DNS client can ask for any number of names.
+const SERVICES_MAX: usize = 256;
+
+/// The endpoints that have been asked for since the engine started.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub enum Demand {
+    /// Nobody has asked yet.
+    #[default]
+    None,
+    /// These services' endpoints, by their names in lower case. It's empty if clients have only asked for nodes by name.
+    Services(BTreeSet<String>),
+    /// Those of more services than are remembered.
+    Any,
+}
+
+impl Demand {
+    /// Whether a problem with a member's addresses deserves a warning. Until somebody names a service, any member may matter.
+    pub fn covers(&self, member: &Member) -> bool {
+        match self {
+            Self::Services(names) if !names.is_empty() => {
+                member.services().any(|name| names.contains(&name.to_ascii_lowercase()))
+            }
+            Self::Services(_) | Self::None | Self::Any => true,
+        }
+    }
+
+    /// Leaves out the services that no member has, so that a misspelled name doesn't silence every warning.
+    #[must_use]
+    pub fn among(mut self, snapshot: &Snapshot) -> Self {
+        if let Self::Services(names) = &mut self {
+            names.retain(|name| snapshot.members.instances(name).next().is_some());
+        }
+        self
+    }
+
+    pub(crate) fn add(&mut self, instances: Instances<'_>) {
+        if *self == Self::None {
+            *self = Self::Services(BTreeSet::new());
+        }
+
+        if let Self::Services(names) = self
+            && let Instances::Service { name, .. } | Instances::Peers(name) = instances
+        {
+            names.insert(name.to_ascii_lowercase());
+            if names.len() > SERVICES_MAX {
+                *self = Self::Any;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn services_are_remembered_up_to_a_limit() {
+        let mut demand = Demand::None;
+        for name in ["web", "WEB"] {
+            demand.add(Instances::Service { name, tag: None });
+        }
+        demand.add(Instances::Node("db-1"));
+        assert_eq!(demand, Demand::Services(["web".to_owned()].into()));
+
+        for number in 0..SERVICES_MAX {
+            demand.add(Instances::Peers(&number.to_string()));
+        }
+        assert_eq!(demand, Demand::Any);
+    }
+}
