@@ -178,7 +178,11 @@ impl ApiArgs {
             all().await
         };
         if daemons.iter().all(|daemon| daemon.node.is_err()) {
-            daemons.swap_remove(0).node?;
+            // One that hangs is a bigger problem than one that isn't running.
+            let hangs =
+                |daemon: &LocalDaemon| daemon.node.as_ref().is_err_and(|it| it.kind != ErrorKind::NotRunning);
+            let worst = daemons.iter().position(hangs).unwrap_or(0);
+            daemons.swap_remove(worst).node?;
         }
         Ok(daemons)
     }
