@@ -8,7 +8,8 @@ async fn serve(cluster: libcluster::Cluster) -> Result<(), Box<dyn std::error::E
     let mut interrupt = signal(SignalKind::interrupt())?;
 
     // Start your server and warm it up here.
-    let _first_list = tokio::time::timeout(Duration::from_secs(5), cluster.watch("cache").next()).await;
+    let mut caches = cluster.watch("cache");
+    let _first = tokio::time::timeout(Duration::from_secs(5), caches.next()).await;
     cluster.set_ready(true);
 
     tokio::select! {
