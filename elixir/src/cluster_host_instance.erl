@@ -8,6 +8,9 @@
 
 -include_lib("kernel/include/logger.hrl").
 
+%% The process that it spawns hands over its result by exiting.
+-dialyzer({no_return, check/1}).
+
 %% Time limit for the check of the configuration, which takes milliseconds.
 -define(CHECK_MS_MAX, 30000).
 %% The first server is registered as `cluster_host`, and each further one with this prefix and a number.
