@@ -53,8 +53,9 @@ def a_worker_reaches_instances_that_have_two_networks(directory):
                 for network, worker in workers.items()
             )
 
-        # These are the first queries, so no address has been tested yet.
+        # These are the first queries, so no address has been tested yet. They fail while a first probe is in flight.
         for network, worker in workers.items():
+            wait_for("an answer", lambda worker=worker: get(worker, "127.0.0.1:4444/v1/endpoints/web"))
             assert endpoints(worker) == expected(network)
             assert [f"{host}:8080" for host in resolve(worker)] == expected(network)
             assert "Python sees" in get(worker, "web:8080")
