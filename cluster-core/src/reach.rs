@@ -61,7 +61,7 @@ pub(crate) struct Outage {
     pub(crate) since: Instant,
     /// Whether the member runs on the daemon's own machine.
     pub(crate) is_nearby: bool,
-    /// Whether the member was already down before the daemon restarted, while that still had contact with others. A restart
+    /// Whether the member was already down when the daemon restarted, and the daemon wasn't isolated. A restart
     /// interrupts all contact, but can't be the cause of such an outage.
     pub(crate) predates_restart: bool,
 }

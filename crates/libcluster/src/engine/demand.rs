@@ -1,4 +1,4 @@
-//! Which endpoints clients have asked for. A member that none of them uses is worth neither a test nor a warning.
+//! Which endpoints clients have asked for. A member that none of them uses isn't worth a warning.
 
 use std::collections::BTreeSet;
 
