@@ -53,7 +53,8 @@ mod saved;
 mod seeds;
 mod topology;
 
-/// How often to check on the candidates, while there are any. An application's startup may be waiting for them.
+/// How often to check on the candidates, while there are any. An application's startup may be waiting for them,
+/// whatever the timeout.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Exchanges members with other daemons, without I/O.
@@ -128,7 +129,9 @@ impl Discovery {
     ) {
         match &message.body {
             // This was meant for a saved peer, whose address we have now.
-            Some(Body::MembersRequest(request)) if request.saved_peer.is_some_and(|id| id != detector.id) => {
+            Some(Body::MembersRequest(request))
+                if request.saved_peer.is_some_and(|id| id != detector.id()) =>
+            {
                 return;
             }
             Some(Body::MembersRequest(request)) => {
@@ -164,7 +167,7 @@ impl Discovery {
         let source = match from.transport {
             Transport::Udp => from.address,
             // The source port of a TCP connection is not that of the daemon.
-            Transport::Tcp => SocketAddr::new(from.address.ip(), detector.options.port),
+            Transport::Tcp => SocketAddr::new(from.address.ip(), detector.options().port),
         };
         for topology in &join.topologies {
             if let Some(topology) = self.topology(topology, from).filter(|it| it.options.learns) {
@@ -235,13 +238,7 @@ impl Discovery {
         // The detector only lets go of a peer once no topology has it as a candidate.
         ended.retain(|id| !self.topologies.values().any(|topology| topology.candidates.contains_key(id)));
         for id in ended {
-            let Some(peer) = detector.peers.get_mut(id) else { continue };
-            // We go on pinging a member, even a dead one, but those pings needn't introduce us.
-            peer.joins = Vec::new();
-            if !peer.is_listed {
-                let name = peer.name.clone();
-                detector.remove_member(&name, now);
-            }
+            detector.release_candidate(id, now);
         }
         events
     }

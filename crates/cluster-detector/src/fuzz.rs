@@ -71,7 +71,7 @@ pub fn failure_detector(mut input: &[u8]) {
                 | Body::Nack(Nack { number, .. }),
             ) = &mut message.body
             {
-                number.0 = protocol.detector().unwrap().clock.number(now).0.wrapping_sub(number.0);
+                number.0 = protocol.detector().unwrap().ping_number(now).0.wrapping_sub(number.0);
             }
             protocol.handle_message(from, message, now);
         }

@@ -77,14 +77,15 @@
 //! datagrams, the discovery of members through seeds, and the [`Guard`] that closes the Erlang connections to a dead
 //! machine. [`PathTest`] uses the same messages to diagnose the network.
 //!
+//! To read the code, start with `peer/state.rs`, which has the diagram above, and go on with `detector.rs`, which joins
+//! one part for each concern. `timing.rs` shows how the times depend on each other.
+//!
 //! [JGroups]: http://www.jgroups.org/manual5/index.html#FailureDetection
 //! [SWIM]: https://doi.org/10.1109/DSN.2002.1028914
 //! [Lifeguard]: https://arxiv.org/abs/1707.00788
 //! [Rapid]: https://arxiv.org/abs/1803.03620
 
-mod budget;
 mod datagram;
-mod departures;
 mod detector;
 mod digest;
 mod discovery;
@@ -93,19 +94,16 @@ pub mod fuzz;
 mod guard;
 mod hosts;
 mod message;
-mod observers;
 mod options;
 mod output;
 mod path_test;
 mod peer;
 mod peers;
 mod ping_number;
-mod probe;
 mod protocol;
-mod round;
 mod route;
 mod secret_survey;
-mod subscribers;
+mod timing;
 
 pub use self::{
     datagram::{DATAGRAM_BYTES_MAX, Endpoint, Received, Rejection, Sessions, Transmit, Transport, Version},

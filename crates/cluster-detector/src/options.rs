@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::timing::ROUNDS;
+
 /// Settings of a [`Protocol`](crate::Protocol).
 #[derive(Debug, Clone, Copy)]
 pub struct Options {
@@ -11,4 +13,11 @@ pub struct Options {
     pub port: u16,
     /// Seed for the choice of witnesses.
     pub seed: u64,
+}
+
+impl Options {
+    /// Returns how long a round lasts in a healthy cluster.
+    pub(crate) fn round_time(&self) -> Duration {
+        self.timeout / ROUNDS
+    }
 }

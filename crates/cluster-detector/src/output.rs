@@ -27,6 +27,19 @@ pub(crate) enum Output {
     Suspicion(NodeName, SuspicionEvent, Suspicion),
 }
 
+/// A change in a peer, for a user of the [`Detector`](crate::Detector) that keeps its own facts about peers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PeerEvent {
+    /// Its current description has arrived, with this value of [`is_guarded`](crate::Description::is_guarded).
+    Described { is_guarded: bool },
+    /// It has answered a probe.
+    Answered,
+    /// Its daemon was found stopped.
+    Stopped,
+    /// The detector no longer tracks it.
+    Removed,
+}
+
 /// A stage in a suspicion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SuspicionEvent {

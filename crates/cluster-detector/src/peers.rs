@@ -14,8 +14,8 @@ use cluster_core::{Liveness, NodeName};
 
 use crate::{
     digest::Digest,
-    message::{NodeId, ProbeResult},
-    peer::{GRACE_PERIOD, Peer, Subscription},
+    message::NodeId,
+    peer::{Peer, Subscription},
     route::Location,
 };
 
@@ -45,6 +45,10 @@ impl Peers {
         self.all.get(&id)
     }
 
+    pub(crate) fn named(&self, name: &NodeName) -> Option<&Peer> {
+        self.get(NodeId::of(name))
+    }
+
     /// Returns a peer for a change that affects no index. For any other, use [`Peers::update`].
     pub(crate) fn get_mut(&mut self, id: NodeId) -> Option<&mut Peer> {
         self.all.get_mut(&id)
@@ -62,28 +66,13 @@ impl Peers {
         &self.dead
     }
 
-    /// Whether the last description of a node had [`Description::is_guarded`].
-    pub(crate) fn is_guarded(&self, name: &NodeName) -> bool {
-        self.get(NodeId::of(name)).is_some_and(|peer| peer.is_guarded)
-    }
-
-    /// Returns the living peers that have a guard, in the order of the ring.
-    pub(crate) fn guarded(&self) -> impl Iterator<Item = NodeId> {
-        self.alive.iter().copied().filter(|id| self.get(*id).is_some_and(|peer| peer.is_guarded))
+    /// Returns the peers that are alive.
+    pub(crate) fn living(&self) -> impl Iterator<Item = &Peer> {
+        self.alive.iter().filter_map(|id| self.get(*id))
     }
 
     pub(crate) fn digest(&self) -> Digest {
         self.digest
-    }
-
-    /// Whether another observer's verdict is news about a peer's current incarnation. An answer within the grace period
-    /// refutes [`Liveness::Frozen`].
-    pub(crate) fn applies(&self, target: NodeId, result: ProbeResult, now: Instant) -> bool {
-        let Some(peer) = self.get(target) else { return false };
-        let is_refuted =
-            result.liveness == Liveness::Frozen && peer.answered_at.is_some_and(|at| now < at + GRACE_PERIOD);
-        let is_outdated = peer.has_died(result.incarnation) || peer.supersedes(result.incarnation);
-        result.liveness.is_dead() && !is_refuted && !is_outdated
     }
 
     /// Whether a peer shares its host with the local node, or an address with another peer.
@@ -166,8 +155,8 @@ impl Peers {
     /// Handles an observer restarting. It may not know the peers that named it, such as one that has died in the
     /// meantime.
     pub(crate) fn forget_observer(&mut self, id: NodeId) {
-        for peer in self.all.values_mut().filter(|peer| peer.observer == Some(id)) {
-            peer.observer = None;
+        for peer in self.all.values_mut().filter(|peer| peer.observer() == Some(id)) {
+            peer.forget_observer();
             self.has_changed = true;
         }
     }
@@ -180,13 +169,13 @@ impl Peers {
     /// Changes a peer, and updates the sets and the digest to match.
     pub(crate) fn update<T>(&mut self, id: NodeId, change: impl FnOnce(&mut Peer) -> T) -> Option<T> {
         let peer = self.all.get_mut(&id)?;
-        let before = (sets_of(peer), peer.observer);
+        let before = (sets_of(peer), peer.observer());
         let version = peer.version();
         let result = change(peer);
         self.digest.replace(id.0, version, peer.version());
 
         let sets = sets_of(peer);
-        if (sets, peer.observer) != before {
+        if (sets, peer.observer()) != before {
             self.index(id, sets);
         }
         Some(result)
@@ -210,9 +199,9 @@ fn sets_of(peer: &Peer) -> [bool; 6] {
     let alive = peer.is_alive();
     let dead = peer.is_dead();
     let unanswered = peer.liveness() == Some(Liveness::Unanswered);
-    let unwatched = peer.is_expected && (dead || unanswered);
-    let ring = alive && !peer.has_left && peer.subscription == Subscription::Active;
-    let renewed = alive && !peer.has_left && (!ring || peer.route.may_lack_udp());
+    let unwatched = peer.interest.expects_answer() && (dead || unanswered);
+    let ring = alive && !peer.has_left() && peer.subscription == Subscription::Active;
+    let renewed = alive && !peer.has_left() && (!ring || peer.route.may_lack_udp());
     [alive, dead, unanswered, unwatched, ring, renewed]
 }
 

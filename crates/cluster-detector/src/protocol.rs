@@ -26,6 +26,7 @@ use crate::{
     message::{Description, Message, NodeId},
     options::Options,
     output::Output,
+    peer::Standing,
     route::{ADDRESSES_MAX, Location},
     secret_survey::SecretSurvey,
 };
@@ -33,7 +34,8 @@ use crate::{
 mod outputs;
 mod watched;
 
-/// How often idle sessions are dropped, and the members that don't answer are looked up again.
+/// How often idle sessions are dropped, and the members that don't answer are looked up again. It has to be well
+/// below the minute after which a session counts as idle.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Everything that one daemon says to the others, as a state machine without I/O.
@@ -195,7 +197,7 @@ impl Protocol {
     /// Says goodbye, unless the daemon has no node. It answers nothing from now on, but has to keep running while it
     /// [is saying goodbye](Protocol::is_saying_goodbye).
     pub fn leave(&mut self, now: Instant) {
-        if let Some(detector) = self.detector.as_mut().filter(|detector| !detector.is_watcher) {
+        if let Some(detector) = self.detector.as_mut().filter(|detector| !detector.is_watcher()) {
             detector.leave(now);
         }
     }
@@ -309,7 +311,8 @@ impl Protocol {
         location.hosts.truncate(ADDRESSES_MAX);
 
         let member = self.members.get(name).copied().unwrap_or_default();
-        detector.set_member(name, location, member.is_up || is_visible, now);
+        let standing = if member.is_up || is_visible { Standing::Up } else { Standing::Listed };
+        detector.set_member(name, location, standing, now);
         detector.set_connected(name, member.is_connected || is_visible);
         if let Some(incarnation) = self.restored.remove(name) {
             detector.restore_member(name, incarnation);
@@ -426,6 +429,7 @@ impl Protocol {
 
     /// Handles the result of [`GuardOutput::Test`](crate::GuardOutput::Test). `None` means that the test has failed.
     pub fn handle_connection_test(&mut self, test: Option<ConnectionTest>, now: Instant) {
+        self.pass_events_to_guard();
         if let (Some(guard), Some(detector)) = (&mut self.guard, &mut self.detector) {
             guard.handle_test(detector, test, now);
         }
@@ -468,7 +472,7 @@ impl Protocol {
         self.actions.shrink_to_fit();
         self.findings.shrink_to_fit();
         let Some(detector) = &mut self.detector else { return };
-        detector.outputs.shrink_to_fit();
+        detector.shrink_to_fit();
 
         // A member that doesn't answer may have moved to another address.
         let silent = Vec::from_iter(self.hosts.names().filter(|name| !detector.is_alive(name)).cloned());
@@ -480,6 +484,7 @@ impl Protocol {
     /// Lets the state machines react to the inputs so far, and to each other.
     pub fn advance(&mut self, now: Instant) {
         if self.detector.as_ref().is_some_and(Detector::has_left) {
+            self.pass_events_to_guard();
             return self.collect_outputs(now);
         }
 
@@ -497,6 +502,7 @@ impl Protocol {
     }
 
     fn advance_guard(&mut self, now: Instant) {
+        self.pass_events_to_guard();
         let (Some(guard), Some(detector)) = (&mut self.guard, &mut self.detector) else { return };
         if let Some(names) = self.visible_nodes.take() {
             guard.set_connections(detector, names, now);
@@ -506,6 +512,16 @@ impl Protocol {
         self.actions.extend(std::iter::from_fn(|| guard.poll_output()).map(Action::Guard));
         for name in guard.take_changed_participants() {
             self.update_node(&name, now);
+        }
+    }
+
+    /// Brings the guard's facts about the peers up to date, before it decides anything.
+    fn pass_events_to_guard(&mut self) {
+        let Some(detector) = &mut self.detector else { return };
+        while let Some((id, event)) = detector.poll_event() {
+            if let Some(guard) = &mut self.guard {
+                guard.handle_event(id, event);
+            }
         }
     }
 
@@ -603,7 +619,7 @@ impl Protocol {
 
     /// Tells the membership where a member is heard, so that the very first endpoint has an address that works.
     fn apply_source(&self, name: &NodeName, membership: &mut Membership, now: Now) {
-        let peer = self.detector.as_ref().and_then(|detector| detector.peers.get(NodeId::of(name)));
+        let peer = self.detector.as_ref().and_then(|detector| detector.peers().named(name));
         if let Some(source) = peer.and_then(|peer| peer.route.source()) {
             membership.add_heard_at(name, source.ip(), now);
         }

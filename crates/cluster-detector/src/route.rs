@@ -3,7 +3,12 @@
 //! A datagram's source may be a temporary IPv6 address, or a NAT mapping that only one peer can use. So we prefer a
 //! peer's own address, and treat a source as just another candidate.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+use cluster_core::{Node, host_and_port};
 
 use crate::datagram::{Endpoint, Transport};
 
@@ -41,6 +46,8 @@ pub(crate) struct Route {
     tcp_answers: u8,
     /// Number of single pings since the peer's machine was found running without its daemon.
     port_search: Option<u32>,
+    /// The addresses that we have tried, if the peer announces several.
+    pinged_hosts: BTreeSet<IpAddr>,
 }
 
 /// Addresses that a ping goes to.
@@ -192,6 +199,21 @@ impl Route {
         let ports = if self.location.hosts.contains(&from.address.ip()) { PORTS } else { 1 };
         let ports: Vec<_> = (0..ports).map(|offset| first_port.saturating_add(offset)).collect();
         self.location.advertised.into_iter().chain(self.own_addresses(&ports)).collect()
+    }
+
+    /// Returns the daemon's port at the other addresses that its node announces. If the peer `is_known`, that only
+    /// happens when they change.
+    pub(crate) fn take_other_networks(&mut self, node: &Node, is_known: bool) -> Vec<Endpoint> {
+        let addresses = node.addresses().take(ADDRESSES_MAX);
+        let hosts: BTreeSet<IpAddr> = addresses.filter_map(|it| host_and_port(it).0.parse().ok()).collect();
+        if hosts.len() < 2 || (is_known && hosts == self.pinged_hosts) {
+            return Vec::new();
+        }
+        let Some(current) = self.address else { return Vec::new() };
+
+        self.pinged_hosts = hosts;
+        let others = self.pinged_hosts.iter().filter(|host| **host != current.ip());
+        others.map(|host| Endpoint::udp((*host, current.port()).into())).collect()
     }
 
     /// Returns the destinations of a ping, the best one first.

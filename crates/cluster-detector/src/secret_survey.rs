@@ -26,7 +26,7 @@ pub struct SecretSurvey {
 impl SecretSurvey {
     /// Discards the earlier answers.
     pub(crate) fn begin(&mut self, detector: &Detector) {
-        let watchers = detector.subscribers.endpoints().map(|watcher| watcher.address);
+        let watchers = detector.subscribers().map(|watcher| watcher.address);
         self.reports = detector.addresses().chain(watchers).map(|address| (address, None)).collect();
     }
 
@@ -53,9 +53,9 @@ impl SecretSurvey {
                 self.reports.remove(&from.address);
             }
             Some(Body::SecretsRequest) => {
-                let mut watchers = Vec::from_iter(detector.subscribers.endpoints().map(|it| it.address));
+                let mut watchers = Vec::from_iter(detector.subscribers().map(|it| it.address));
                 // If they don't fit in a datagram, each member names other ones.
-                fastrand::Rng::with_seed(detector.id.0).shuffle(&mut watchers);
+                fastrand::Rng::with_seed(detector.id().0).shuffle(&mut watchers);
                 watchers.truncate(ITEMS_MAX);
                 detector
                     .send(vec![from], Body::Secrets(Secrets { fingerprints: self.own.clone(), watchers }));

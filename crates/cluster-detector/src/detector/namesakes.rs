@@ -12,13 +12,20 @@ use std::{
 
 use cluster_core::NodeName;
 
-use crate::{message::NodeId, peers::Peers};
+use super::context::Context;
+use crate::{
+    datagram::{Endpoint, Transport},
+    message::{Message, NodeId},
+    peers::Peers,
+    route::as_seen_from,
+    timing::SYNC_INTERVAL_MIN,
+};
 
 /// How long an earlier incarnation may go on sending. Its last datagrams may be late, and a replacement may start
-/// a moment before it stops.
+/// a moment before it stops. That depends on the deployment, and on none of the protocol's times.
 const OVERLAP_MAX: Duration = Duration::from_secs(5);
-/// How long it has to be quiet to count as gone. A seed only hears from it every 10 s.
-const QUIET_TIME: Duration = Duration::from_secs(25);
+/// How long it has to be quiet to count as gone. A seed only hears its regular requests, and one of them may get lost.
+const QUIET_TIME: Duration = SYNC_INTERVAL_MIN.saturating_mul(2).saturating_add(OVERLAP_MAX);
 
 /// Two running daemons with the same node name.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,15 +57,58 @@ impl Namesake {
 }
 
 impl Namesakes {
-    /// Records a message from a daemon whose name belongs to another one.
-    pub(super) fn record(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
+    /// Records a message's sender if another daemon holds its name.
+    pub(super) fn handle_message(
+        &mut self,
+        context: &Context,
+        from: Endpoint,
+        header: &Message,
+        now: Instant,
+    ) {
+        // The source of a TCP connection is not the address of a daemon.
+        if from.transport == Transport::Tcp {
+            return;
+        }
+
+        let Context { local, peers, .. } = context;
+        let (name, member) = match peers.get(header.sender) {
+            Some(peer) if peer.is_alive() && header.revision.run != peer.revision().run => {
+                (&peer.name, peer.route.address())
+            }
+            // All watchers share an id.
+            None if header.sender == local.id && !local.has_sent(header) && !local.is_watcher => {
+                (local.name(), None)
+            }
+            _ => return,
+        };
+        // This is a restart, which the next ack will confirm.
+        if member == Some(from.address) {
+            return;
+        }
+
+        let conflict = NameConflict { name: name.clone(), member, other: from.address };
+        self.record(header.sender, conflict, now);
+    }
+
+    fn record(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
         let same = self.0.get(&id).filter(|known| known.conflict == conflict);
         let lasting_from = same.map_or(now + OVERLAP_MAX, |known| known.lasting_from);
         self.0.insert(id, Namesake { conflict, lasting_from, last_heard: now });
     }
 
-    /// Records that another daemon has seen a lasting conflict over the local node's name.
-    pub(super) fn record_report(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
+    /// Records that another daemon has seen a lasting conflict over the local node's name, which the daemon at `holder`
+    /// has won.
+    pub(super) fn handle_report(
+        &mut self,
+        context: &Context,
+        from: Endpoint,
+        holder: SocketAddr,
+        now: Instant,
+    ) {
+        let id = context.local.id;
+        let other = as_seen_from(holder, from.address);
+        let conflict = NameConflict { name: context.local.name().clone(), member: None, other };
+
         // Daemons on different networks report different addresses, so keep the first instead of flickering.
         let namesake = self.0.entry(id).or_insert(Namesake { conflict, lasting_from: now, last_heard: now });
         namesake.lasting_from = now;

@@ -4,13 +4,13 @@
 //! takes a fixed number of messages, whatever the size of the cluster. The [crate documentation](crate#terms) defines
 //! the terms.
 
-use std::time::Instant;
+use std::collections::BTreeSet;
 
-use super::Detector;
+use super::{context::Context, search, turn::Turn};
 use crate::{
     datagram::Endpoint,
     digest::Digest,
-    message::{Body, ITEMS_MAX, NodeId, Target},
+    message::{Body, ITEMS_MAX, NodeId},
     peers::around,
 };
 
@@ -18,75 +18,84 @@ use crate::{
 /// agree, and would otherwise keep probing all the peers that they disagree on.
 const DISPUTED_PROBES_MAX: usize = 8;
 
-impl Detector {
-    pub(super) fn repair(&mut self, now: Instant) {
-        // The digests may have converged since the ack arrived.
-        if let Some((partner, digest)) = self.disagreement.take()
-            && !self.is_forming()
-            && !self.digests().contains(&digest)
-        {
-            self.find_differences(partner, now);
-        }
+#[derive(Debug)]
+pub(super) struct Repair {
+    /// An observed peer whose digest differed from ours in this interval.
+    disagreement: Option<(NodeId, Digest)>,
+    alive_turn: Turn,
+    unwatched_turn: Turn,
+}
 
-        // A peer that is up but doesn't answer us is in no digest, so only a witness can reveal that we missed an alert
-        // about it.
-        for id in self.turns.unwatched.take(self.peers.unwatched(), 1) {
-            self.requests.push(Target { id, address: None });
-        }
+impl Repair {
+    pub(super) fn new(local: NodeId) -> Self {
+        Self { disagreement: None, alive_turn: Turn::new(local), unwatched_turn: Turn::new(local) }
     }
 
-    /// Compares the digest in an ack with ours. Only one observed peer counts, preferably our predecessor in the ring.
-    pub(super) fn compare_digest(&mut self, id: NodeId, digest: Digest, now: Instant) {
+    /// Compares the digest in a peer's ack with ours. Only one of the `observed` peers counts, preferably our
+    /// predecessor in the ring.
+    ///
+    /// If a single member explains the difference, it's returned, because probing it settles the matter.
+    pub(super) fn compare_digest(
+        &mut self,
+        context: &Context,
+        observed: &BTreeSet<NodeId>,
+        id: NodeId,
+        digest: Digest,
+    ) -> Option<NodeId> {
+        let Context { local, peers, .. } = context;
         let rank = |id: &&NodeId| {
-            (
-                self.peers.get(**id).is_none_or(|it| it.observer != Some(self.id)),
-                !self.peers.ring().contains(id),
-            )
+            let has_named_us = peers.get(**id).is_some_and(|peer| peer.observer() == Some(local.id));
+            (!has_named_us, !peers.ring().contains(id))
         };
-        let partner = self.observed.iter().min_by_key(rank);
-        let own = self.digests();
+        let partner = observed.iter().min_by_key(rank);
+        let own = context.digests();
         if partner != Some(&id) || own.contains(&digest) {
-            return;
+            return None;
         }
 
-        // If a single member explains the difference, probing it settles the matter. Otherwise `repair` has to search.
-        let disputed = self.peers.ids().find(|id| own.iter().any(|it| it.differs_only_in(digest, id.0)));
-        match disputed {
-            Some(disputed) if disputed != id => self.probe(disputed, now),
-            _ => self.disagreement = Some((id, digest)),
+        let disputed = peers.ids().find(|id| own.iter().any(|it| it.differs_only_in(digest, id.0)));
+        if disputed.is_none_or(|disputed| disputed == id) {
+            self.disagreement = Some((id, digest));
+            return None;
         }
+        disputed
     }
 
-    /// Returns the two digests that agree with ours: that of a peer that lists us, and that of one that doesn't.
-    pub(super) fn digests(&self) -> [Digest; 2] {
-        let mut with_local = self.peers.digest();
-        with_local.replace(self.id.0, 0, self.version);
-        [with_local, self.peers.digest()]
+    /// Returns the peer whose digest has differed from ours in several members, unless they have converged since.
+    pub(super) fn take_disagreement(&mut self, context: &Context) -> Option<NodeId> {
+        let (partner, digest) = self.disagreement.take()?;
+        (!context.digests().contains(&digest)).then_some(partner)
     }
 
-    /// Handles digests that differ in several peers. All peers take turns, as in SWIM.
-    fn find_differences(&mut self, partner: NodeId, now: Instant) {
-        for id in self.turns.alive.take(self.peers.alive(), self.search_step()) {
-            self.probe(id, now);
-        }
-        self.send(self.endpoints([&partner]), Body::DeadPeersRequest);
+    /// Returns the living peers to probe in search of the differences. They all take turns, as in SWIM.
+    pub(super) fn take_alive(&mut self, context: &Context) -> Vec<NodeId> {
+        self.alive_turn.take(context.peers.alive(), search::step(context))
     }
 
-    /// Sends some dead peers to a daemon that may have lost several alerts.
-    pub(super) fn send_dead_peers(&mut self, to: Endpoint) {
-        let dead = Vec::from_iter(around(self.peers.dead(), NodeId(self.random.u64(..))).take(ITEMS_MAX));
-        if !dead.is_empty() {
-            self.send(vec![to], Body::DeadPeers(dead));
-        }
+    /// Returns the peers to ask a witness about in this interval. A peer that is up but doesn't answer us is in no
+    /// digest, so only a witness can reveal that we missed an alert about it.
+    pub(super) fn take_unwatched(&mut self, context: &Context) -> Vec<NodeId> {
+        self.unwatched_turn.take(context.peers.unwatched(), 1)
     }
+}
 
-    /// Probes the peers that we think are alive, but another daemon thinks are dead.
-    pub(super) fn handle_dead_peers(&mut self, mut ids: Vec<NodeId>, now: Instant) {
-        let is_alive = |id: &NodeId| self.peers.alive().contains(id);
-        let running = self.probes.keys().filter(|id| is_alive(id) && !self.observed.contains(id)).count();
-        ids.retain(is_alive);
-        for id in ids.into_iter().take(DISPUTED_PROBES_MAX.saturating_sub(running)) {
-            self.probe(id, now);
-        }
+/// Sends some dead peers to a daemon that may have lost several alerts.
+pub(super) fn send_dead_peers(context: &mut Context, to: Endpoint) {
+    let start = NodeId(context.random.u64(..));
+    let dead = Vec::from_iter(around(context.peers.dead(), start).take(ITEMS_MAX));
+    if !dead.is_empty() {
+        context.send(vec![to], Body::DeadPeers(dead));
     }
+}
+
+/// Returns the peers to probe because we think they're alive, while another daemon lists them as `dead`. `probed` are
+/// the peers with a probe that isn't a regular one.
+pub(super) fn disputed(
+    context: &Context,
+    dead: Vec<NodeId>,
+    probed: impl Iterator<Item = NodeId>,
+) -> Vec<NodeId> {
+    let is_alive = |id: &NodeId| context.peers.alive().contains(id);
+    let room = DISPUTED_PROBES_MAX.saturating_sub(probed.filter(is_alive).count());
+    dead.into_iter().filter(is_alive).take(room).collect()
 }

@@ -23,8 +23,8 @@ fn address(number: u32) -> SocketAddr {
 }
 
 fn ack(detector: &Detector, from: u32, sent_at: Instant) -> Ack {
-    let ping = Ping { number: detector.clock.number(sent_at), relay_to: None };
-    Ack { ping, description: describe(from), digest: detector.digests()[0], is_subscribed: true }
+    let ping = Ping { number: detector.ping_number(sent_at), relay_to: None };
+    Ack { ping, description: describe(from), digest: detector.context.digests()[0], is_subscribed: true }
 }
 
 fn receive(detector: &mut Detector, from: u32, body: Body, now: Instant) {
@@ -39,11 +39,16 @@ fn cluster(size: u32) -> (Detector, Instant) {
     let options = Options { timeout: Duration::from_millis(800), port: 7950, seed: 1 };
     let mut detector = Detector::new(options, describe(0), now);
     for number in 1..size {
-        detector.set_member(describe(number).node.name(), Location::at(address(number).ip()), true, now);
+        detector.set_member(
+            describe(number).node.name(),
+            Location::at(address(number).ip()),
+            Standing::Up,
+            now,
+        );
         let ack = ack(&detector, number, now);
         receive(&mut detector, number, Body::Ack(ack), now);
     }
-    detector.outputs.clear();
+    detector.context.outputs.clear();
     (detector, now)
 }
 
@@ -51,14 +56,14 @@ fn cluster(size: u32) -> (Detector, Instant) {
 fn take_pings(detector: &mut Detector) -> usize {
     let is_ping =
         |output: &Output| matches!(output, Output::Send(_, Message { body: Some(Body::Ping(_)), .. }));
-    detector.outputs.drain(..).filter(is_ping).count()
+    detector.context.outputs.drain(..).filter(is_ping).count()
 }
 
 #[test]
 fn of_two_daemons_that_hear_each_other_only_one_pings_at_once_and_the_other_follows_if_nothing_comes() {
     let (first, mut now) = cluster(1);
     let hear = |local: Description, other: u32| {
-        let mut detector = Detector::new(first.options, local, now);
+        let mut detector = Detector::new(first.options(), local, now);
         detector.probe_candidate(describe(other).node.name(), address(other), Some("lan"), true, now);
         detector
     };
@@ -70,7 +75,7 @@ fn of_two_daemons_that_hear_each_other_only_one_pings_at_once_and_the_other_foll
 
     let mut pinged = hear(describe(higher), lower);
     assert_eq!(take_pings(&mut pinged), 0);
-    let ping = Ping { number: first.clock.number(now), relay_to: None };
+    let ping = Ping { number: first.ping_number(now), relay_to: None };
     receive(&mut pinged, lower, Body::Ping(ping), now);
     assert_eq!(take_pings(&mut pinged), 1, "it now pings back");
 
@@ -89,7 +94,7 @@ fn a_peer_is_still_pinged_for_two_intervals_after_it_has_named_another_observer(
     let (mut detector, mut now) = cluster(3);
     let name_observer = |detector: &mut Detector, peer, observer, now| {
         let mut description = describe(peer);
-        description.revision = detector.peers.get(id(peer)).unwrap().revision;
+        description.revision = detector.peers().get(id(peer)).unwrap().revision();
         description.revision.advance();
         description.observer = Some(id(observer));
         receive(detector, peer, Body::Description(description), now);
@@ -102,7 +107,7 @@ fn a_peer_is_still_pinged_for_two_intervals_after_it_has_named_another_observer(
     for _interval in 0..3 {
         now += PROBE_INTERVAL;
         detector.handle_timeout(now);
-        is_pinged.push(detector.probes.contains_key(&id(1)));
+        is_pinged.push(detector.probing.is_running(id(1)));
 
         for peer in [1, 2] {
             let ack = ack(&detector, peer, now);
@@ -122,7 +127,8 @@ fn alerts_about_hundreds_of_machines_occupy_few_sockets() {
         receive(&mut detector, 1, Body::Alerts(alerts.to_vec()), now);
     }
 
-    let sockets = detector.outputs.iter().filter(|output| matches!(output, Output::Connect(..))).count();
+    let sockets =
+        detector.context.outputs.iter().filter(|output| matches!(output, Output::Connect(..))).count();
     assert!((1..=256 / 4).contains(&sockets), "{sockets}");
 }
 
@@ -132,7 +138,7 @@ fn repeated_lists_of_dead_peers_start_few_probes() {
     for ids in Vec::from_iter((2..500).map(id)).chunks(ITEMS_MAX) {
         receive(&mut detector, 1, Body::DeadPeers(ids.to_vec()), now);
     }
-    assert!((1..=10).contains(&detector.probes.len()), "{}", detector.probes.len());
+    assert!((1..=10).contains(&detector.probing.ids().count()), "{}", detector.probing.ids().count());
 }
 
 #[test]
@@ -140,7 +146,7 @@ fn a_living_member_is_forgotten_only_if_it_is_found_dead_right_after_the_request
     for (delay_s, is_forgotten) in [(1, true), (60, false)] {
         let (mut detector, now) = cluster(3);
         let has_forgotten =
-            |it: &Detector| it.outputs.iter().any(|output| matches!(output, Output::Forget(_)));
+            |it: &Detector| it.context.outputs.iter().any(|output| matches!(output, Output::Forget(_)));
         receive(&mut detector, 1, Body::Forget(id(2)), now);
         assert!(!has_forgotten(&detector));
 
@@ -202,10 +208,10 @@ fn unanswered_pings(size: u32, round_trip: Duration) -> usize {
         let ack = ack(&detector, number, began);
         receive(&mut detector, number, Body::Ack(ack), began + round_trip);
     }
-    detector.outputs.clear();
+    detector.context.outputs.clear();
     (0..100).for_each(|step| detector.handle_timeout(began + round_trip + step * Duration::from_millis(10)));
     let is_ping = |it: &&Output| matches!(it, Output::Send(_, Message { body: Some(Body::Ping(_)), .. }));
-    detector.outputs.iter().filter(is_ping).count()
+    detector.context.outputs.iter().filter(is_ping).count()
 }
 
 #[test]
@@ -220,10 +226,10 @@ fn unanswered_pings_do_not_grow_with_the_cluster_and_become_fewer_if_all_acks_ar
 fn a_dead_daemon_that_sends_but_is_slow_to_answer_gets_few_pings_even_on_a_shared_machine() {
     let (mut detector, began) = cluster(2);
     let slow = Endpoint::udp(address(1));
-    detector.set_member(describe(2).node.name(), Location::at(slow.address.ip()), false, began);
-    detector.probes.clear();
+    detector.set_member(describe(2).node.name(), Location::at(slow.address.ip()), Standing::Listed, began);
+    detector.probing.cancel(id(2));
     detector.declare(id(1), ProbeResult { liveness: Liveness::Stopped, incarnation: None }, began);
-    detector.outputs.clear();
+    detector.context.outputs.clear();
 
     let mut pings = 0;
     for step in 0..200 {

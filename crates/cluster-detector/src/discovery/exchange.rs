@@ -29,7 +29,7 @@ pub(super) fn paginate(
     let mut pages = Vec::new();
     let mut page = Vec::new();
     let mut bytes = 0;
-    for peer in ids.filter_map(|id| detector.peers.get(id)) {
+    for peer in ids.filter_map(|id| detector.peers().get(id)) {
         let Some(address) = peer.route.address() else { continue };
         let entry_bytes = peer.name.as_str().len() + ENTRY_BYTES;
         bytes += entry_bytes;

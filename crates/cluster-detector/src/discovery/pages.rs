@@ -10,7 +10,8 @@ use std::{
 
 use crate::{datagram::Endpoint, message::Page};
 
-/// How long we wait for the next page. It doubles with each attempt.
+/// How long we wait for the next page. It doubles with each attempt. The pages are sent together, so the wait
+/// depends on neither the round trip nor the timeout.
 const WAIT_FIRST: Duration = Duration::from_millis(100);
 /// How often a list is fetched again. A network that keeps losing pages is left to the regular requests.
 const ATTEMPTS_MAX: u32 = 4;

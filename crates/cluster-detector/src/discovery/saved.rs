@@ -45,7 +45,7 @@ impl Recent {
     /// Saves a peer for another day.
     pub(super) fn remember(&mut self, peer: &Peer, now: Instant) {
         if let Some(address) = peer.route.address() {
-            let saved = SavedPeer { address, has_left: peer.has_left };
+            let saved = SavedPeer { address, has_left: peer.has_left() };
             self.0.insert(peer.name.clone(), (saved, now + Duration::from_hours(SAVED_HOURS)));
         }
     }

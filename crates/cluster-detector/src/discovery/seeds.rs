@@ -93,9 +93,7 @@ impl Seeds {
     fn rank(&self, detector: &Detector, seed: Seed) -> Rank {
         // Behind NAT, the machine doesn't know the address that it is listed under, until its own request comes back.
         let is_nearby = seed.ip.is_some_and(|ip| {
-            ip.is_loopback()
-                || detector.local_hosts.contains(&ip)
-                || self.own_address.is_some_and(|own| own.ip() == ip)
+            detector.is_local_host(ip) || self.own_address.is_some_and(|own| own.ip() == ip)
         });
         let has_own_port = self.own_address.is_some_and(|own| seed.port.is_none_or(|it| it == own.port()));
 

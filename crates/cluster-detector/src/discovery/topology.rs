@@ -26,9 +26,10 @@ use crate::{
     Detector,
     datagram::{Endpoint, Transport},
     message::{Body, Group, Members, MembersRequest, Message, NodeId, Page, TopologyTag},
-    peer::{Peer, Subscription},
+    peer::Peer,
     peers::around,
     route::as_seen_from,
+    timing::SYNC_INTERVAL_MIN,
 };
 
 /// Wait for the first answer of a seed. It doubles with each pass through the seeds, up to [`JOIN_TIME`].
@@ -37,19 +38,18 @@ const RETRY_FIRST: Duration = Duration::from_millis(100);
 /// others to find it.
 const JOIN_TIME: Duration = Duration::from_secs(2);
 /// Average time between a small cluster's requests to a lost seed. Even with its jitter, it's shorter than [`JOIN_TIME`].
-const LOST_SEED_INTERVAL: Duration = Duration::from_secs(1);
-/// Shortest time between two requests to a seed that answers.
-const SYNC_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// The interval grows by this much with each member, so that a seed gets at most five requests per second.
+const LOST_SEED_INTERVAL: Duration = JOIN_TIME.checked_div(2).unwrap();
+/// The time between two requests grows by this much with each member, so that a seed gets at most five requests per second.
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(200);
 /// Number of unanswered rounds after which other ports, members and saved peers are tried too.
 const MISSES_BEFORE_SEARCH: u32 = 3;
-/// How long a candidate that has answered waits to become a member. The topology may be at `members_max`.
+/// How long a candidate that has answered waits to become a member. The topology may be at `members_max`. The
+/// membership decides at once, so this only has to outlast a busy moment.
 const CANDIDATE_TIME: Duration = Duration::from_secs(5);
 const CANDIDATES_MAX: usize = 10_000;
 /// How many saved peers a round tries while the daemon depends on them. Any more take turns.
 const SAVED_PER_ROUND: usize = 16;
-/// Time between two searches for members that have dropped the topology.
+/// Time between two searches for members that have dropped the topology. They send nothing, so no other time matters.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of watchers that are told about newcomers. Further ones find them with their next request.
 const WATCHERS_MAX: usize = 1_024;
@@ -173,7 +173,7 @@ impl Topology {
         // is off may be a replay, so the failure detector has to verify it, even in a topology that doesn't use the
         // detector otherwise.
         let id = NodeId::of(node.name());
-        let known_address = detector.peers.get(id).and_then(|peer| peer.route.address());
+        let known_address = detector.peers().get(id).and_then(|peer| peer.route.address());
         let is_news = known_address != Some(address);
         if node.is_candidate() || (self.options.learns && is_news) {
             self.add_candidate(detector, node.name(), address, Origin::Hearsay(topology), now);
@@ -328,10 +328,10 @@ impl Topology {
 
         let is_complete = self.members.contains(&id)
             && detector
-                .peers
+                .peers()
                 .get(id)
                 .is_some_and(|peer| self.is_passed_on(detector, peer) && is_mutual(detector, peer));
-        if id == detector.id
+        if id == detector.id()
             || is_complete
             || !self.allows(name, address)
             || self.candidates.len() >= CANDIDATES_MAX
@@ -361,14 +361,14 @@ impl Topology {
         observation: &Observation,
         now: Instant,
     ) -> bool {
-        let Some(peer) = detector.peers.get(id) else { return false };
+        let Some(peer) = detector.peers().get(id) else { return false };
         let is_candidate = self.candidates.contains_key(&id) && self.exclusion(peer).is_none();
         let is_member = self.members.contains(&id);
         if peer.is_alive() {
             self.listed.remove(&peer.name);
         }
         // This also saves that a member has left.
-        if self.options.has_seeds && (peer.is_alive() || peer.has_left) && (is_candidate || is_member) {
+        if self.options.has_seeds && (peer.is_alive() || peer.has_left()) && (is_candidate || is_member) {
             self.saved.remember(peer, now);
         }
 
@@ -449,12 +449,12 @@ impl Topology {
         }
 
         let request = self.request(detector, &self.name);
-        let mut to = self.seeds.destinations(detector.options.port, self.rounds, is_retry);
+        let mut to = self.seeds.destinations(detector.options().port, self.rounds, is_retry);
         if is_searching && is_alone {
-            to.extend(self.seeds.search(detector.options.port, self.rounds, true));
+            to.extend(self.seeds.search(detector.options().port, self.rounds, true));
         } else if is_searching && self.rounds.is_multiple_of(2) {
             // The search takes many datagrams, and a daemon with members is in no hurry.
-            to.extend(self.seeds.search(detector.options.port, self.rounds / 2, false));
+            to.extend(self.seeds.search(detector.options().port, self.rounds / 2, false));
         }
         send_request(detector, Vec::from_iter(to), request.clone());
 
@@ -465,7 +465,7 @@ impl Topology {
             self.saved.addresses(is_stranded).partition(|(id, _)| living.contains(id));
 
         // Each daemon starts at its own place, so that together they get through a long list sooner.
-        let turn = self.rounds.wrapping_add(usize::try_from(detector.id.0 >> 48).unwrap_or_default());
+        let turn = self.rounds.wrapping_add(usize::try_from(detector.id().0 >> 48).unwrap_or_default());
         let mut peers = take_turn(&missing, if is_stranded { SAVED_PER_ROUND } else { 1 }, turn);
         if is_searching {
             // A member stands in for the seeds, and tells us about newcomers.
@@ -479,7 +479,7 @@ impl Topology {
         // A member that has lost its state, or was switched off when we joined, may have no other way to find us.
         let topology = self.name.clone();
         for id in living {
-            if let Some(peer) = detector.peers.get(id).filter(|peer| !is_mutual(detector, peer))
+            if let Some(peer) = detector.peers().get(id).filter(|peer| !is_mutual(detector, peer))
                 && let Some(address) = peer.route.address()
             {
                 self.add_candidate(detector, &peer.name.clone(), address, Origin::Hearsay(&topology), now);
@@ -501,7 +501,7 @@ impl Topology {
         let limit = LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * living);
 
         // They all lost the seed at the same moment, so without jitter their requests would come in waves.
-        let jitter = 0.5 + detector.random.f64();
+        let jitter = 0.5 + detector.random().f64();
 
         if is_alone {
             backoff.min(limit / rounds_per_pass).max(RETRY_FIRST)
@@ -514,7 +514,7 @@ impl Topology {
     fn request(&self, detector: &Detector, topology: &str) -> MembersRequest {
         let living = self.living(detector);
         // Without seeds, a watcher may hear several clusters in one topology, and must not merge them.
-        let count = if detector.is_watcher && !self.options.has_seeds { 0 } else { living.len() };
+        let count = if detector.is_watcher() && !self.options.has_seeds { 0 } else { living.len() };
         MembersRequest {
             topology: topology.to_owned(),
             reply_topology: self.name.clone(),
@@ -527,11 +527,11 @@ impl Topology {
     /// Returns the nodes that are passed on to other daemons, including the local one.
     fn living(&self, detector: &Detector) -> BTreeSet<NodeId> {
         let is_living =
-            |id: &&NodeId| detector.peers.get(**id).is_some_and(|peer| self.is_passed_on(detector, peer));
+            |id: &&NodeId| detector.peers().get(**id).is_some_and(|peer| self.is_passed_on(detector, peer));
         let mut living = BTreeSet::from_iter(self.members.iter().filter(is_living).copied());
         living.extend(self.candidates.iter().filter(|(_, it)| it.has_joined).map(|(id, _)| *id));
-        if !detector.is_watcher {
-            living.insert(detector.id);
+        if !detector.is_watcher() {
+            living.insert(detector.id());
         }
         living
     }
@@ -539,7 +539,7 @@ impl Topology {
     fn is_passed_on(&self, detector: &Detector, peer: &Peer) -> bool {
         // With multicast or a list, only the two strategies know whether we belong together.
         let belongs = self.options.has_seeds || is_mutual(detector, peer);
-        peer.is_alive() && !peer.has_left && belongs && self.exclusion(peer).is_none()
+        peer.is_alive() && !peer.has_left() && belongs && self.exclusion(peer).is_none()
     }
 
     /// Returns why a peer can't be a member of a topology with seeds.
@@ -568,7 +568,7 @@ impl Topology {
     }
 
     fn answering_members<'a>(&self, detector: &'a Detector) -> impl Iterator<Item = &'a Peer> {
-        self.members.iter().filter_map(|id| detector.peers.get(*id)).filter(|peer| peer.is_alive())
+        self.members.iter().filter_map(|id| detector.peers().get(*id)).filter(|peer| peer.is_alive())
     }
 
     /// Whether a member answers that [counts](Seeds::counts) as contact with the cluster.
@@ -581,7 +581,7 @@ impl Topology {
     /// admitted.
     pub(super) fn take_ended_candidates(&mut self, detector: &Detector, now: Instant) -> Vec<NodeId> {
         let ended = self.candidates.extract_if(.., |id, candidate| {
-            let awaits_membership = detector.peers.alive().contains(id)
+            let awaits_membership = detector.peers().alive().contains(id)
                 && !self.members.contains(id)
                 && now < candidate.since + CANDIDATE_TIME;
             !detector.is_probing(*id) && !awaits_membership
@@ -609,7 +609,7 @@ impl Topology {
     /// the membership that its list is complete.
     pub(super) fn take_status(&mut self, detector: &Detector, now: Instant) -> Option<SeedStatus> {
         let is_retried =
-            |id: &NodeId| detector.peers.get(*id).is_some_and(|it| self.listed.is_silent(&it.name));
+            |id: &NodeId| detector.peers().get(*id).is_some_and(|it| self.listed.is_silent(&it.name));
         if !self.options.has_seeds || self.partial_list.is_some() || !self.candidates.keys().all(is_retried) {
             return None;
         }
@@ -679,7 +679,7 @@ impl Topology {
             return None;
         }
         let living = self.living(detector);
-        for peer in living.iter().filter_map(|id| detector.peers.get(*id)).filter(|peer| peer.is_alive()) {
+        for peer in living.iter().filter_map(|id| detector.peers().get(*id)).filter(|peer| peer.is_alive()) {
             self.saved.remember(peer, now);
         }
         Some(self.saved.save(&living, now))
@@ -693,7 +693,7 @@ impl Topology {
 
 /// Whether a peer lists the local node, or has no reason to.
 fn is_mutual(detector: &Detector, peer: &Peer) -> bool {
-    detector.is_watcher || peer.subscription != Subscription::None
+    detector.is_watcher() || peer.lists_us()
 }
 
 #[cfg(test)]

@@ -13,11 +13,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Liveness, NodeName, Reason};
+use cluster_core::{NodeName, Reason};
 
 use super::{
     output::GuardOutput,
     poll::{ConnectionTest, Poll},
+    roster::Roster,
 };
 use crate::{
     message::{Clearance, Group, NodeId},
@@ -78,6 +79,7 @@ impl Gate {
     pub(super) fn decide(
         &mut self,
         peers: &Peers,
+        roster: &Roster,
         poll: Option<&Poll>,
         now: Instant,
         outputs: &mut VecDeque<GuardOutput>,
@@ -85,7 +87,7 @@ impl Gate {
         let mut refused = Vec::new();
         let poll = poll.filter(|poll| now <= poll.deadline);
         self.dials.retain(|name, dial| {
-            let Some(result) = dial.result(name, peers, poll, now) else { return true };
+            let Some(result) = dial.result(name, peers, roster, poll, now) else { return true };
             let since = *self.refused_since.entry(name.clone()).or_insert(now);
 
             let result = result.or_else(|reason| if now >= since + WAIT_MAX { Ok(()) } else { Err(reason) });
@@ -107,18 +109,19 @@ impl Dial {
         &mut self,
         name: &NodeName,
         peers: &Peers,
+        roster: &Roster,
         poll: Option<&Poll>,
         now: Instant,
     ) -> Option<Result<(), Reason>> {
-        let peer = peers.get(NodeId::of(name));
-        let is_awaited = peer.is_some_and(|peer| peer.liveness().is_none());
-        match peer.filter(|peer| peer.may_be_guarded()) {
+        let peer = peers.named(name);
+        let is_awaited = peer.is_some_and(Peer::is_new);
+        match peer.filter(|peer| roster.may_be_guarded(peer)) {
             // Refuse for now. An attempt that was still under way when the network or the node returned would bypass
             // the gate.
             Some(peer) if peer.is_unreachable() => {
                 return Some(Err(refusal("its machine does not answer the failure detector")));
             }
-            Some(peer) if peer.is_frozen || peer.liveness() == Some(Liveness::Frozen) => {
+            Some(peer) if peer.is_frozen() => {
                 return Some(Err(refusal("it is frozen")));
             }
             Some(peer) if peer.is_alive() => {}
@@ -130,7 +133,7 @@ impl Dial {
         if let Some(poll) = poll
             && let Some((test, _)) = &poll.local
         {
-            match (clearance(peers, test), poll.answer(name).map(|summary| summary.clearance)) {
+            match (clearance(peers, roster, test), poll.answer(name).map(|summary| summary.clearance)) {
                 (Clearance::Unguarded, _)
                 | (_, Some(Clearance::Unguarded))
                 | (Clearance::Clear, Some(Clearance::Clear)) => return Some(Ok(())),
@@ -153,15 +156,14 @@ impl Dial {
 
 /// Returns what a connection test means for the gate: the local node is clear, holds a stale connection, or is
 /// connected to a node without a guard.
-pub(super) fn clearance(peers: &Peers, test: &ConnectionTest) -> Clearance {
+pub(super) fn clearance(peers: &Peers, roster: &Roster, test: &ConnectionTest) -> Clearance {
     // Only count a node as unguarded once its first probe has ended. For a node that isn't a member, that probe only
     // begins when it connects.
-    let lacks_guard =
-        |name| peers.get(NodeId::of(name)).is_some_and(|peer| peer.liveness().is_some() && !peer.is_guarded);
+    let lacks_guard = |name| peers.named(name).is_some_and(|peer| !peer.is_new()) && !roster.is_guarded(name);
     if test.connected.iter().any(|name| lacks_guard(name) && !test.silent.contains(name)) {
         return Clearance::Unguarded;
     }
-    let can_close = |peer: &Peer| peer.is_guarded && peer.is_alive() && !peer.is_frozen;
+    let can_close = |peer: &Peer| roster.is_guarded(&peer.name) && peer.is_alive() && !peer.is_frozen();
     let mut silent = test.silent.iter().map(NodeId::of);
     silent.find(|id| peers.get(*id).is_some_and(can_close)).map_or(Clearance::Clear, Clearance::Stale)
 }

@@ -21,6 +21,7 @@ mod gate;
 mod output;
 mod participants;
 mod poll;
+mod roster;
 mod vote;
 
 use std::{
@@ -31,13 +32,15 @@ use std::{
 use cluster_core::{Liveness, NodeName, Obstacle};
 use tracing::debug;
 
-use self::{gate::Gate, participants::Participants, poll::Poll, vote::Vote};
+use self::{gate::Gate, participants::Participants, poll::Poll, roster::Roster, vote::Vote};
 pub use self::{output::GuardOutput, participants::Participation, poll::ConnectionTest};
 use crate::{
     datagram::Endpoint,
-    detector::{Detector, PROBE_INTERVAL},
+    detector::Detector,
     message::{Body, GuardMessage, Message, NodeId, Summary},
+    output::PeerEvent,
     peer::ConnectionAge,
+    timing::PROBE_INTERVAL,
 };
 
 /// How many copies of each message are sent. They go out together, because a late copy would describe an earlier state.
@@ -54,6 +57,7 @@ pub struct Guard {
     vote: Vote,
     gate: Gate,
     participants: Participants,
+    roster: Roster,
     /// Our own poll, and the number of the last one.
     poll: Option<Poll>,
     polls: u32,
@@ -83,6 +87,7 @@ impl Guard {
             vote: Vote::new(disconnect_after),
             gate: Gate::default(),
             participants: Participants::default(),
+            roster: Roster::default(),
             poll: None,
             polls: 0,
             resumes_at: None,
@@ -98,13 +103,18 @@ impl Guard {
         self.gate.request(name, is_new && self.participation(name) != Some(Participation::Lost), deadline);
     }
 
+    /// Handles a change in one of the detector's peers.
+    pub(crate) fn handle_event(&mut self, id: NodeId, event: PeerEvent) {
+        self.roster.handle_event(id, event);
+    }
+
     /// Handles a verdict from the detector.
     ///
     /// If another machine has taken a member's address, its daemon shows as `stopped`, and an idle connection would
     /// keep the member up. So that verdict triggers a connection test, whose ping ends the dead connection.
     pub(crate) fn handle_liveness(&mut self, detector: &Detector, liveness: Liveness) {
         if liveness == Liveness::Stopped {
-            self.waiting.entry(detector.id).or_insert(Request {
+            self.waiting.entry(detector.id()).or_insert(Request {
                 from: None,
                 poll: self.polls,
                 is_vote: false,
@@ -124,8 +134,8 @@ impl Guard {
         }
         // A new connection may lead to a later incarnation without a guard, so its daemon must answer again.
         for id in names.difference(self.participants.connected()).map(NodeId::of) {
-            if let Some(peer) = detector.peers.get_mut(id) {
-                peer.is_reconnected |= peer.is_alive() && peer.is_guarded;
+            if let Some(peer) = detector.peers().get(id) {
+                self.roster.handle_connection(peer);
                 detector.probe_again(id, now);
             }
         }
@@ -154,7 +164,7 @@ impl Guard {
     pub fn obstacles(&self, detector: &Detector) -> Vec<Obstacle> {
         let obstacle = |name| {
             let id = NodeId::of(name);
-            participants::obstacle(name, detector.peers.get(id), self.vote.is_kept(id))
+            participants::obstacle(name, detector.peers().get(id), &self.roster, self.vote.is_kept(id))
         };
         self.participants.connected().iter().filter_map(obstacle).collect()
     }
@@ -168,7 +178,7 @@ impl Guard {
     /// nothing to say.
     #[must_use]
     pub fn explain(&self, detector: &Detector, name: &NodeName, now: Instant) -> Option<String> {
-        self.vote.explain(&detector.peers, NodeId::of(name), now)
+        self.vote.explain(detector.peers(), NodeId::of(name), now)
     }
 
     /// Handles a message. Pass it to the detector too.
@@ -180,7 +190,7 @@ impl Guard {
         now: Instant,
     ) {
         let (sender, Some(Body::Guard(body))) = (message.sender, &message.body) else { return };
-        if sender == detector.id {
+        if sender == detector.id() {
             return;
         }
 
@@ -221,13 +231,16 @@ impl Guard {
         let Some(test) = test else { return };
 
         self.vote.follow(detector, is_cut_off(detector, now), now);
-        let ballot = self.vote.ballot(detector, &test, now);
-        let summary = Summary { group: ballot.group, clearance: gate::clearance(&detector.peers, &test) };
+        let ballot = self.vote.ballot(detector, &self.roster, &test, now);
+        let summary = Summary {
+            group: ballot.group,
+            clearance: gate::clearance(detector.peers(), &self.roster, &test),
+        };
 
         // Only the leader sees the answers, so the other voters log their own reasons.
         let leader = requests.iter().find(|(_, request)| request.is_vote && request.from.is_some());
         if let Some((leader, _)) = leader {
-            self.outputs.extend(self.vote.handle_poll(detector, *leader, &test, now));
+            self.outputs.extend(self.vote.handle_poll(detector, &self.roster, *leader, &test, now));
         }
 
         for Request { from, poll, .. } in requests.into_values() {
@@ -244,8 +257,10 @@ impl Guard {
     /// Catches up with the detector and the clock.
     pub(crate) fn advance(&mut self, detector: &mut Detector, now: Instant) {
         self.vote.follow(detector, is_cut_off(detector, now), now);
-        self.participants.expire(&detector.peers, now);
-        for name in self.gate.decide(&detector.peers, self.poll.as_ref(), now, &mut self.outputs) {
+        self.participants.expire(detector.peers(), &self.roster, now);
+        for name in
+            self.gate.decide(detector.peers(), &self.roster, self.poll.as_ref(), now, &mut self.outputs)
+        {
             // A refusal is a good moment to check whether the machine is back.
             detector.test_port_of_unreachable(NodeId::of(&name), ConnectionAge::None);
         }
@@ -256,9 +271,10 @@ impl Guard {
 
         if let Some(poll) = &mut self.poll {
             // Daemons can join a running poll, and only the new ones get the request.
-            let voters = if poll.is_vote { detector.peers.guarded().collect() } else { Vec::new() };
+            let voters =
+                if poll.is_vote { self.roster.voters(detector.peers()).collect() } else { Vec::new() };
             let request = GuardMessage::Request { poll: poll.number, is_vote: poll.is_vote };
-            let new = poll.add(voters.into_iter().chain(self.gate.targets(&detector.peers)).collect());
+            let new = poll.add(voters.into_iter().chain(self.gate.targets(detector.peers())).collect());
             broadcast(detector, &new, request);
         }
 
@@ -287,7 +303,7 @@ impl Guard {
     /// Closes the connections on every node, if our vote is unanimous.
     fn count_votes(&mut self, detector: &mut Detector, now: Instant) {
         let poll = self.poll.as_ref().filter(|poll| poll.is_vote && now <= poll.deadline);
-        if let Some(ballot) = poll.and_then(|poll| self.vote.count(&detector.peers, poll, now)) {
+        if let Some(ballot) = poll.and_then(|poll| self.vote.count(&self.roster, poll, now)) {
             debug!(nodes = ?ballot.closing, "vote to disconnect passed");
             let voters: Vec<_> = ballot.voters.iter().map(NodeId::of).collect();
             broadcast(detector, &voters, GuardMessage::Close { group: ballot.group });
@@ -299,7 +315,7 @@ impl Guard {
     fn end_poll(&mut self, detector: &Detector, now: Instant) {
         if let Some(poll) = self.poll.take_if(|poll| poll.deadline <= now || poll.is_complete()) {
             if poll.is_vote {
-                self.outputs.extend(self.vote.handle_failure(detector, &poll, now));
+                self.outputs.extend(self.vote.handle_failure(detector, &self.roster, &poll, now));
             }
             self.resumes_at = self.gate.is_waiting().then(|| now + step_time(detector));
         }
@@ -320,17 +336,17 @@ impl Guard {
             }
             self.polls = self.polls.wrapping_add(1);
             self.poll = Some(Poll::new(self.polls, is_vote, deadline));
-            self.waiting.insert(detector.id, Request { from: None, poll: self.polls, is_vote });
+            self.waiting.insert(detector.id(), Request { from: None, poll: self.polls, is_vote });
         }
     }
 
     /// Returns when this daemon starts a vote. The daemons take turns, so usually only the first one has to.
     fn vote_at(&self, detector: &Detector) -> Option<Instant> {
         let due = self.vote.due()?;
-        let turn = detector.peers.guarded().take_while(|id| *id < detector.id).count();
+        let turn = self.roster.voters(detector.peers()).take_while(|id| *id < detector.id()).count();
         // If we can't know whether a dead node had a guard, let every other daemon go first.
-        let is_last = self.vote.unknown(&detector.peers).next().is_some();
-        let turn = turn + if is_last { detector.peers.guarded().count() + 1 } else { 0 };
+        let is_last = self.vote.unknown(detector.peers()).next().is_some();
+        let turn = turn + if is_last { self.roster.voters(detector.peers()).count() + 1 } else { 0 };
         Some(due + step_time(detector) * u32::try_from(turn).unwrap_or(u32::MAX))
     }
 }
@@ -346,23 +362,23 @@ fn broadcast(detector: &mut Detector, ids: &[NodeId], message: GuardMessage) {
 /// connections before the others do, because a node that has just started may connect to it without passing the gate. A
 /// cluster of two is exempt, since it has no third node to hurt.
 fn is_cut_off(detector: &Detector, now: Instant) -> bool {
-    let silence = now.saturating_duration_since(detector.received_at) + ping_time(detector);
-    let peers = detector.peers.alive().len() + detector.peers.dead().len();
-    peers > 1 && silence >= PROBE_INTERVAL + detector.options.timeout
+    let silence = now.saturating_duration_since(detector.received_at()) + ping_time(detector);
+    let peers = detector.peers().alive().len() + detector.peers().dead().len();
+    peers > 1 && silence >= PROBE_INTERVAL + detector.options().timeout
 }
 
 /// Returns how long a poll may take: a round trip, a test that is already running, and the poll's own test.
 fn poll_time(detector: &Detector) -> Duration {
-    detector.options.timeout + ping_time(detector)
+    detector.options().timeout + ping_time(detector)
 }
 
 /// Returns how long a ping may take. The detector's timeout is at least three round trips. The default also exceeds the
 /// 200 ms after which TCP stops sending new data on a connection that gets no answers.
 fn ping_time(detector: &Detector) -> Duration {
-    detector.options.timeout / 3
+    detector.options().timeout / 3
 }
 
 /// Returns the time between two turns, and between two polls for a dial.
 fn step_time(detector: &Detector) -> Duration {
-    detector.options.timeout / 16
+    detector.options().round_time()
 }

@@ -11,7 +11,8 @@ use std::{
 
 use cluster_core::{Liveness, NodeName, Obstacle};
 
-use crate::{message::NodeId, peer::Peer, peers::Peers};
+use super::roster::Roster;
+use crate::{peer::Peer, peers::Peers};
 
 /// How long a lost node is remembered. Linux retransmits for about this long (`tcp_retries2`).
 const LOST_TIME_MAX: Duration = Duration::from_mins(15);
@@ -63,10 +64,10 @@ impl Participants {
     }
 
     /// Forgets the lost nodes that the gate wouldn't wait for anyway, so that a deploy leaves none behind.
-    pub(super) fn expire(&mut self, peers: &Peers, now: Instant) {
-        let may_return = |peer: &Peer| peer.may_be_guarded() && !peer.has_left;
+    pub(super) fn expire(&mut self, peers: &Peers, roster: &Roster, now: Instant) {
+        let may_return = |peer: &Peer| roster.may_be_guarded(peer) && !peer.has_left();
         let expired = self.lost.extract_if(.., |name, since| {
-            now >= *since + LOST_TIME_MAX || !peers.get(NodeId::of(name)).is_some_and(may_return)
+            now >= *since + LOST_TIME_MAX || !peers.named(name).is_some_and(may_return)
         });
         self.changed.extend(expired.map(|(name, _)| name));
     }
@@ -78,26 +79,31 @@ impl Participants {
 
 /// Returns why a connected node can't vote, or `None` if it's no obstacle. An unreachable node doesn't have to vote,
 /// unless its connection `is_kept` because a vote has failed.
-pub(super) fn obstacle(name: &NodeName, peer: Option<&Peer>, is_kept: bool) -> Option<Obstacle> {
+pub(super) fn obstacle(
+    name: &NodeName,
+    peer: Option<&Peer>,
+    roster: &Roster,
+    is_kept: bool,
+) -> Option<Obstacle> {
     let (code, reason, help) = match peer.and_then(|peer| Some((peer.liveness()?, peer))) {
         None | Some((Liveness::Unanswered, _)) => (
             "unanswered",
             "its daemon has never answered",
             "give the node `disconnect_after` with the same secret and an open port, or start it with --hidden",
         ),
-        Some((liveness, peer)) if liveness == Liveness::Stopped || peer.has_ended() => {
+        Some((_, peer)) if peer.has_ended() => {
             ("stopped", "its daemon has ended", "start ClusterHost on the node, or stop the node")
         }
-        Some((Liveness::Unreachable, peer)) if !is_kept && peer.may_be_guarded() => return None,
-        Some((Liveness::Unreachable, peer)) if peer.may_be_guarded() => (
+        Some((Liveness::Unreachable, peer)) if !is_kept && roster.may_be_guarded(peer) => return None,
+        Some((Liveness::Unreachable, peer)) if roster.may_be_guarded(peer) => (
             "unreachable",
             "its daemon is unreachable, but its connection was kept",
             "the log line `connection to an unreachable node kept` has the cause",
         ),
-        Some((liveness, peer)) if liveness == Liveness::Frozen || peer.is_frozen => {
+        Some((_, peer)) if peer.is_frozen() => {
             ("frozen", "the node or its daemon is paused", "let the node continue, or stop it")
         }
-        Some((_, peer)) if !peer.is_guarded => {
+        Some(_) if !roster.is_guarded(name) => {
             ("option_missing", "it runs without `disconnect_after`", "set the option on all nodes")
         }
         Some(_) => return None,

@@ -23,6 +23,7 @@ use tracing::debug;
 use super::{
     output::GuardOutput,
     poll::{Ballot, ConnectionTest, Poll},
+    roster::Roster,
 };
 use crate::{
     detector::Detector,
@@ -33,6 +34,7 @@ use crate::{
 
 const UNGUARDED_HELP: &str = "set `disconnect_after` on all nodes, and start other nodes as hidden";
 /// If votes go on for longer than this, another node must disagree. Until then, two votes may simply have overlapped.
+/// That's two polls with the default timeout. It only decides when to log the disagreement.
 const AGREEMENT_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// This daemon's part in the votes, whether it leads them or answers another daemon.
@@ -77,7 +79,7 @@ impl Vote {
     /// Follows the results of the detector. If the local node `is_cut_off`, its living peers count as
     /// unreachable too, unless their machines answer.
     pub(super) fn follow(&mut self, detector: &Detector, is_cut_off: bool, now: Instant) {
-        let peers = &detector.peers;
+        let peers = detector.peers();
         let is_lost =
             |id: &NodeId| is_cut_off && peers.alive().contains(id) && !detector.has_reached_machine(*id);
         let unreachable = |id: &NodeId| peers.get(*id).filter(|peer| peer.is_unreachable() || is_lost(id));
@@ -117,7 +119,13 @@ impl Vote {
     }
 
     /// Casts and returns the local node's ballot. It also notes which overdue connections turn out not to exist.
-    pub(super) fn ballot(&mut self, detector: &Detector, test: &ConnectionTest, now: Instant) -> Ballot {
+    pub(super) fn ballot(
+        &mut self,
+        detector: &Detector,
+        roster: &Roster,
+        test: &ConnectionTest,
+        now: Instant,
+    ) -> Ballot {
         for node in self.unreachable.values_mut() {
             if node.is_overdue(now) && !test.connected.contains(&node.name) {
                 node.connection = Connection::Absent;
@@ -126,15 +134,15 @@ impl Vote {
 
         // While a node without a guard is connected, `gate.rs` lets every dial through, so nothing would delay a
         // reconnect after the closing. We therefore veto it, even if the leader believes that this node has a guard.
-        let has_veto = self.outsider(&detector.peers, test, now).is_some();
+        let has_veto = self.outsider(roster, test, now).is_some();
         let is_closing = |name: &NodeName| {
-            !has_veto && self.is_overdue(name, now) && objection(detector, name, test).is_none()
+            !has_veto && self.is_overdue(name, now) && objection(detector, roster, name, test).is_none()
         };
 
         let (closing, voters): (Vec<_>, Vec<_>) = test.connected.iter().cloned().partition(is_closing);
         // A veto is a group that consists of us alone, which can't match anyone else's.
         let others = if has_veto { &[] } else { voters.as_slice() };
-        let group = Group::of(others.iter().map(NodeId::of).chain([detector.id]));
+        let group = Group::of(others.iter().map(NodeId::of).chain([detector.id()]));
         let ballot = Ballot { closing, voters, group };
 
         if !ballot.closing.is_empty() {
@@ -154,12 +162,12 @@ impl Vote {
     }
 
     /// Returns the ballot of the local node, if all its voters agree.
-    pub(super) fn count<'a>(&self, peers: &Peers, poll: &'a Poll, now: Instant) -> Option<&'a Ballot> {
+    pub(super) fn count<'a>(&self, roster: &Roster, poll: &'a Poll, now: Instant) -> Option<&'a Ballot> {
         let (_, ballot) = poll.local.as_ref()?;
 
         // A node may have returned since we cast the ballot. And while a voter can assume that a node it has never
         // heard from has a guard, the leader must know it, or that node could reconnect without waiting.
-        let may_close = |name| self.is_overdue(name, now) && peers.is_guarded(name);
+        let may_close = |name| self.is_overdue(name, now) && roster.is_guarded(name);
         if ballot.closing.is_empty() || !ballot.closing.iter().all(may_close) {
             return None;
         }
@@ -182,6 +190,7 @@ impl Vote {
     pub(super) fn handle_failure(
         &mut self,
         detector: &Detector,
+        roster: &Roster,
         poll: &Poll,
         now: Instant,
     ) -> Vec<GuardOutput> {
@@ -196,10 +205,10 @@ impl Vote {
             None => Some(format!("{voter} did not answer the vote")),
         });
 
-        let cause = self.doubt(&detector.peers, test, now).or_else(|| dissent.map(Reason::new));
+        let cause = self.doubt(roster, test, now).or_else(|| dissent.map(Reason::new));
         self.record_vote(now, |node| {
-            let cause = objection(detector, &node.name, test).or_else(|| cause.clone());
-            if cause.is_none() && !detector.peers.is_guarded(&node.name) {
+            let cause = objection(detector, roster, &node.name, test).or_else(|| cause.clone());
+            if cause.is_none() && !roster.is_guarded(&node.name) {
                 return Some(
                     "no connected daemon is old enough to know that it has `disconnect_after`".into(),
                 );
@@ -212,15 +221,16 @@ impl Vote {
     pub(super) fn handle_poll(
         &mut self,
         detector: &Detector,
+        roster: &Roster,
         leader: NodeId,
         test: &ConnectionTest,
         now: Instant,
     ) -> Vec<GuardOutput> {
-        let doubt = self.doubt(&detector.peers, test, now);
-        let leader = detector.peers.get(leader).map_or("another node", |peer| peer.name.as_str());
+        let doubt = self.doubt(roster, test, now);
+        let leader = detector.peers().get(leader).map_or("another node", |peer| peer.name.as_str());
         let dissent = Reason::new(format!("the connected nodes do not agree; {leader}'s log says why"));
         self.record_vote(now, |node| {
-            let own_reason = objection(detector, &node.name, test).or_else(|| doubt.clone());
+            let own_reason = objection(detector, roster, &node.name, test).or_else(|| doubt.clone());
             let has_failed = match &node.connection {
                 Connection::Voted(since) => now >= *since + AGREEMENT_TIME_MAX,
                 // Once we've inferred a failure, further polls only confirm it.
@@ -235,7 +245,7 @@ impl Vote {
         let Some(Unreachable { due, connection, .. }) = self.unreachable.get(&id) else {
             let peer = peers.get(id)?;
             let cause = match peer.liveness()? {
-                liveness if peer.is_frozen || liveness == Liveness::Frozen => "its machine answers",
+                _ if peer.is_frozen() => "its machine answers",
                 Liveness::Unanswered => "it has not answered since this daemon started",
                 _ => return None,
             };
@@ -256,9 +266,9 @@ impl Vote {
     }
 
     /// Returns why no vote can pass, if our own test shows a connected node that can't take part.
-    fn doubt(&self, peers: &Peers, test: &ConnectionTest, now: Instant) -> Option<Reason> {
+    fn doubt(&self, roster: &Roster, test: &ConnectionTest, now: Instant) -> Option<Reason> {
         let mut voters = test.connected.iter().filter(|name| !self.is_overdue(name, now));
-        if let Some(name) = self.outsider(peers, test, now) {
+        if let Some(name) = self.outsider(roster, test, now) {
             let reason =
                 format!("{name} is connected, and has no daemon that answers with `disconnect_after`");
             return Some(Reason::new(reason).with_help(UNGUARDED_HELP));
@@ -268,8 +278,8 @@ impl Vote {
     }
 
     /// Returns a connected node that is not known to have a guard.
-    fn outsider<'a>(&self, peers: &Peers, test: &'a ConnectionTest, now: Instant) -> Option<&'a NodeName> {
-        test.connected.iter().find(|name| !self.is_overdue(name, now) && !peers.is_guarded(name))
+    fn outsider<'a>(&self, roster: &Roster, test: &'a ConnectionTest, now: Instant) -> Option<&'a NodeName> {
+        test.connected.iter().find(|name| !self.is_overdue(name, now) && !roster.is_guarded(name))
     }
 
     /// Records a vote that has closed nothing so far. An overdue connection is `Kept` if there is a `reason`, and
@@ -309,8 +319,8 @@ impl Unreachable {
 }
 
 /// Returns why the connection to an unreachable node must stay, regardless of what the other nodes find.
-fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Option<Reason> {
-    let peer = detector.peers.get(NodeId::of(name));
+fn objection(detector: &Detector, roster: &Roster, name: &NodeName, test: &ConnectionTest) -> Option<Reason> {
+    let peer = detector.peers().named(name);
     if !test.silent.contains(name) {
         let help = "allow the failure detector's port for UDP and TCP";
         Some(Reason::new("the node answers over this connection").with_help(help))
@@ -318,10 +328,10 @@ fn objection(detector: &Detector, name: &NodeName, test: &ConnectionTest) -> Opt
         Some("its machine answers again, so the node may be paused".into())
     } else if peer.is_some_and(Peer::has_ended) {
         Some("its daemon had ended before, so the node could connect again without waiting".into())
-    } else if !peer.is_some_and(Peer::may_be_guarded) {
+    } else if !peer.is_some_and(|peer| roster.may_be_guarded(peer)) {
         // Such a node would connect again without waiting.
         Some(Reason::new("the node runs without `disconnect_after`").with_help(UNGUARDED_HELP))
-    } else if peer.is_some_and(|peer| peer.is_reconnected) {
+    } else if roster.is_reconnected(name) {
         Some("the node has just connected, and may run without `disconnect_after`".into())
     } else {
         None

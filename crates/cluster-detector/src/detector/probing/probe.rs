@@ -1,4 +1,4 @@
-//! A probe of one peer: the evidence so far, and the verdict. [`crate::round`] decides what to send.
+//! A probe of one peer: the evidence so far, and the verdict. [`round`](super::round) decides what to send.
 //!
 //! A missing ack may be a lost packet, a broken link, a paused process, a dead machine or a fault on our own side. To
 //! tell them apart, a probe pings in *rounds*: first directly, then also through witnesses, while testing the peer's
@@ -12,15 +12,13 @@ use std::time::Instant;
 
 use cluster_core::{Liveness, NodeName, PortState, Suspicion, Witness};
 
+use super::budget::Priority;
 use crate::{
-    budget::Priority,
     message::{Departure, ProbeResult},
     peer::Peer,
+    timing::ROUNDS,
 };
 
-/// Rounds in [`Options::timeout`](crate::Options::timeout). At 30 % loss, a round with two witnesses fails
-/// with a probability of 0.29. So a living node is found dead in about one of 10^8 probes.
-pub(crate) const ROUNDS: u32 = 16;
 /// How many rounds go without witnesses at first. A late ack is usually just one lost packet.
 pub(crate) const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
@@ -49,8 +47,17 @@ struct PortAnswer {
     witnessed: u32,
 }
 
+/// Another daemon's verdict on the peer, from an alert or a nack.
+#[derive(Debug, Clone, Copy)]
+struct Report {
+    result: ProbeResult,
+    /// The number of witnessed rounds when the first alert arrived. `None` if there have only been nacks.
+    alerted_at: Option<u32>,
+    /// Whether the machine has answered after that daemon could not reach it, as across a broken link.
+    is_refuted: bool,
+}
+
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent steps, each of which happens once")]
 pub(crate) struct Probe {
     pub(crate) purpose: Purpose,
     /// Only replies to pings from this time on count.
@@ -66,18 +73,11 @@ pub(crate) struct Probe {
     last_witnessed: Option<Instant>,
     /// Rounds that the fastest reply of a witness has taken.
     round_trip: Option<u32>,
-    /// Value of `witnessed` when an alert arrived.
-    alerted_at: Option<u32>,
-    /// Result of another daemon, from an alert or a nack.
-    reported: Option<ProbeResult>,
-    /// Whether the machine has answered after another daemon could not reach it, as across a broken link.
-    is_report_refuted: bool,
+    report: Option<Report>,
     port_answer: Option<PortAnswer>,
     has_widened: bool,
     /// Whether a message of the peer has caused a ping between two rounds.
-    pub(crate) has_extra_ping: bool,
-    /// Whether the suspicion was reported as raised.
-    pub(crate) is_raised: bool,
+    has_extra_ping: bool,
     pub(crate) suspicion: Suspicion,
     /// A departure that we have heard of. It takes effect with the verdict, so an ack overrules it.
     pub(crate) departure: Option<Departure>,
@@ -94,13 +94,10 @@ impl Probe {
             witnessed: 0,
             last_witnessed: None,
             round_trip: None,
-            alerted_at: None,
-            reported: None,
-            is_report_refuted: false,
+            report: None,
             port_answer: None,
             has_widened: false,
             has_extra_ping: false,
-            is_raised: false,
             suspicion: Suspicion::default(),
             departure: None,
         }
@@ -126,15 +123,17 @@ impl Probe {
 
     /// Handles an alert. Its sender has done the long probe, so a short one is enough.
     pub(crate) fn handle_alert(&mut self, sender: &str, result: ProbeResult) {
-        self.reported = Some(result);
-        self.alerted_at.get_or_insert(self.witnessed);
+        self.handle_opinion(result);
+        if let Some(report) = &mut self.report {
+            report.alerted_at.get_or_insert(self.witnessed);
+        }
         self.suspicion.raised_by.get_or_insert_with(|| sender.to_owned());
         self.suspicion.alert.get_or_insert(result.liveness);
     }
 
     /// Handles a witness's own verdict. It may be out of date, so it doesn't shorten the probe.
     pub(crate) fn handle_opinion(&mut self, result: ProbeResult) {
-        self.reported = Some(result);
+        self.report.get_or_insert(Report { result, alerted_at: None, is_refuted: false }).result = result;
     }
 
     pub(crate) fn handle_port(&mut self, port: PortState) {
@@ -142,7 +141,12 @@ impl Probe {
         // an answer from the machine itself.
         if self.suspicion.port_tests > 0 && (port != PortState::Rejected || !self.has_reached_machine()) {
             self.suspicion.port = Some(port);
-            self.is_report_refuted |= self.has_reached_machine() && self.is_reported_unreachable();
+            if self.has_reached_machine()
+                && let Some(report) = &mut self.report
+            {
+                report.is_refuted |= report.result.liveness == Liveness::Unreachable;
+            }
+
             let answer =
                 PortAnswer { round: self.round, tests: self.suspicion.port_tests, witnessed: self.witnessed };
             self.port_answer =
@@ -159,7 +163,9 @@ impl Probe {
         if self.port_answer.is_some_and(is_outdated) {
             self.port_answer = None;
             self.suspicion.port = None;
-            self.is_report_refuted = false;
+            if let Some(report) = &mut self.report {
+                report.is_refuted = false;
+            }
         }
     }
 
@@ -174,12 +180,12 @@ impl Probe {
 
     /// Whether another daemon has found the peer dead.
     pub(crate) fn is_reported(&self) -> bool {
-        self.reported.is_some()
+        self.report.is_some()
     }
 
     /// Whether the probe only has to confirm another daemon's alert, which takes fewer rounds.
     pub(crate) fn verifies_alert(&self) -> bool {
-        self.alerted_at.is_some()
+        self.report.is_some_and(|report| report.alerted_at.is_some())
     }
 
     /// Whether there was a round in which no witness replied.
@@ -202,11 +208,20 @@ impl Probe {
         true
     }
 
+    /// Returns `true` once, if a message from the peer may cause a ping between two rounds. That's pointless while the
+    /// first round's ping is in flight.
+    pub(crate) fn take_extra_ping(&mut self) -> bool {
+        let is_due = (self.round > 0 || self.suspicion.pings == 0) && !self.has_extra_ping;
+        self.has_extra_ping |= is_due;
+        is_due
+    }
+
     /// Whether enough rounds have been witnessed. Verifying an alert takes one more round trip, because the suspect may
     /// be slower than the witnesses.
     pub(crate) fn is_witnessed(&self) -> bool {
         let complete = if self.is_port_open() { WIDENING_ROUNDS } else { ROUNDS - DIRECT_ROUNDS };
-        let verified = self.alerted_at.map(|at| at + VERIFICATION_ROUNDS + self.round_trip.unwrap_or(0));
+        let alerted_at = self.report.and_then(|report| report.alerted_at);
+        let verified = alerted_at.map(|at| at + VERIFICATION_ROUNDS + self.round_trip.unwrap_or(0));
         self.witnessed >= verified.unwrap_or(complete).min(complete)
     }
 
@@ -221,19 +236,19 @@ impl Probe {
             // A daemon that has said goodbye isn't restarting.
             Some(PortState::Closed) if self.departure.is_some() => (Liveness::Stopped, false),
             // The peer's daemon may be restarting along with ours.
-            Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon || peer.is_restored),
+            Some(PortState::Closed) => (Liveness::Stopped, peer.outlives_daemon() || peer.is_restored()),
             Some(PortState::Open) => (Liveness::Frozen, true),
         };
-        let (liveness, has_grace) = match self.reported.map(|it| it.liveness) {
+        let (liveness, has_grace) = match self.report.map(|it| it.result.liveness) {
             // An observer that couldn't reach the machine hasn't waited out the grace period.
-            Some(Liveness::Unreachable) if !self.is_report_refuted => (Liveness::Unreachable, has_grace),
+            Some(Liveness::Unreachable) if self.is_machine_in_doubt() => (Liveness::Unreachable, has_grace),
             Some(Liveness::Unreachable) | None => (own, has_grace),
             // One that reports anything else has, so we needn't wait again.
             Some(liveness) => (liveness, false),
         };
 
         let rounds = self.round.saturating_add(1);
-        let incarnation = peer.incarnation;
+        let incarnation = peer.incarnation();
         let rounds_min = if self.purpose == Purpose::Check { DIRECT_ROUNDS } else { ROUNDS };
         let has_expired = rounds >= if is_cut_off { rounds_min } else { grace_rounds };
         if !matches!(self.purpose, Purpose::Contact(_)) {
@@ -246,12 +261,12 @@ impl Probe {
         let is_verified = self.witnessed >= VERIFICATION_ROUNDS;
         // The peer was up before we restarted, so give it its grace period, and wait for the witnesses that we have
         // asked. After a start without UDP, they take seconds to reply.
-        if peer.is_restored && !has_expired && (has_grace || (self.requested > 0 && !is_verified)) {
+        if peer.is_restored() && !has_expired && (has_grace || (self.requested > 0 && !is_verified)) {
             return None;
         }
 
         // Only a peer that has answered can be found dead. An answer to another daemon is enough.
-        match self.reported {
+        match self.report.map(|it| it.result) {
             Some(reported) if is_verified && !peer.has_died(reported.incarnation) => {
                 Some(ProbeResult { liveness, ..reported })
             }
@@ -264,16 +279,12 @@ impl Probe {
 
     /// Whether another daemon couldn't reach the machine, and we haven't reached it since.
     pub(crate) fn is_machine_in_doubt(&self) -> bool {
-        self.is_reported_unreachable() && !self.is_report_refuted
+        self.report.is_some_and(|it| it.result.liveness == Liveness::Unreachable && !it.is_refuted)
     }
 
     /// Whether the port has answered, but a whole timeout ago or more.
     pub(crate) fn is_port_answer_old(&self, round: u32) -> bool {
         self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS)
-    }
-
-    fn is_reported_unreachable(&self) -> bool {
-        self.reported.is_some_and(|it| it.liveness == Liveness::Unreachable)
     }
 
     pub(crate) fn is_port_open(&self) -> bool {

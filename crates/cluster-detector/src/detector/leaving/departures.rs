@@ -16,15 +16,6 @@ const DEPARTURES_MAX: usize = 1_024;
 #[derive(Debug, Default)]
 pub(crate) struct Departures(BTreeMap<NodeId, (Departure, Instant)>);
 
-/// A series of questions to a peer that may know of departures that we've missed.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Inquiry {
-    pub(crate) witness: NodeId,
-    /// Intervals since it began. The first has no question, because a healing partition would only be slowed down by
-    /// questions about peers that are about to answer.
-    pub(crate) intervals: u8,
-}
-
 impl Departures {
     pub(crate) fn get(&self, id: NodeId) -> Option<Departure> {
         self.0.get(&id).map(|(departure, _)| *departure)

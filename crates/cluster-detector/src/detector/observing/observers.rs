@@ -33,9 +33,9 @@ pub(crate) fn observed_by(local: NodeId, peers: &Peers) -> BTreeSet<NodeId> {
                 break (*walk == first).then(|| choose_in_ring(local, id, peers));
             }
             visited.insert(id, first);
-            let observer = peers.get(id).and_then(|peer| peer.observer);
+            let observer = peers.get(id).and_then(|peer| peer.observer());
             match observer.and_then(|next| Some((next, peers.get(next)?))) {
-                Some((next, peer)) if peer.is_alive() && !peer.has_left => id = next,
+                Some((next, peer)) if peer.is_alive() && !peer.has_left() => id = next,
                 // The observer's first probe will end soon, and more pings would only delay it.
                 Some((_, peer)) if peer.is_awaited() => break None,
                 // The observer is unknown, dead, or the local node itself.
@@ -49,13 +49,13 @@ pub(crate) fn observed_by(local: NodeId, peers: &Peers) -> BTreeSet<NodeId> {
 
 /// Picks a peer from the ring that contains `first`. Each daemon picks a different one, to spread the load.
 fn choose_in_ring(local: NodeId, first: NodeId, peers: &Peers) -> NodeId {
-    let ring = successors(Some(first), |id| peers.get(*id)?.observer.filter(|next| *next != first));
+    let ring = successors(Some(first), |id| peers.get(*id)?.observer().filter(|next| *next != first));
     ring.min_by_key(|id| id.0.wrapping_mul(local.0 | 1)).unwrap_or(first)
 }
 
 /// Whether a peer has lost its observer, and will name another one if it lives. All its members notice that, and their
 /// pings together would overload it.
 pub(crate) fn is_between_observers(id: NodeId, peers: &Peers) -> bool {
-    let is_lost = |observer| peers.get(observer).is_some_and(|it| it.is_dead() || it.has_left);
-    peers.ring().contains(&id) && peers.get(id).is_some_and(|peer| peer.observer.is_none_or(is_lost))
+    let is_lost = |observer| peers.get(observer).is_some_and(|it| it.is_dead() || it.has_left());
+    peers.ring().contains(&id) && peers.get(id).is_some_and(|peer| peer.observer().is_none_or(is_lost))
 }

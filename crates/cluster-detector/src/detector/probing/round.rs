@@ -20,12 +20,11 @@
 //! A plan depends only on the probe and its peer. When the detector sends it, it adds what it knows about the cluster:
 //! it also uses TCP while UDP is failing, limits the port tests, and pings more often itself if it has no witnesses.
 
-use crate::{
+use super::{
     budget::Priority,
-    peer::Peer,
-    probe::{DIRECT_ROUNDS, Probe, Purpose, ROUNDS},
-    route::Search,
+    probe::{DIRECT_ROUNDS, Probe, Purpose},
 };
+use crate::{peer::Peer, route::Search, timing::ROUNDS};
 
 /// Rounds from one checkpoint to the next.
 const CHECKPOINT_ROUNDS: u32 = 4;
@@ -48,7 +47,7 @@ pub(crate) struct Round {
     pub(crate) tcp: TcpPings,
     /// Whether to find out if the peer's TCP port is open, closed or silent.
     pub(crate) tests_port: bool,
-    /// Whether the round waits for [`Budget::retry_time`](crate::budget::Budget::retry_time).
+    /// Whether the round waits for [`Budget::retry_time`](super::budget::Budget::retry_time).
     pub(crate) can_wait: bool,
 }
 
@@ -219,12 +218,12 @@ impl Planner<'_> {
 
         // If the port is closed, the daemon may have restarted on another one.
         if probe.purpose == Purpose::Check {
-            return !probe.is_port_open() && !self.peer.has_left;
+            return !probe.is_port_open() && !self.peer.has_left();
         }
 
         // A daemon of another cluster may have the first port. That's rare, so we only look as a last resort: just before
         // we back off if the peer was up before our restart, and otherwise once, in the round before its verdict.
-        if self.peer.is_restored {
+        if self.peer.is_restored() {
             (BACKOFF_ROUND - LAST_SEARCH_ROUNDS..BACKOFF_ROUND).contains(&self.number)
         } else {
             probe.is_port_open() && self.number == ROUNDS - 1
@@ -245,7 +244,7 @@ impl Planner<'_> {
     fn is_urgent(&self) -> bool {
         // It was up before we restarted, and so far nothing shows that its machine still is.
         let is_missed =
-            self.peer.is_restored && !self.probe.has_reached_machine() && self.number >= PATIENT_ROUNDS;
+            self.peer.is_restored() && !self.probe.has_reached_machine() && self.number >= PATIENT_ROUNDS;
 
         self.probe.priority() == Priority::Urgent || self.probe.is_reported() || is_missed
     }

@@ -8,11 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::datagram::{Endpoint, Transport};
+use crate::{
+    datagram::{Endpoint, Transport},
+    timing::RENEWAL_PERIOD,
+};
 
-/// How long a ping subscribes its sender for. A daemon renews its subscriptions one at a time, and this gives it
-/// time to get around to 5,000 members.
-const LEASE: Duration = Duration::from_mins(3);
+/// How long a ping subscribes its sender for. One renewal period covers 640 members, because a daemon renews at most 16
+/// subscriptions per interval. This gives it time to get around to 5,000.
+const LEASE: Duration = RENEWAL_PERIOD.saturating_mul(9);
 /// Maximum number of subscribers. Any others notice changes through the digest.
 const SUBSCRIBERS_MAX: usize = 8_192;
 
