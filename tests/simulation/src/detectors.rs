@@ -13,7 +13,11 @@ use cluster_detector::{
     Participation, Protocol, Sessions, Transport, WatchedMember,
 };
 
-use crate::{Erlang, later_version};
+use crate::{
+    Erlang,
+    cpu::{Cpu, Work},
+    later_version,
+};
 
 const PORT: u16 = 7950;
 const FIRST_ADDRESS: u32 = 0x0a00_0000;
@@ -98,8 +102,14 @@ struct Simulated {
     machine: Machine,
     /// Inputs that wait while the daemon is frozen.
     waiting: Vec<Input>,
-    /// Receive buffer, if the daemon is slow.
-    buffer: Option<Vec<(Endpoint, Message)>>,
+    /// `None` if the daemon's work takes no time.
+    cpu: Option<Cpu>,
+    /// Datagrams that wait for the CPU, and what the daemon has done since it last woke up.
+    buffer: Vec<(Endpoint, Message)>,
+    work: Work,
+    /// Number of datagrams that have arrived.
+    received: u64,
+    /// When the daemon wakes up next.
     due: Option<Duration>,
 }
 
@@ -111,8 +121,6 @@ enum Input {
     /// The node has pinged its connections, and these nodes have not answered.
     Tested(Vec<usize>),
     Timeout,
-    /// A slow daemon has finished its last batch. It needs this time for each datagram.
-    Batch(Duration),
 }
 
 impl Simulated {
@@ -167,7 +175,10 @@ impl Detectors {
                 connected: BTreeSet::new(),
                 machine: Machine::Running,
                 waiting: Vec::new(),
-                buffer: None,
+                cpu: None,
+                buffer: Vec::new(),
+                work: Work::default(),
+                received: 0,
                 due: None,
             });
             for old in 0..new {
@@ -265,6 +276,7 @@ impl Detectors {
         let local = Description::new(Node::new(self.nodes[node].name.clone()), false);
         self.nodes[node].protocol = self.protocol(local, self.nodes[node].disconnect_after);
         self.nodes[node].list_changes.clear();
+        self.nodes[node].buffer.clear();
 
         let knows = self.knows;
         for other in (0..self.nodes.len()).filter(|other| *other != node && knows(node, *other)) {
@@ -273,10 +285,18 @@ impl Detectors {
         }
     }
 
-    /// Gives a daemon a CPU limit: it needs this time to receive or send one datagram.
-    pub fn throttle(&mut self, node: usize, datagram_time: Duration) {
-        self.nodes[node].buffer = Some(Vec::new());
-        self.plan(Duration::ZERO, node, Input::Batch(datagram_time));
+    /// Gives a daemon a CPU quota, in thousandths of a core. It needs less than one of those at rest.
+    pub fn limit_cpu(&mut self, node: usize, millicores: u32) {
+        // The daemons' periods don't begin together.
+        let period_start = self.now.saturating_sub(Duration::from_millis(self.random.u64(..1_000)));
+        self.nodes[node].cpu = Some(Cpu::new(millicores, period_start));
+        self.nodes[node].work = Work::default();
+    }
+
+    /// Returns how many datagrams have arrived at a daemon's machine.
+    #[must_use]
+    pub fn received(&self, node: usize) -> u64 {
+        self.nodes[node].received
     }
 
     /// Starts a daemon whose node has an incarnation.
@@ -451,16 +471,22 @@ impl Detectors {
             let ((at, _), (number, input)) = entry.remove_entry();
             self.now = at;
             let (node, now) = (&mut self.nodes[number], self.origin + at);
-            if matches!(input, Input::Timeout) {
-                node.due.take_if(|due| *due <= at);
+            match input {
+                Input::Timeout => _ = node.due.take_if(|due| *due <= at),
+                Input::Message(..) => node.received += 1,
+                Input::Port(..) | Input::Tested(_) => {}
             }
+
+            let is_limited = node.cpu.is_some();
             match (node.machine, input) {
-                (Machine::Running, Input::Message(from, message)) => match &mut node.buffer {
-                    Some(buffer) if buffer.len() < BUFFER_DATAGRAMS => buffer.push((from, message)),
-                    Some(_) => {}
-                    None => node.protocol.handle_message(from, message, now),
-                },
-                (_, Input::Batch(datagram_time)) => self.run_batch(number, datagram_time),
+                (Machine::Running, Input::Message(..)) if node.buffer.len() >= BUFFER_DATAGRAMS => {}
+                (Machine::Running, Input::Message(from, message)) if is_limited => {
+                    node.buffer.push((from, message));
+                }
+                (Machine::Running, Input::Message(from, message)) => {
+                    node.protocol.handle_message(from, message, now);
+                }
+                (Machine::Running, Input::Timeout) if is_limited => self.run_batch(number),
                 (Machine::Running, Input::Tested(silent)) => self.finish_test(number, silent),
                 (Machine::Running, Input::Port(id, port)) => node.protocol.handle_port(id, port, now),
                 (Machine::Running, Input::Timeout) => node.protocol.handle_timeout(now),
@@ -476,24 +502,31 @@ impl Detectors {
         self.now = end;
     }
 
-    /// Lets a slow daemon read some datagrams and handle its deadlines, as the loop of `cluster-host` does.
-    fn run_batch(&mut self, number: usize, datagram_time: Duration) {
-        let (node, now, sent_before) = (&mut self.nodes[number], self.origin + self.now, self.sent);
-        let mut received = 0;
-        if let (Machine::Running, Some(buffer)) = (node.machine, &mut node.buffer) {
-            received = buffer.len().min(BATCH_DATAGRAMS);
-            for (from, message) in Vec::from_iter(buffer.drain(..received)) {
-                node.protocol.handle_message(from, message, now);
-            }
-            if received < BATCH_DATAGRAMS {
-                node.protocol.handle_timeout(now);
-            } else {
-                node.protocol.handle_backlog(received, now);
-            }
-            self.follow(number);
+    /// Lets a daemon with a quota read some datagrams and handle its deadlines, as the loop of `cluster-host` does.
+    fn run_batch(&mut self, number: usize) {
+        let now = self.instant();
+        let node = &mut self.nodes[number];
+        // An earlier wake-up has replaced this one.
+        if node.due.is_some() || node.cpu.as_ref().is_some_and(|cpu| self.now < cpu.resumes_at()) {
+            return;
         }
-        let datagrams = u32::try_from(received as u64 + self.sent - sent_before).unwrap_or(u32::MAX);
-        self.plan(datagram_time * datagrams.max(1), number, Input::Batch(datagram_time));
+
+        let received = node.buffer.len().min(BATCH_DATAGRAMS);
+        for (from, message) in node.buffer.drain(..received) {
+            node.protocol.handle_message(from, message, now);
+            node.work.datagrams += 1;
+        }
+        if received < BATCH_DATAGRAMS {
+            node.protocol.handle_timeout(now);
+        } else {
+            node.protocol.handle_backlog(received, now);
+        }
+
+        self.carry_out(number);
+        let node = &mut self.nodes[number];
+        if let Some(cpu) = &mut node.cpu {
+            cpu.spend(std::mem::take(&mut node.work), self.now);
+        }
     }
 
     /// Carries out a decision of a node's guard.
@@ -533,8 +566,21 @@ impl Detectors {
         self.nodes[node].protocol.handle_connection_test(Some(test), self.origin + self.now);
     }
 
-    /// Does what follows from a daemon's inputs.
-    fn follow(&mut self, node: usize) {
+    /// Does what follows from a daemon's inputs, and plans when it wakes up next.
+    fn follow(&mut self, number: usize) {
+        self.carry_out(number);
+
+        let node = &mut self.nodes[number];
+        let deadline = node.protocol.poll_timeout().saturating_duration_since(self.origin);
+        let has_work = if node.buffer.is_empty() { deadline.max(self.now) } else { self.now };
+        let due = node.cpu.as_ref().map_or(has_work, |cpu| cpu.resumes_at().max(has_work));
+        if node.due.is_none_or(|planned| due < planned) {
+            node.due = Some(due);
+            self.plan(due - self.now, number, Input::Timeout);
+        }
+    }
+
+    fn carry_out(&mut self, node: usize) {
         let now = self.instant();
         if self.nodes[node].disconnect_after.is_some() {
             let connected =
@@ -567,23 +613,18 @@ impl Detectors {
         }
 
         while let Some(finding) = self.nodes[node].protocol.poll_finding() {
+            self.nodes[node].work.findings += 1;
             if let cluster_detector::Finding::Observed(name, observation, _) = finding
                 && self.is_formed
             {
                 self.note(node, number_of(&name), observation.liveness());
             }
         }
-
-        let due =
-            self.nodes[node].protocol.poll_timeout().saturating_duration_since(self.origin).max(self.now);
-        if self.nodes[node].buffer.is_none() && self.nodes[node].due.is_none_or(|planned| due < planned) {
-            self.nodes[node].due = Some(due);
-            self.plan(due - self.now, node, Input::Timeout);
-        }
     }
 
     fn send(&mut self, node: usize, to: Endpoint, message: &Message) {
         self.sent += 1;
+        self.nodes[node].work.datagrams += 1;
         let other = number(to.address);
         let is_dropped = to.address.port() != PORT
             || (to.transport == Transport::Udp && self.without_udp.contains(&(node, other)))
@@ -596,6 +637,7 @@ impl Detectors {
     }
 
     fn test_port(&mut self, node: usize, id: NodeId, other: usize) {
+        self.nodes[node].work.port_tests += 1;
         let port = match self.nodes.get(other).map(|it| it.machine) {
             Some(Machine::Running | Machine::Frozen) => PortState::Open,
             Some(Machine::Killed) => PortState::Closed,

@@ -14,6 +14,7 @@
 
 mod clock;
 mod cluster;
+mod cpu;
 mod daemon;
 mod detectors;
 mod erlang;

@@ -1,4 +1,4 @@
-//! One daemon has a CPU limit, and all members ping it together.
+//! Daemons with CPU quotas: one that all members ping together, or all of them.
 //!
 //! These detectors have no handshakes, so a real daemon needs more time. Measure a change with real daemons too.
 
@@ -10,14 +10,12 @@ use simulation::{Detectors, Machine};
 const NODES: usize = 300;
 const SLOW: usize = 0;
 const DEAD: usize = 1;
-/// Time for one datagram with 5 % of a core, as measured on a Xeon with 2 GHz.
-const DATAGRAM_TIME: Duration = Duration::from_micros(700);
 
 /// Checks that a later death is the only result after an event, and that the slow daemon catches up.
 fn check_after(event: impl Fn(&mut Detectors)) {
     for seed in 0..2 {
         let mut cluster = Detectors::new(seed, NODES);
-        cluster.throttle(SLOW, DATAGRAM_TIME);
+        cluster.limit_cpu(SLOW, 50);
         event(&mut cluster);
         cluster.findings.clear();
         cluster.run_for(Duration::from_secs(2));
@@ -68,7 +66,7 @@ fn a_dead_daemon_returns_with_one_percent_of_a_core() {
         cluster.run_until(Duration::from_secs(10), Detectors::agrees);
 
         // A real daemon starts with a backlog too, because of its handshakes.
-        cluster.throttle(SLOW, 5 * DATAGRAM_TIME);
+        cluster.limit_cpu(SLOW, 10);
         cluster.restore(SLOW);
         cluster.start_as(SLOW, 2);
         cluster.set(SLOW, Machine::Frozen);
