@@ -29,6 +29,7 @@ use cluster_detector::{
     Action, DatagramResult, Description, Detector, Finding, NodeId, Options, Protocol, Sessions, Version,
 };
 use cluster_sdk::SecretError;
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tokio::{task::JoinSet, time::sleep_until};
 use tracing::{debug, info, warn};
 
@@ -91,7 +92,8 @@ pub(crate) struct FailureDetector {
     address_tests: AddressTests,
     /// This machine's addresses and their subnets, as of the last refresh.
     subnets: Vec<InterfaceAddress>,
-    port_tests: JoinSet<(NodeId, Option<PortState>)>,
+    /// These aren't tasks. A starved daemon would otherwise reach its verdicts before the runtime had run them.
+    port_tests: FuturesUnordered<BoxFuture<'static, (NodeId, Option<PortState>)>>,
     refresh_at: Instant,
     /// Members that only answered over TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
@@ -147,7 +149,7 @@ impl FailureDetector {
             lookups: Lookups::default(),
             address_tests: AddressTests::default(),
             subnets: InterfaceAddress::all(),
-            port_tests: JoinSet::new(),
+            port_tests: FuturesUnordered::new(),
             refresh_at: now + REFRESH_INTERVAL,
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
@@ -313,14 +315,14 @@ impl FailureDetector {
                     self.protocol.handle_lookup(&lookup, addresses, clock::now().instant);
                 }
                 () = self.seeds.next() => self.seeds.update(&mut self.protocol),
-                Some(joined) = self.port_tests.join_next() => self.handle_port(joined.ok()),
+                Some((id, port)) = self.port_tests.next() => self.handle_port(id, port),
             }
 
             // On a busy machine, a probe's round can time out on every pass through this loop. So handle the
             // finished port tests and the waiting datagrams first, or answers that have already arrived would
             // count as missing.
-            while let Some(joined) = self.port_tests.try_join_next() {
-                self.handle_port(joined.ok());
+            while let Some(Some((id, port))) = self.port_tests.next().now_or_never() {
+                self.handle_port(id, port);
             }
             let is_flooded = self.receive();
 
@@ -335,7 +337,7 @@ impl FailureDetector {
                 self.refresh(now);
             }
 
-            // The port tests are tasks, and may need this thread.
+            // The runtime only learns of the ports' answers while we yield.
             if is_flooded || !self.port_tests.is_empty() {
                 tokio::task::yield_now().await;
             }
@@ -358,8 +360,8 @@ impl FailureDetector {
         tested
     }
 
-    fn handle_port(&mut self, result: Option<(NodeId, Option<PortState>)>) {
-        if let Some((id, Some(port))) = result {
+    fn handle_port(&mut self, id: NodeId, port: Option<PortState>) {
+        if let Some(port) = port {
             self.protocol.handle_port(id, port, clock::now().instant);
         }
     }
@@ -389,7 +391,7 @@ impl FailureDetector {
             match action {
                 Action::TestPort(id, address) if self.port_tests.len() < PORT_TESTS_MAX => {
                     let limit = self.config.timeout;
-                    self.port_tests.spawn(async move { (id, test_port(address, limit).await) });
+                    self.port_tests.push(test_port(address, limit).map(move |port| (id, port)).boxed());
                 }
                 // Too many tests are running. The probe will ask again.
                 Action::TestPort(..) => {}
