@@ -92,3 +92,28 @@ fn late_answers_of_a_daemon_that_no_longer_receives_do_not_revive_it() {
         assert_eq!(cluster.findings, []);
     }
 }
+
+/// Returns how many datagrams a frozen daemon gets per second, from `from` seconds after it froze until `until`.
+fn load_of_frozen_daemon(size: usize, from: u64, until: u64) -> u64 {
+    let mut cluster = Detectors::new(1, size);
+    (1..size).for_each(|node| cluster.set_connected(node, SLOW, true));
+    cluster.set(SLOW, Machine::Frozen);
+    cluster.run_for(Duration::from_secs(from));
+
+    let before = cluster.received(SLOW);
+    cluster.run_for(Duration::from_secs(until - from));
+    (cluster.received(SLOW) - before) / (until - from)
+}
+
+/// At rest, it gets four.
+#[test]
+fn a_slow_suspect_gets_hardly_more_datagrams_than_at_rest() {
+    let load = load_of_frozen_daemon(10, 0, 4);
+    assert!(load <= 8, "{load}");
+}
+
+#[test]
+fn what_a_frozen_daemon_receives_does_not_grow_with_the_cluster() {
+    let [small, large] = [15, 60].map(|size| load_of_frozen_daemon(size, 10, 30));
+    assert!(large <= 2 * small, "{small} among 15, and {large} among 60");
+}

@@ -12,7 +12,6 @@ use cluster_core::{PortState, Suspicion};
 
 use self::{
     budget::Budget,
-    probe::DIRECT_ROUNDS,
     round::{Round, RoundKind, TcpPings},
 };
 pub(super) use self::{
@@ -304,15 +303,11 @@ impl Probing {
         }
 
         // A distant peer's ack isn't late yet.
-        let is_first_round = probe.round == 0;
-        if is_first_round && !probe.is_reported() && now <= probe.began + usual + peer.round_trip() {
+        if probe.round == 0 && !probe.is_reported() && now <= probe.began + usual + peer.round_trip() {
             return None;
         }
 
-        // A distant peer has already used up the direct rounds by that wait, so skip the rest of them.
-        let is_distant = peer.round_trip() > usual;
-        let next = if is_first_round && is_distant { DIRECT_ROUNDS } else { probe.round.saturating_add(1) };
-
+        let next = probe.round.saturating_add(1);
         let widens = probe.take_widening();
         if widens {
             self.widen(context, id, now);

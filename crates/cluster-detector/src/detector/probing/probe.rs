@@ -23,6 +23,8 @@ use crate::{
 pub(crate) const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
 const VERIFICATION_ROUNDS: u32 = 2;
+/// Witnessed rounds that an alert needs if the peer's port is open. Such a probe only asks once per timeout.
+const OPEN_PORT_ROUNDS: u32 = 2;
 /// Witnessed rounds after which the peers that a suspect observes are probed too.
 const WIDENING_ROUNDS: u32 = 4;
 /// Maximum number of witnesses in a [`Suspicion`].
@@ -219,7 +221,7 @@ impl Probe {
     /// Whether enough rounds have been witnessed. Verifying an alert takes one more round trip, because the suspect may
     /// be slower than the witnesses.
     pub(crate) fn is_witnessed(&self) -> bool {
-        let complete = if self.is_port_open() { WIDENING_ROUNDS } else { ROUNDS - DIRECT_ROUNDS };
+        let complete = if self.is_port_open() { OPEN_PORT_ROUNDS } else { ROUNDS - DIRECT_ROUNDS };
         let alerted_at = self.report.and_then(|report| report.alerted_at);
         let verified = alerted_at.map(|at| at + VERIFICATION_ROUNDS + self.round_trip.unwrap_or(0));
         self.witnessed >= verified.unwrap_or(complete).min(complete)

@@ -7,15 +7,20 @@
 //!
 //! | Rounds | [`Phase`] | Pings | Asks witnesses | Tests the TCP port |
 //! |---|---|---|---|---|
-//! | 0 and 1 | `Early` | the best address | no | no |
+//! | 0 | `Early` | the best address | no | no |
+//! | 1 | `Early` | the best address | no | yes |
 //! | 2 to 15 | `Late` | all addresses | yes | yes |
 //! | 16 to 31 | `Late` | all addresses | yes | in every fourth round |
 //! | 34, 38, 42 … | `BackingOff` | all addresses | yes | yes |
 //!
 //! The verdict takes 14 witnessed rounds, so it normally comes at the end of round 15.
 //!
-//! Every fourth round, starting with round 2, is a *checkpoint*. Two kinds of probe only send in those: one of a peer
-//! that wasn't alive to begin with, and one that has found the TCP port open, which shows that the peer is merely slow.
+//! Every fourth round, starting with round 2, is a *checkpoint*. The probe of a peer that wasn't alive to begin with only
+//! sends in those.
+//!
+//! A round with witnesses costs the cluster a dozen datagrams, and a port test costs the peer nothing. So the test comes
+//! first. If the port is open, the peer is merely slow, and more pings would make it slower. Its probe then sends in
+//! round 10, and after that once per timeout, when it tests the port again.
 //!
 //! A plan depends only on the probe and its peer. When the detector sends it, it adds what it knows about the cluster:
 //! it also uses TCP while UDP is failing, limits the port tests, and pings more often itself if it has no witnesses.
@@ -24,12 +29,18 @@ use super::{
     budget::Priority,
     probe::{DIRECT_ROUNDS, Probe, Purpose},
 };
-use crate::{peer::Peer, route::Search, timing::ROUNDS};
+use crate::{
+    peer::{Halt, Peer},
+    route::Search,
+    timing::ROUNDS,
+};
 
 /// Rounds from one checkpoint to the next.
 const CHECKPOINT_ROUNDS: u32 = 4;
 /// The first checkpoint, which is also the first round in which an urgent probe asks witnesses.
 const FIRST_CHECKPOINT: u32 = DIRECT_ROUNDS;
+/// The only checkpoint of a living peer whose port is open. It's in the second half of the timeout, so it tries TCP too.
+const SLOW_CHECKPOINT: u32 = FIRST_CHECKPOINT + 2 * CHECKPOINT_ROUNDS;
 /// How long the early phase lasts for a peer that we have no reason to miss yet.
 const PATIENT_ROUNDS: u32 = 4;
 /// How long we search the other ports for a peer that was up before we restarted.
@@ -138,6 +149,10 @@ impl Planner<'_> {
     }
 
     fn kind(&self) -> RoundKind {
+        if self.watches_frozen_machine() {
+            return RoundKind::SearchOnly;
+        }
+
         // With an open port, an unscheduled round exists only to search, so spare the slow peer.
         if self.probe.is_port_open() && !self.is_scheduled() {
             return RoundKind::SearchOnly;
@@ -192,10 +207,22 @@ impl Planner<'_> {
             return false;
         }
 
+        // The answer decides whether the next round needs witnesses.
+        let is_last_direct_round = probe.purpose == Purpose::Check && self.number == DIRECT_ROUNDS - 1;
+        if is_last_direct_round || self.watches_frozen_machine() {
+            return true;
+        }
+
         // Until the port answers, test it in each escalated round of the first timeout, because the kernel repeats a lost
         // attempt only after a second. At 30 % loss, they all miss a paused daemon in about one of 10^4 probes.
         let is_due = self.is_checkpoint() || (!probe.has_reached_machine() && self.number < ROUNDS);
         is_due && (self.escalates() || probe.purpose == Purpose::Machine)
+    }
+
+    /// Whether this is the first round of a test of a frozen daemon's machine. Every member with a connection runs those,
+    /// so they only ping if the port stays silent.
+    fn watches_frozen_machine(&self) -> bool {
+        self.number == 0 && self.probe.purpose == Purpose::Machine && self.peer.halt() == Some(Halt::Frozen)
     }
 
     /// Whether this round goes beyond a plain ping. An urgent probe does so in each round once the ack is late, and
@@ -249,10 +276,13 @@ impl Planner<'_> {
         self.probe.priority() == Priority::Urgent || self.probe.is_reported() || is_missed
     }
 
-    /// Whether this is one of the rounds 2, 6, 10 and so on. For a slow peer, only 2, 10, 18 and so on count, unless
-    /// we're verifying an alert.
+    /// Whether this is one of the rounds 2, 6, 10 and so on. A slow peer has fewer, unless we're verifying an alert.
     fn is_checkpoint(&self) -> bool {
         let is_slow = self.probe.is_port_open() && !self.probe.verifies_alert();
+        if is_slow && self.probe.purpose == Purpose::Check {
+            return self.number == SLOW_CHECKPOINT;
+        }
+
         let distance = if is_slow { 2 * CHECKPOINT_ROUNDS } else { CHECKPOINT_ROUNDS };
         self.number % distance == FIRST_CHECKPOINT
     }
