@@ -637,7 +637,9 @@ impl Detector {
         self.probing.flush(&mut self.context, now);
 
         let is_busy = !self.probing.is_idle() || self.news.has_copies();
-        let ends_at = self.round_ends_at.unwrap_or_else(|| now + self.probing.round_time(&self.context));
+        // Prompt replies shorten a stretched round again.
+        let latest = now + self.probing.round_time(&self.context);
+        let ends_at = self.round_ends_at.map_or(latest, |at| at.min(latest));
         self.round_ends_at = is_busy.then_some(ends_at);
     }
 

@@ -7,15 +7,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use crate::{message::NodeId, peers::around};
+use crate::{message::NodeId, peers::around, timing::ROUNDS};
 
 /// How many probes may run before new peers have to wait. Peers that we expect to answer get twice as many. That has
 /// Linux resolving about 300 or 600 absent neighbors at a time, in a table with room for 1,024.
 const PROBES_MAX: usize = 64;
-/// How far a round can be stretched. This is the default for Lifeguard's local health multiplier.
-const MULTIPLIER_MAX: u32 = 8;
-/// How many rounds a round trip may take before we slow down. By default that is 250 ms.
-const ROUND_TRIP_ROUNDS: u32 = 5;
+/// How many rounds a round trip may take before we slow down. By default that is 300 ms.
+const ROUND_TRIP_ROUNDS: u32 = 6;
 /// How many queued datagrams may hold up the end of a round, so that a flood can't stall the probes. It's more than a
 /// daemon's receive buffer holds.
 const BACKLOG_DATAGRAMS_MAX: usize = 4_096;
@@ -38,7 +36,8 @@ pub(crate) struct Budget {
     /// Peers waiting for a probe, by [`Priority`].
     expected: BTreeSet<NodeId>,
     listed: BTreeSet<NodeId>,
-    /// The latest round trips. Only the shortest counts, so that one slow peer doesn't slow everything down.
+    /// The latest round trips, of which the second shortest counts. One slow peer doesn't slow everything down then, and
+    /// one lucky reply doesn't hide an overload: a throttled daemon answers at once while it has quota left.
     round_trips: [Duration; 4],
     /// Smoothed round trip, as in [RFC 6298](https://www.rfc-editor.org/rfc/rfc6298#section-2).
     smoothed: Option<Duration>,
@@ -96,9 +95,14 @@ impl Budget {
     }
 
     /// Returns how long a round lasts, which is `usual` in a healthy cluster.
+    ///
+    /// Beyond [`ROUND_TRIP_ROUNDS`], it grows as fast as the round trip, up to a whole timeout. So however late the
+    /// replies are, a probe has only a few rounds in flight, and sends less as the queues grow.
     pub(crate) fn round_time(&self, usual: Duration) -> Duration {
-        let round_trip = self.round_trips.into_iter().min().unwrap_or_default();
-        (round_trip / ROUND_TRIP_ROUNDS).clamp(usual, usual * MULTIPLIER_MAX)
+        let mut round_trips = self.round_trips;
+        round_trips.sort_unstable();
+        let [_, round_trip, ..] = round_trips;
+        round_trip.saturating_sub(usual * (ROUND_TRIP_ROUNDS - 1)).clamp(usual, usual * ROUNDS)
     }
 
     /// Queues a peer for a probe.
