@@ -895,7 +895,8 @@ impl Detector {
         if peer.is_fresh(sent_at, timeout, now) {
             self.handle_fresh_ack(ack, path, sent_at, now);
         } else if is_direct && peer.is_dead() && now > sent_at + timeout {
-            search::handle_late_ack(&mut self.context, id, path.from, sent_at, now);
+            // The peer is running but behind, and a probe from every member would keep it there.
+            peer.record_backlog(now);
             self.probing.cancel_unless_urgent(id);
         }
     }

@@ -265,15 +265,16 @@ impl Peer {
         self.set_connected(self.connection != ConnectionAge::None);
     }
 
-    /// Whether an ack to a ping sent at this time proves life. A paused daemon answers old pings even if it can no
-    /// longer be reached, so a dead peer must answer a later ping, within the `timeout`.
+    /// Whether an ack to a ping sent at this time proves life. It may take as long as a suspect gets to answer.
+    ///
+    /// A paused daemon answers old pings even if it can no longer be reached, so a dead peer must answer one from after
+    /// its death.
     pub(crate) fn is_fresh(&self, sent_at: Instant, timeout: Duration, now: Instant) -> bool {
-        if let Some(death) = self.death() {
-            death.since <= sent_at && now <= sent_at + timeout
-        } else {
-            self.answered_at.max(self.interest.confirm_from) <= Some(sent_at)
-                && now <= sent_at + timeout + GRACE_PERIOD
-        }
+        let earliest = match self.death() {
+            Some(death) => Some(death.since),
+            None => self.answered_at.max(self.interest.confirm_from),
+        };
+        earliest <= Some(sent_at) && now <= sent_at + timeout + GRACE_PERIOD
     }
 
     /// Whether we take in a description that arrives without an ack. Only an ack can show that another incarnation is

@@ -89,24 +89,6 @@ pub(super) fn silent_peer_at(context: &Context, at: Endpoint) -> Option<NodeId> 
     silent.find(|id| peers.get(*id).is_some_and(|peer| peer.route.address() == Some(at.address)))
 }
 
-/// Handles an ack that is too late to revive a dead peer. The peer is running but behind, and a probe from every
-/// member would keep it there. So it gets one ping at a time, until it answers promptly or falls silent.
-pub(super) fn handle_late_ack(
-    context: &mut Context,
-    id: NodeId,
-    from: Endpoint,
-    sent_at: Instant,
-    now: Instant,
-) {
-    let Some(peer) = context.peers.get_mut(id) else { return };
-    let has_ping_in_flight = peer.has_backlog(now) && sent_at < peer.single_ping.at;
-    peer.record_backlog(now);
-    if !has_ping_in_flight {
-        peer.single_ping = SinglePing { at: now, errand: Errand::Own };
-        context.ping(id, vec![from], now);
-    }
-}
-
 /// Pings silent peers once, without starting a probe.
 pub(super) fn ping_once(context: &mut Context, ids: &[NodeId], errand: Errand, now: Instant) {
     let has_udp_failed = context.uses_tcp();

@@ -168,9 +168,13 @@ fn an_endless_flood_does_not_hide_a_death() {
 #[test]
 fn only_the_ack_of_a_recent_ping_after_the_death_revives_a_node() {
     // The node is found dead after 1,000 ms. The last number is not that of any ping.
-    for (sent, received, revives) in
-        [(900, 1_100, false), (1_100, 3_000, false), (1_100, 1_200, true), (9_000, 1_200, false)]
-    {
+    for (sent, received, revives) in [
+        (900, 1_100, false),
+        (1_100, 6_000, false),
+        (1_100, 5_800, true),
+        (1_100, 1_200, true),
+        (9_000, 1_200, false),
+    ] {
         for is_indirect in [false, true] {
             let (mut detector, began) = cluster(3);
             let at = |milliseconds| began + Duration::from_millis(milliseconds);
