@@ -585,7 +585,8 @@ impl Detector {
 
         let timeout = self.probing.timeout(&self.context);
         self.observing.check_observer(&mut self.context, timeout);
-        if !is_forming {
+        // Our successor keeps changing while peers return, too, and each change costs a message to every member.
+        if !is_forming && !self.leaving.is_inquiring() {
             self.choose_observer(Observing::choose_observer);
         }
         for id in self.observing.take_due(&mut self.context, now) {
@@ -938,7 +939,9 @@ impl Detector {
 
         self.leaving.departures.handle_ack(id, sent_at);
         if was_silent {
-            if search::is_ours_to_announce(&self.context, &description, sent_at) {
+            // While a partition heals, every daemon is trying its unreachable peers already.
+            let is_healing = was_unreachable && self.leaving.is_inquiring();
+            if !is_healing && search::is_ours_to_announce(&self.context, &description, sent_at) {
                 self.news.found.add(id);
             }
             // It may have been on the other side of a partition, and have heard goodbyes there.

@@ -77,6 +77,7 @@ impl Leaving {
         self.inquiry = Some(Inquiry { witness, intervals: 0 });
     }
 
+    /// Whether a silent peer has returned, or news of a departure has arrived, in the last few intervals.
     pub(super) fn is_inquiring(&self) -> bool {
         self.inquiry.is_some()
     }
