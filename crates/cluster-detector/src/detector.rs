@@ -10,6 +10,7 @@
 //! | [`machines`] | tests whether a dead peer's machine still runs |
 //! | [`leaving`] | says goodbye, and remembers the goodbyes of others |
 //! | [`namesakes`] | notices two daemons with one name |
+//! | [`backlog`] | notices that the daemon has fallen behind |
 //!
 //! Each part owns its state, and they share only the [`Context`]: the local node, the peers and the outputs. What one
 //! part wants from another, it returns, and [`Detector`] passes it on. So every path from an input to a probe or to a
@@ -27,8 +28,8 @@ use std::{
 use cluster_core::{Liveness, NodeName, PortState, Suspicion};
 use tracing::debug;
 
-pub use self::namesakes::NameConflict;
 use self::{
+    backlog::Backlog,
     context::Context,
     goodbye::Goodbye,
     leaving::Leaving,
@@ -40,6 +41,7 @@ use self::{
     repair::Repair,
     search::Search,
 };
+pub use self::{backlog::QueuedDatagrams, namesakes::NameConflict};
 use crate::{
     datagram::Endpoint,
     message::{
@@ -54,6 +56,7 @@ use crate::{
     timing::{GRACE_PERIOD, PROBE_INTERVAL},
 };
 
+mod backlog;
 mod context;
 mod goodbye;
 mod leaving;
@@ -84,6 +87,8 @@ pub struct Detector {
     machines: Machines,
     leaving: Leaving,
     namesakes: Namesakes,
+    /// Set while datagrams arrive faster than we read them.
+    backlog: Option<Backlog>,
 
     interval: Interval,
     /// When the current round ends. Rounds only run while there are probes, or copies of news.
@@ -248,6 +253,7 @@ impl Detector {
             machines: Machines::new(id),
             leaving: Leaving::new(id),
             namesakes: Namesakes::default(),
+            backlog: None,
             interval: Interval { number: 0, ends_at: now, newcomers: 0 },
             round_ends_at: None,
             received_at: now,
@@ -532,19 +538,29 @@ impl Detector {
     }
 
     /// Call this instead of [`Detector::handle_timeout`] after a batch of `datagrams` that has more queued behind it.
-    ///
-    /// Those may be acks, so the deadlines wait for them. Otherwise a slow daemon would provoke more acks than it can
-    /// read.
-    pub(crate) fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
-        let waits = self.probing.waits_for_backlog(datagrams);
-        if !waits || self.has_left() {
+    pub(crate) fn handle_backlog(&mut self, datagrams: usize, now: Instant) -> QueuedDatagrams {
+        let backlog = self.backlog.get_or_insert_with(|| Backlog::new(now));
+        if backlog.is_hopeless(self.context.options.timeout, now) {
             self.handle_timeout(now);
+            return QueuedDatagrams::Discard;
         }
+
+        // Only a probe has a reason to wait for the queued datagrams.
+        let has_waited_enough = backlog.add(datagrams);
+        if has_waited_enough || self.probing.is_idle() || self.has_left() {
+            self.handle_deadlines(now);
+        }
+        QueuedDatagrams::Read
     }
 
     /// Handles all deadlines that have passed. Pass any queued datagrams to [`Detector::handle_message`] first, or use
     /// [`Detector::handle_backlog`].
     pub(crate) fn handle_timeout(&mut self, now: Instant) {
+        self.backlog = None;
+        self.handle_deadlines(now);
+    }
+
+    fn handle_deadlines(&mut self, now: Instant) {
         if let Some(goodbye) = &mut self.leaving.goodbye {
             return goodbye.handle_timeout(&mut self.context, &self.news, now);
         }

@@ -107,7 +107,7 @@ mod timing;
 
 pub use self::{
     datagram::{DATAGRAM_BYTES_MAX, Endpoint, Received, Rejection, Sessions, Transmit, Transport, Version},
-    detector::{Detector, NameConflict},
+    detector::{Detector, NameConflict, QueuedDatagrams},
     discovery::{DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, GuardOutput, Participation},
     hosts::{Hosts, Lookup},

@@ -19,7 +19,7 @@ pub use self::{
 };
 use crate::{
     datagram::{Endpoint, Received, Rejection, Sessions, Transmit},
-    detector::Detector,
+    detector::{Detector, QueuedDatagrams},
     discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, Participation},
     hosts::{Hosts, Lookup},
@@ -452,12 +452,11 @@ impl Protocol {
     }
 
     /// Call this instead of [`Protocol::handle_timeout`] after a batch of `datagrams` that has more queued behind it.
-    /// A missing answer may be among them.
-    pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) {
-        if let Some(detector) = &mut self.detector {
-            detector.handle_backlog(datagrams, now);
-        }
+    /// A missing answer may be among them. Returns what to do with those.
+    pub fn handle_backlog(&mut self, datagrams: usize, now: Instant) -> QueuedDatagrams {
+        let queued = self.detector.as_mut().map(|detector| detector.handle_backlog(datagrams, now));
         self.refresh(now);
+        queued.unwrap_or(QueuedDatagrams::Read)
     }
 
     fn refresh(&mut self, now: Instant) {

@@ -10,7 +10,7 @@ use std::{
 use cluster_core::{Liveness, Node, NodeName, PortState};
 use cluster_detector::{
     Action, ConnectionTest, Description, Detector, Endpoint, GuardOutput, Message, NodeId, Options,
-    Participation, Protocol, Sessions, Transport, WatchedMember,
+    Participation, Protocol, QueuedDatagrams, Sessions, Transport, WatchedMember,
 };
 
 use crate::{
@@ -518,8 +518,9 @@ impl Detectors {
         }
         if received < BATCH_DATAGRAMS {
             node.protocol.handle_timeout(now);
-        } else {
-            node.protocol.handle_backlog(received, now);
+        } else if node.protocol.handle_backlog(received, now) == QueuedDatagrams::Discard {
+            node.work.discarded += u32::try_from(node.buffer.len()).unwrap_or(u32::MAX);
+            node.buffer.clear();
         }
 
         self.carry_out(number);

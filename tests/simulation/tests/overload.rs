@@ -117,3 +117,43 @@ fn what_a_frozen_daemon_receives_does_not_grow_with_the_cluster() {
     let [small, large] = [15, 60].map(|size| load_of_frozen_daemon(size, 10, 30));
     assert!(large <= 2 * small, "{small} among 15, and {large} among 60");
 }
+
+/// Cuts some daemons of a throttled cluster off for 10 s. The cluster has to be whole again within the `limit`, and no
+/// daemon may report one that it could reach all along.
+fn check_throttled_partition(seed: u64, size: usize, cut_off: usize, millicores: u32, limit: Duration) {
+    let mut cluster = Detectors::new(seed, size);
+    (0..size).for_each(|node| cluster.limit_cpu(node, millicores));
+    cluster.run_for(Duration::from_secs(2));
+
+    cluster.cut_off(0..cut_off);
+    cluster.run_for(Duration::from_secs(10));
+    cluster.blocked.clear();
+    cluster.run_for(limit);
+
+    cluster.findings.retain(|it| it.liveness.is_dead() && (it.observer < cut_off) == (it.subject < cut_off));
+    assert_eq!(cluster.findings, [], "seed {seed}");
+    assert!(cluster.agrees(), "seed {seed}");
+}
+
+#[test]
+#[ignore = "make sim-small"]
+fn sim_a_throttled_cluster_is_whole_soon_after_a_partition_and_reports_nobody_falsely() {
+    for seed in 0..5 {
+        check_throttled_partition(seed, 80, 26, 6, Duration::from_secs(20));
+        check_throttled_partition(seed, 80, 26, 3, Duration::from_secs(50));
+        check_throttled_partition(seed, 80, 3, 4, Duration::from_secs(20));
+    }
+}
+
+#[test]
+#[ignore = "make sim-small"]
+fn sim_a_daemon_that_is_far_too_slow_for_its_cluster_catches_up_after_a_pause() {
+    for seed in 0..3 {
+        let mut cluster = Detectors::new(seed, 200);
+        cluster.limit_cpu(SLOW, 4);
+        cluster.set(SLOW, Machine::Frozen);
+        cluster.run_for(Duration::from_secs(20));
+        cluster.set(SLOW, Machine::Running);
+        cluster.run_until(Duration::from_secs(60), Detectors::agrees);
+    }
+}

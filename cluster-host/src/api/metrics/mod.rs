@@ -81,7 +81,7 @@ fn add_daemon(metrics: &mut Exposition, backend: &dyn Backend) {
     metrics.counter_by(
         "cluster_failure_detector_datagrams_total",
         "Datagrams of the failure detector: sent, unsent, accepted, handshake, unreadable, duplicate, unknown_session, \
-         unknown_message or unsupported_version.",
+         unknown_message, unsupported_version or discarded.",
         "result",
         counters.engine.datagrams.counts(),
     );

@@ -272,12 +272,6 @@ impl Probing {
         self.verified_ports = 0;
     }
 
-    /// Counts a batch of datagrams that has more queued behind it. Returns whether the round waits for those.
-    pub(super) fn waits_for_backlog(&mut self, datagrams: usize) -> bool {
-        let has_waited_enough = self.budget.add_backlog(datagrams);
-        !has_waited_enough && !self.is_idle()
-    }
-
     /// Ends the current round. Returns the running probes, in the order in which to [`advance`](Self::advance) them.
     pub(super) fn end_round(&mut self) -> Vec<NodeId> {
         self.silent_rounds = self.silent_rounds.saturating_add(1);

@@ -160,9 +160,24 @@ fn a_living_member_is_forgotten_only_if_it_is_found_dead_right_after_the_request
 fn an_endless_flood_does_not_hide_a_death() {
     let (mut detector, began) = cluster(2);
     for millisecond in 0..3_000 {
-        detector.handle_backlog(64, began + Duration::from_millis(millisecond));
+        let _queued = detector.handle_backlog(64, began + Duration::from_millis(millisecond));
     }
     assert!(!detector.is_alive(describe(1).node.name()));
+}
+
+#[test]
+fn queued_datagrams_are_discarded_only_after_a_whole_timeout_without_catching_up() {
+    let (mut detector, began) = cluster(2);
+    let at = |milliseconds| began + Duration::from_millis(milliseconds);
+
+    assert_eq!(detector.handle_backlog(64, at(0)), QueuedDatagrams::Read);
+    detector.handle_timeout(at(100));
+
+    // This is the first batch after a pause, and the rest of the queue may take no time at all.
+    assert_eq!(detector.handle_backlog(64, at(3_000)), QueuedDatagrams::Read);
+    assert_eq!(detector.handle_backlog(64, at(3_700)), QueuedDatagrams::Read);
+    assert_eq!(detector.handle_backlog(64, at(3_900)), QueuedDatagrams::Discard);
+    assert_eq!(detector.handle_backlog(64, at(4_000)), QueuedDatagrams::Read);
 }
 
 #[test]

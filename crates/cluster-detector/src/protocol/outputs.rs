@@ -52,11 +52,13 @@ pub enum DatagramResult {
     UnknownMessage,
     /// See [`Rejection::UnsupportedVersion`](crate::Rejection::UnsupportedVersion).
     UnsupportedVersion,
+    /// The runtime has dropped it unread: see [`QueuedDatagrams::Discard`](crate::QueuedDatagrams::Discard).
+    Discarded,
 }
 
 impl DatagramResult {
     /// The labels for metrics, in variant order.
-    pub const LABELS: [&str; 9] = [
+    pub const LABELS: [&str; 10] = [
         "sent",
         "unsent",
         "accepted",
@@ -66,5 +68,6 @@ impl DatagramResult {
         "unknown_session",
         "unknown_message",
         "unsupported_version",
+        "discarded",
     ];
 }

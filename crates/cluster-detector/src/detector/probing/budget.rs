@@ -14,9 +14,6 @@ use crate::{message::NodeId, peers::around, timing::ROUNDS};
 const PROBES_MAX: usize = 64;
 /// How many rounds a round trip may take before we slow down. By default that is 300 ms.
 const ROUND_TRIP_ROUNDS: u32 = 6;
-/// How many queued datagrams may hold up the end of a round, so that a flood can't stall the probes. It's more than a
-/// daemon's receive buffer holds.
-const BACKLOG_DATAGRAMS_MAX: usize = 4_096;
 
 /// How urgent a ping is, from most to least.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,8 +38,6 @@ pub(crate) struct Budget {
     round_trips: [Duration; 4],
     /// Smoothed round trip, as in [RFC 6298](https://www.rfc-editor.org/rfc/rfc6298#section-2).
     smoothed: Option<Duration>,
-    /// Datagrams counted toward [`BACKLOG_DATAGRAMS_MAX`] in this round.
-    backlog: usize,
 }
 
 impl Priority {
@@ -71,13 +66,6 @@ impl Budget {
 
     pub(crate) fn begin_round(&mut self) {
         self.unanswered = 0;
-        self.backlog = 0;
-    }
-
-    /// Counts a batch of datagrams that has more queued behind it. Returns whether the round has waited long enough.
-    pub(crate) fn add_backlog(&mut self, datagrams: usize) -> bool {
-        self.backlog = self.backlog.saturating_add(datagrams);
-        self.backlog >= BACKLOG_DATAGRAMS_MAX
     }
 
     pub(crate) fn add_round_trip(&mut self, time: Duration) {

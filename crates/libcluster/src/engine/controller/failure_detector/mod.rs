@@ -26,7 +26,8 @@ use cluster_core::{
     membership::{Effect, TestedHosts},
 };
 use cluster_detector::{
-    Action, DatagramResult, Description, Detector, Finding, NodeId, Options, Protocol, Sessions, Version,
+    Action, DatagramResult, Description, Detector, Finding, NodeId, Options, Protocol, QueuedDatagrams,
+    Sessions, Version,
 };
 use cluster_sdk::SecretError;
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
@@ -61,7 +62,11 @@ pub const ONLY_TCP_HELP: &str = "UDP is blocked; open the failure detector's por
 /// Advice for a daemon that shares no protocol version with this one.
 pub const UNSUPPORTED_HELP: &str =
     "upgrade the older daemon; until then, the two daemons cannot watch each other";
+/// Advice for a daemon that can't keep up with its datagrams.
+const OVERLOAD_HELP: &str = "give the daemon more CPU time, or keep other traffic away from its port";
 
+/// How long the detector has to keep up before we warn of the next overload.
+const OVERLOAD_QUIET_TIME: Duration = Duration::from_mins(1);
 /// How often to reread the secrets, look up the seeds, and check for problems to log.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
 /// How long a member must be unwatched before we warn. After a restart, its heartbeat arrives before its
@@ -95,6 +100,8 @@ pub(crate) struct FailureDetector {
     /// These aren't tasks. A starved daemon would otherwise reach its verdicts before the runtime had run them.
     port_tests: FuturesUnordered<BoxFuture<'static, (NodeId, Option<PortState>)>>,
     refresh_at: Instant,
+    /// When we last discarded the queued datagrams.
+    discarded_at: Option<Instant>,
     /// Members that only answered over TCP at the last refresh.
     without_udp: BTreeSet<NodeName>,
     /// Unwatched members. Each has the time its warning is due, or `None` once it's logged.
@@ -151,6 +158,7 @@ impl FailureDetector {
             subnets: InterfaceAddress::all(),
             port_tests: FuturesUnordered::new(),
             refresh_at: now + REFRESH_INTERVAL,
+            discarded_at: None,
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
@@ -373,12 +381,27 @@ impl FailureDetector {
             self.counters.datagram(result);
         });
 
-        if is_flooded {
-            self.protocol.handle_backlog(BATCH_DATAGRAMS_MAX, clock::now().instant);
-        } else {
-            self.protocol.handle_timeout(clock::now().instant);
+        let now = clock::now().instant;
+        if !is_flooded {
+            self.protocol.handle_timeout(now);
+            return false;
         }
-        is_flooded
+
+        match self.protocol.handle_backlog(BATCH_DATAGRAMS_MAX, now) {
+            QueuedDatagrams::Read => {}
+            QueuedDatagrams::Discard => self.discard_datagrams(now),
+        }
+        true
+    }
+
+    fn discard_datagrams(&mut self, now: Instant) {
+        self.network.discard(|| self.counters.datagram(DatagramResult::Discarded));
+
+        let is_new_overload = self.discarded_at.is_none_or(|last| last + OVERLOAD_QUIET_TIME <= now);
+        if is_new_overload {
+            warn!(help = OVERLOAD_HELP, "failure detector has fallen behind, and discards datagrams");
+        }
+        self.discarded_at = Some(now);
     }
 
     /// Advances the protocol, and carries out whatever it asks for.

@@ -9,6 +9,8 @@ use crate::engine::platform;
 
 /// How many datagrams are read before their answers are sent.
 pub(super) const BATCH_DATAGRAMS_MAX: usize = 64;
+/// How many batches are discarded at a time. It's more than the receive buffer holds, and only limits a flood.
+const DISCARDED_BATCHES_MAX: usize = 64;
 
 #[derive(Debug)]
 pub(super) struct Network {
@@ -46,6 +48,16 @@ impl Network {
         }
 
         receive_batch(|buffer| self.sockets.udp.try_recv_from(buffer), handle)
+    }
+
+    /// Drops the waiting UDP datagrams, and calls `count` for each.
+    pub(super) fn discard(&self, mut count: impl FnMut()) {
+        for _ in 0..DISCARDED_BATCHES_MAX {
+            let has_more = receive_batch(|buffer| self.sockets.udp.try_recv_from(buffer), |_, _| count());
+            if !has_more {
+                return;
+            }
+        }
     }
 
     /// Sends a datagram without blocking, and returns whether that worked. If the main socket's buffer is full,
