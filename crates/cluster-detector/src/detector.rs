@@ -170,10 +170,10 @@ impl Detector {
         host.is_loopback() || self.context.local.hosts.contains(&host)
     }
 
-    /// Whether messages are also sent by TCP, because UDP has failed recently.
+    /// Whether messages for some members also go out by TCP, because UDP doesn't seem to reach them.
     #[must_use]
     pub fn uses_tcp(&self) -> bool {
-        self.context.uses_tcp()
+        self.context.is_udp_blocked() || self.peers().living().any(|peer| peer.route.may_lack_udp())
     }
 
     /// Returns the names that two running daemons use, as far as this one has heard from both, or has lost its own name.
@@ -500,9 +500,12 @@ impl Detector {
         self.context.endpoints(ids)
     }
 
-    /// Returns where to send a message for the daemon at an address.
-    pub(crate) fn endpoints_at(&self, address: SocketAddr) -> impl Iterator<Item = Endpoint> + use<> {
-        self.context.endpoints_at(address)
+    /// Returns where to send a rare message for the daemons at these addresses, which needn't be peers.
+    pub(crate) fn endpoints_at(&self, addresses: impl IntoIterator<Item = SocketAddr>) -> Vec<Endpoint> {
+        let uses_tcp = self.uses_tcp();
+        let endpoints =
+            |address| [Endpoint::udp(address)].into_iter().chain(uses_tcp.then_some(Endpoint::tcp(address)));
+        addresses.into_iter().flat_map(endpoints).collect()
     }
 
     /// Returns the random numbers that follow from [`Options::seed`].
@@ -564,7 +567,6 @@ impl Detector {
         if let Some(goodbye) = &mut self.leaving.goodbye {
             return goodbye.handle_timeout(&mut self.context, &self.news, now);
         }
-        self.context.expire_tcp(now);
 
         if self.round_ends_at.is_some_and(|at| at <= now) {
             self.round_ends_at = None;
@@ -779,6 +781,10 @@ impl Detector {
 
         // A paused daemon answers many pings together, so only the first ack of a probe counts.
         let is_answer = matches!(body, Body::Ack(_)) && self.probing.is_running(sender);
+        if matches!(body, Body::Ack(_) | Body::Nack(_)) {
+            self.context.handle_reply(from.transport, is_answer);
+        }
+
         match body {
             Body::Ping(ping) => self.handle_ping(from, &message, ping, now),
             Body::Ack(ack) => match ack.ping.relay_to {
@@ -846,7 +852,6 @@ impl Detector {
 
         let is_candidate =
             self.context.peers.update(id, |peer| peer.route.handle_message(from, is_answer, port));
-        self.context.follow_transport(id, now);
         let Some(peer) = self.context.peers.get(id) else { return };
 
         let is_current = peer.is_alive() && !header.revision.is_news_for(peer.revision());

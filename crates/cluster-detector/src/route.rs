@@ -42,12 +42,18 @@ pub(crate) struct Route {
     address: Option<SocketAddr>,
     /// Where its last UDP datagram came from.
     source: Option<SocketAddr>,
-    /// How many times it has answered by TCP since then.
-    tcp_answers: u8,
+    udp: UdpPath,
     /// Number of single pings since the peer's machine was found running without its daemon.
     port_search: Option<u32>,
     /// The addresses that we have tried, if the peer announces several.
     pinged_hosts: BTreeSet<IpAddr>,
+}
+
+/// Whether UDP gets through, judging by how the answers arrive.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct UdpPath {
+    /// How many probes were answered by TCP since the last datagram by UDP.
+    tcp_answers: u8,
 }
 
 /// Addresses that a ping goes to.
@@ -88,6 +94,19 @@ pub(crate) fn as_seen_from(address: SocketAddr, sender: SocketAddr) -> SocketAdd
     SocketAddr::new(if is_relative { sender.ip() } else { address.ip() }, address.port())
 }
 
+impl UdpPath {
+    pub(crate) fn handle_message(&mut self, transport: Transport, is_answer: bool) {
+        match transport {
+            Transport::Udp => self.tcp_answers = 0,
+            Transport::Tcp => self.tcp_answers = self.tcp_answers.saturating_add(is_answer.into()),
+        }
+    }
+
+    pub(crate) fn is_blocked(self) -> bool {
+        self.tcp_answers >= TCP_ANSWERS_MAX
+    }
+}
+
 impl Route {
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.address
@@ -102,12 +121,12 @@ impl Route {
     }
 
     pub(crate) fn lacks_udp(&self) -> bool {
-        self.tcp_answers >= TCP_ANSWERS_MAX
+        self.udp.is_blocked()
     }
 
     /// Whether the last answer has come only by TCP.
     pub(crate) fn may_lack_udp(&self) -> bool {
-        self.tcp_answers > 0
+        self.udp.tcp_answers > 0
     }
 
     /// Handles a silent peer whose machine runs. Usually its daemon has not started yet, so the search is slow.
@@ -147,12 +166,11 @@ impl Route {
 
     /// Notes where a message came from. Returns whether that is a new address, and at least as good as the current one.
     pub(crate) fn handle_message(&mut self, from: Endpoint, is_answer: bool, first_port: u16) -> bool {
+        self.udp.handle_message(from.transport, is_answer);
         if from.transport == Transport::Tcp {
-            self.tcp_answers = self.tcp_answers.saturating_add(is_answer.into());
             return false;
         }
 
-        self.tcp_answers = 0;
         let previous = self.source.replace(from.address);
         let is_new = previous != Some(from.address) && self.address != Some(from.address);
         is_new && self.is_as_good(from.address, first_port)

@@ -38,10 +38,8 @@ impl SecretSurvey {
 
     /// Asks those daemons.
     pub(crate) fn ask(&self, detector: &mut Detector) {
-        let mut to = Vec::new();
-        for (address, _) in self.reports.iter().filter(|(_, report)| report.is_none()) {
-            to.extend(detector.endpoints_at(*address));
-        }
+        let waiting = self.reports.iter().filter(|(_, report)| report.is_none());
+        let to = detector.endpoints_at(waiting.map(|(address, _)| *address));
         detector.send(to, Body::SecretsRequest);
     }
 

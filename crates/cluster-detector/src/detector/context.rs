@@ -4,15 +4,15 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    net::{IpAddr, SocketAddr},
-    time::{Duration, Instant},
+    net::IpAddr,
+    time::Instant,
 };
 
 use cluster_core::{NodeName, Observation};
 use tracing::debug;
 
 use crate::{
-    datagram::Endpoint,
+    datagram::{Endpoint, Transport},
     digest::Digest,
     message::{
         ADVERTISE_ATTRIBUTE, Body, Description, ITEMS_MAX, Join, Message, NodeId, Ping, PingRequest,
@@ -20,12 +20,11 @@ use crate::{
     },
     options::Options,
     output::Output,
+    peer::Peer,
     peers::Peers,
     ping_number::PingClock,
+    route::UdpPath,
 };
-
-/// How long we keep using TCP as well after the last sign that UDP is failing.
-const TCP_PERIOD: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Context {
@@ -35,8 +34,8 @@ pub(super) struct Context {
     pub(super) clock: PingClock,
     pub(super) random: fastrand::Rng,
     pub(super) outputs: VecDeque<Output>,
-    /// Until when messages go out by TCP as well.
-    tcp_until: Option<Instant>,
+    /// Whether any peer at all answers by UDP. Each peer's own route knows whether that peer does.
+    udp: UdpPath,
 }
 
 /// The local daemon and its node.
@@ -82,7 +81,7 @@ impl Context {
             clock: PingClock::new(now, random.u64(..)),
             random,
             outputs: VecDeque::new(),
-            tcp_until: None,
+            udp: UdpPath::default(),
         }
     }
 
@@ -156,31 +155,35 @@ impl Context {
 
     /// Returns where to send a message for these peers.
     pub(super) fn endpoints<'a>(&self, ids: impl IntoIterator<Item = &'a NodeId>) -> Vec<Endpoint> {
-        let addresses = ids.into_iter().filter_map(|id| self.peers.get(*id)?.route.address());
-        addresses.flat_map(|address| self.endpoints_at(address)).collect()
-    }
-
-    /// Returns the UDP endpoint at an address, and the TCP one too while UDP is failing.
-    pub(super) fn endpoints_at(&self, address: SocketAddr) -> impl Iterator<Item = Endpoint> + use<> {
-        [Endpoint::udp(address)].into_iter().chain(self.uses_tcp().then_some(Endpoint::tcp(address)))
-    }
-
-    pub(super) fn uses_tcp(&self) -> bool {
-        self.tcp_until.is_some()
-    }
-
-    /// Sends by TCP too for a while, if UDP doesn't reach this peer.
-    pub(super) fn follow_transport(&mut self, id: NodeId, now: Instant) {
-        let Some(peer) = self.peers.get(id).filter(|peer| peer.route.lacks_udp()) else { return };
-        if self.tcp_until.is_none() {
-            debug!(node = %peer.name, "TCP fallback began");
+        let mut endpoints = Vec::new();
+        for peer in ids.into_iter().filter_map(|id| self.peers.get(*id)) {
+            let Some(address) = peer.route.address() else { continue };
+            endpoints.push(Endpoint::udp(address));
+            if self.needs_tcp(peer) {
+                endpoints.push(Endpoint::tcp(address));
+            }
         }
-        self.tcp_until = Some(now + TCP_PERIOD);
+        endpoints
     }
 
-    pub(super) fn expire_tcp(&mut self, now: Instant) {
-        if self.tcp_until.take_if(|until| *until <= now).is_some() {
-            debug!("TCP fallback ended");
+    /// Whether messages for a peer go out by TCP as well.
+    ///
+    /// A slow peer can look as if it lacked UDP, because its answers by TCP overtake the others. So one peer says
+    /// nothing about the next, unless no reply at all comes by UDP.
+    pub(super) fn needs_tcp(&self, peer: &Peer) -> bool {
+        peer.route.may_lack_udp() || self.is_udp_blocked()
+    }
+
+    pub(super) fn is_udp_blocked(&self) -> bool {
+        self.udp.is_blocked()
+    }
+
+    /// Notes how a reply to one of our pings or requests has arrived, and whether it `is_answer` to a running probe.
+    pub(super) fn handle_reply(&mut self, transport: Transport, is_answer: bool) {
+        let was_blocked = self.is_udp_blocked();
+        self.udp.handle_message(transport, is_answer);
+        if self.is_udp_blocked() != was_blocked {
+            debug!(is_blocked = !was_blocked, "UDP to all peers has changed");
         }
     }
 }

@@ -95,7 +95,12 @@ impl Observing {
     fn take_renewals(&mut self, context: &Context, now: Instant) -> Vec<NodeId> {
         // Subscribing only works over UDP. Without it, a peer that doesn't list us can't send us its news, so we fetch
         // that by pinging in every interval.
-        let intervals = if context.uses_tcp() { 1 } else { RENEWAL_INTERVALS as usize };
+        let renewed = context.peers.renewed();
+        let has_no_way_to_us = |id: &NodeId| {
+            context.peers.get(*id).is_some_and(|peer| peer.route.lacks_udp() && !peer.lists_us())
+        };
+        let fetches_news = context.is_udp_blocked() || renewed.iter().any(has_no_way_to_us);
+        let intervals = if fetches_news { 1 } else { RENEWAL_INTERVALS as usize };
 
         // A peer across a broken link only answers through witnesses. That costs extra messages and doesn't subscribe
         // us, so we ping it less often.
@@ -105,7 +110,6 @@ impl Observing {
                 || peer.answered_at() < now.checked_sub(INDIRECT_RENEWAL)
         };
 
-        let renewed = context.peers.renewed();
         let count = renewed.len().div_ceil(intervals).min(RENEWALS_MAX);
         self.renewed_turn.take_if(renewed, count, |id| context.peers.get(id).is_some_and(is_due))
     }

@@ -412,9 +412,9 @@ impl Probing {
             context.outputs.push_back(Output::Connect(id, address));
         }
 
-        // While UDP is failing, also use TCP for any peer that has a chance of answering.
+        // Where UDP is failing, also use TCP if the peer has a chance of answering.
         let mut tcp = round.tcp;
-        if context.uses_tcp() && (peer.was_answering() || probe.has_reached_machine()) {
+        if context.needs_tcp(peer) && (peer.was_answering() || probe.has_reached_machine()) {
             tcp = tcp.max(TcpPings::First);
         }
         let by_tcp = Vec::from_iter(tcp.select(&destinations).iter().copied().map(Endpoint::tcp));

@@ -91,10 +91,10 @@ pub(super) fn silent_peer_at(context: &Context, at: Endpoint) -> Option<NodeId> 
 
 /// Pings silent peers once, without starting a probe.
 pub(super) fn ping_once(context: &mut Context, ids: &[NodeId], errand: Errand, now: Instant) {
-    let has_udp_failed = context.uses_tcp();
     let is_chosen = context.random.u8(..SILENT_PINGS_PER_TCP_PING) == 0;
     for id in ids {
         let shares_machine = context.shares_machine(*id);
+        let needs_tcp = context.peers.get(*id).is_some_and(|peer| context.needs_tcp(peer));
         let Some(peer) = context.peers.get_mut(*id) else { continue };
         if peer.has_queued_ping(context.options.timeout, now) {
             continue;
@@ -103,9 +103,9 @@ pub(super) fn ping_once(context: &mut Context, ids: &[NodeId], errand: Errand, n
         peer.single_ping = SinglePing { at: now, errand };
         // Every connection stays in a frozen daemon's listen queue. Once that is full, its machine looks dead.
         let uses_tcp = if peer.liveness() == Some(Liveness::Frozen) {
-            is_chosen && (has_udp_failed || peer.route.lacks_udp())
+            is_chosen && needs_tcp
         } else {
-            is_chosen || has_udp_failed
+            is_chosen || needs_tcp
         };
 
         let search = peer.route.next_search(shares_machine);

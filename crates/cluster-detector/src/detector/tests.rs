@@ -268,3 +268,18 @@ fn a_dead_daemon_that_sends_but_is_slow_to_answer_gets_few_pings_even_on_a_share
     }
     assert!((1..=20).contains(&pings), "{pings} pings in 10 s");
 }
+
+#[test]
+fn a_peer_that_only_answers_by_tcp_does_not_switch_the_others_to_tcp() {
+    let (mut detector, now) = cluster(3);
+    for _ in 0..10 {
+        for (number, from) in [(1, Endpoint::tcp(address(1))), (2, Endpoint::udp(address(2)))] {
+            detector.probe(id(number), now);
+            let body = Body::Ack(ack(&detector, number, now));
+            detector.handle_message(from, Message::new(id(number), None, Revision::default(), body), now);
+        }
+    }
+
+    assert_eq!(detector.endpoints([&id(1)]), [Endpoint::udp(address(1)), Endpoint::tcp(address(1))]);
+    assert_eq!(detector.endpoints([&id(2)]), [Endpoint::udp(address(2))]);
+}

@@ -473,7 +473,7 @@ impl Topology {
         }
         for (id, address) in peers {
             let request = MembersRequest { saved_peer: Some(*id), ..request.clone() };
-            send_request(detector, detector.endpoints_at(*address).collect(), request);
+            send_request(detector, detector.endpoints_at([*address]), request);
         }
 
         // A member that has lost its state, or was switched off when we joined, may have no other way to find us.

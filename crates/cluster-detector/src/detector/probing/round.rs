@@ -23,7 +23,7 @@
 //! round 10, and after that once per timeout, when it tests the port again.
 //!
 //! A plan depends only on the probe and its peer. When the detector sends it, it adds what it knows about the cluster:
-//! it also uses TCP while UDP is failing, limits the port tests, and pings more often itself if it has no witnesses.
+//! it also uses TCP where UDP is failing, limits the port tests, and pings more often itself if it has no witnesses.
 
 use super::{
     budget::Priority,
@@ -172,11 +172,9 @@ impl Planner<'_> {
     }
 
     fn tcp(&self) -> TcpPings {
-        // In the first half of the timeout, a late ack is more likely than blocked UDP, unless the peer's last answer came
-        // only by TCP.
+        // In the first half of the timeout, a late ack is more likely than blocked UDP.
         if self.number < ROUNDS / 2 {
-            let has_needed_tcp = self.peer.is_alive() && self.peer.route.may_lack_udp();
-            return if has_needed_tcp { TcpPings::First } else { TcpPings::None };
+            return TcpPings::None;
         }
 
         // If UDP is blocked, only TCP can show which of a shared machine's ports is the peer's.
