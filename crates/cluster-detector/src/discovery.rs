@@ -27,6 +27,7 @@
 //!    description lists its topologies. The seeds play no part in that, so changing them never removes a member.
 //! 7. With multicast, a newly heard daemon acts as the seed.
 //! 8. A list with a lost page is fetched again at once.
+//! 9. Members that have lost their seed ask it about five times a second between them, however many they are.
 //!
 //! [memberlist]: https://github.com/hashicorp/memberlist#protocol
 

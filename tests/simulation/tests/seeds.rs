@@ -648,3 +648,17 @@ fn sim_the_only_seed_hears_from_a_cluster_of_any_size_after_any_pause() {
         check_seed_restarts(size, (0..12).map(|step| Duration::from_millis(700 * step * step)));
     }
 }
+
+#[test]
+fn members_do_not_hurry_to_ask_a_frozen_seed_again() {
+    let size = 30;
+    let mut cluster = Cluster::new(1, size, seeded(1));
+    cluster.run_for(seconds(15));
+    cluster.freeze(0);
+    cluster.run_for(seconds(6));
+
+    // At rest, each node sends four packets a second. The seed's share of requests and pings is the same at any size.
+    cluster.probes = 0;
+    cluster.run_for(seconds(5));
+    assert!(cluster.probes <= 5 * (4 * size + 60), "{}", cluster.probes);
+}

@@ -43,6 +43,8 @@ const LOST_SEED_INTERVAL: Duration = JOIN_TIME.checked_div(2).unwrap();
 const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(200);
 /// Number of unanswered rounds after which other ports, members and saved peers are tried too.
 const MISSES_BEFORE_SEARCH: u32 = 3;
+/// How many rounds a settled daemon waits before its seeds count as dead. A new one fits as many into [`JOIN_TIME`].
+const SETTLED_MISSES_MAX: u32 = 5;
 /// How long a candidate that has answered waits to become a member. The topology may be at `members_max`. The
 /// membership decides at once, so this only has to outlast a busy moment.
 const CANDIDATE_TIME: Duration = Duration::from_secs(5);
@@ -373,10 +375,11 @@ impl Topology {
         }
 
         if !matches!(observation, Observation::Alive(node) if !node.has_left()) {
-            // Our seed has gone. It may come back without its state, and then can't find us, so start asking again
-            // right away.
+            // Our seed has gone. It may come back without its state, and then can't find us, so start asking again.
+            // All members notice that together, so each begins at a random point of its wait.
             if self.misses == 0 && self.seeds.last.is_some_and(|(_, seed)| seed == id) {
-                self.round_at = now;
+                let share = if self.is_settled(detector) { detector.random().f64() } else { 0.0 };
+                self.round_at = self.round_at.min(now + self.retry_limit(detector).mul_f64(share));
             }
             return false;
         }
@@ -456,6 +459,12 @@ impl Topology {
             // The search takes many datagrams, and a daemon with members is in no hurry.
             to.extend(self.seeds.search(detector.options().port, self.rounds / 2, false));
         }
+        // The seed may only be reachable by TCP, and a settled daemon takes its time to search.
+        if let Some((address, _)) = self.seeds.last
+            && self.is_settled(detector)
+        {
+            to.extend(detector.endpoints_at([address]));
+        }
         send_request(detector, Vec::from_iter(to), request.clone());
 
         let living = self.living(detector);
@@ -496,18 +505,32 @@ impl Topology {
         let passes = self.misses / rounds_per_pass;
         let backoff = RETRY_FIRST * (1 << passes.min(16));
 
-        // A restarted seed has to hear from some member within `JOIN_TIME`, and only the living ones share that work.
-        let living = u32::try_from(self.answering_members(detector).count()).unwrap_or(u32::MAX);
-        let limit = LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * living);
+        let limit = self.retry_limit(detector);
 
         // They all lost the seed at the same moment, so without jitter their requests would come in waves.
         let jitter = 0.5 + detector.random().f64();
 
         if is_alone {
             backoff.min(limit / rounds_per_pass).max(RETRY_FIRST)
+        } else if self.is_settled(detector) {
+            limit.mul_f64(jitter)
         } else {
             backoff.min(limit).mul_f64(jitter).max(RETRY_FIRST)
         }
+    }
+
+    /// Returns the longest wait between two requests, on average. A restarted seed has to hear from some member within
+    /// [`JOIN_TIME`], and only the living ones share that work.
+    fn retry_limit(&self, detector: &Detector) -> Duration {
+        let living = u32::try_from(self.answering_members(detector).count()).unwrap_or(u32::MAX);
+        LOST_SEED_INTERVAL.max(INTERVAL_PER_MEMBER * living)
+    }
+
+    /// Whether the daemon has members, and one of its current seeds has answered before. It's then in no hurry: that
+    /// seed may just be slow, and if every member asked again at once, it would get slower.
+    fn is_settled(&self, detector: &Detector) -> bool {
+        self.seeds.last.is_some_and(|(address, _)| self.seeds.contains(address))
+            && self.reaches_member(detector)
     }
 
     /// Returns a request for the members of another daemon's `topology`.
@@ -618,7 +641,11 @@ impl Topology {
         // A seed is its own answer if it has members to pass on, or if there is nobody else to ask.
         let is_working_seed = self.seeds.includes_local(detector)
             && (reaches_member || self.seeds.best_rank(detector) == Rank::Own);
-        let is_awaited = self.silent_since.is_some_and(|since| now < since + JOIN_TIME);
+        let is_awaited = if self.is_settled(detector) {
+            (1..=SETTLED_MISSES_MAX).contains(&self.misses)
+        } else {
+            self.silent_since.is_some_and(|since| now < since + JOIN_TIME)
+        };
         if is_awaited && !(is_working_seed && self.has_list) {
             return None;
         }
