@@ -285,7 +285,7 @@ impl Detector {
         description.revision.advance();
         local.version = description.version();
         local.description = description;
-        self.news.spread_description(&mut self.context);
+        self.news.spread_description(&mut self.context, now);
         self.finish(now);
     }
 
@@ -537,7 +537,10 @@ impl Detector {
         if let Some(goodbye) = &self.leaving.goodbye {
             return goodbye.poll_timeout();
         }
-        self.round_ends_at.map_or(self.interval.ends_at, |at| at.min(self.interval.ends_at))
+        self.round_ends_at
+            .into_iter()
+            .chain(self.news.poll_timeout())
+            .fold(self.interval.ends_at, Instant::min)
     }
 
     /// Call this instead of [`Detector::handle_timeout`] after a batch of `datagrams` that has more queued behind it.
@@ -575,6 +578,7 @@ impl Detector {
         if self.interval.ends_at <= now {
             self.run_interval(now);
         }
+        self.news.handle_timeout(&mut self.context, now);
         self.finish(now);
     }
 

@@ -252,8 +252,11 @@ fn sim_a_lost_alert_and_a_lost_description_are_repaired() {
         deafen(&mut cluster, 7);
         cluster.describe(1, "new", false);
         cluster.run_for(ms(200));
-        cluster.blocked.clear();
+        // The last copy is lost too.
+        cluster.blocked.retain(|link| *link == (1, 7));
         assert_eq!(cluster.findings.len(), 47);
+        cluster.run_for(ms(650));
+        cluster.blocked.clear();
         cluster.run_until(ms(1_500), |cluster| cluster.findings.len() == 48);
     }
 }
@@ -498,6 +501,27 @@ fn sim_pauses_of_three_seconds_at_30_percent_loss_cause_no_false_positive() {
         cluster.run_for(ms(2_300));
     }
     assert_eq!(deaths(&cluster), []);
+}
+
+#[test]
+fn news_outlasts_an_outage_that_is_too_short_to_be_reported() {
+    let size = 48;
+    for (seed, outage) in [(0, ms(300)), (1, ms(500))] {
+        let mut cluster = Detectors::new(seed, size);
+
+        // One node can't send, and another can't receive the news of three.
+        cluster.blocked.extend((0..size).flat_map(|other| [(0, other), (other, 1)]));
+        let changed = [0, 2, 3, 4];
+        for node in changed {
+            cluster.describe(node, "draining", false);
+        }
+        cluster.run_for(outage);
+        cluster.blocked.clear();
+
+        cluster.run_for(ms(1_000).saturating_sub(outage));
+        assert_eq!(deaths(&cluster), []);
+        assert_eq!(cluster.findings.len(), changed.len() * (size - 1));
+    }
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! Sends news to the daemons that list the local node.
 //!
-//! News goes out by UDP and isn't acknowledged, so the important kinds are repeated over several rounds in case they
-//! get lost. If all copies do, [`repair`](super::repair) finds out. The [crate documentation](crate#terms) defines the
+//! News goes out by UDP and isn't acknowledged, so the important kinds are sent three times in case they get
+//! lost. If all copies do, [`repair`](super::repair) finds out. The [crate documentation](crate#terms) defines the
 //! terms.
+
+use std::time::Instant;
 
 use self::{copies::Copies, subscribers::Subscribers};
 use super::context::Context;
@@ -20,8 +22,7 @@ pub(super) use self::copies::COPIES;
 pub(super) struct News {
     /// The receivers that aren't living members.
     pub(super) subscribers: Subscribers,
-    /// How many copies of the local description have yet to go out.
-    description_copies: u8,
+    description: NextCopy,
     pub(super) alerts: Copies<Alert>,
     /// The silent peers that our search has found.
     pub(super) found: Copies<NodeId>,
@@ -29,16 +30,42 @@ pub(super) struct News {
     pub(super) departures: Copies<(NodeId, Departure)>,
 }
 
+/// When the local description goes out again after a change.
+///
+/// The second copy makes up for a lost packet. The last waits for a whole timeout, so that it outlasts any outage that
+/// is too short to be reported. Other news can't wait that long: a late alert would start new probes.
+#[derive(Debug, Clone, Copy, Default)]
+enum NextCopy {
+    #[default]
+    None,
+    /// In the next round, and then at this time.
+    Second { last_at: Instant },
+    /// At this time.
+    Last { at: Instant },
+}
+
 impl News {
-    /// Sends the first copy of a changed local description. The others follow in the next rounds.
-    pub(super) fn spread_description(&mut self, context: &mut Context) {
-        self.description_copies = COPIES;
-        self.send_description_copy(context);
+    /// Sends the first copy of a changed local description.
+    pub(super) fn spread_description(&mut self, context: &mut Context, now: Instant) {
+        self.description = NextCopy::Second { last_at: now + context.options.timeout };
+        self.send_description(context);
+    }
+
+    /// Returns when the description's last copy is due.
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        if let NextCopy::Last { at } = self.description { Some(at) } else { None }
+    }
+
+    pub(super) fn handle_timeout(&mut self, context: &mut Context, now: Instant) {
+        if self.poll_timeout().is_some_and(|at| at <= now) {
+            self.description = NextCopy::None;
+            self.send_description(context);
+        }
     }
 
     /// Whether the next round has anything to send.
     pub(super) fn has_copies(&self) -> bool {
-        self.description_copies > 0
+        matches!(self.description, NextCopy::Second { .. })
             || !self.alerts.is_empty()
             || !self.found.is_empty()
             || !self.departures.is_empty()
@@ -47,7 +74,10 @@ impl News {
     /// Sends the copies of one round. The alerts share their messages: after a partition, a message for each pair of
     /// members would keep a slow daemon from answering.
     pub(super) fn send_copies(&mut self, context: &mut Context) {
-        self.send_description_copy(context);
+        if let NextCopy::Second { last_at } = self.description {
+            self.description = NextCopy::Last { at: last_at };
+            self.send_description(context);
+        }
         for alerts in self.alerts.take().chunks(ITEMS_MAX) {
             self.send(context, Body::Alerts(alerts.to_vec()));
         }
@@ -56,13 +86,6 @@ impl News {
         }
         for ids in self.found.take().chunks(ITEMS_MAX) {
             self.send(context, Body::Found(ids.to_vec()));
-        }
-    }
-
-    fn send_description_copy(&mut self, context: &mut Context) {
-        if let Some(left) = self.description_copies.checked_sub(1) {
-            self.description_copies = left;
-            self.send_description(context);
         }
     }
 
