@@ -46,7 +46,7 @@ use crate::{
     datagram::Endpoint,
     message::{
         Ack, Alert, Body, Departure, Description, Message, Nack, NodeId, Opinion, Ping, PingRequest,
-        ProbeResult, Target, TopologyTag,
+        ProbeResult, Refusal, Target, TopologyTag,
     },
     options::Options,
     output::{Output, PeerEvent, SuspicionEvent},
@@ -880,9 +880,10 @@ impl Detector {
     }
 
     fn handle_ping(&mut self, from: Endpoint, header: &Message, ping: Ping, now: Instant) {
-        let peer = self.peers().get(header.sender).filter(|peer| !peer.supersedes(header.incarnation));
-        let is_subscribed = peer.is_some();
-        let is_alive = peer.is_some_and(Peer::is_alive);
+        let peer = self.peers().get(header.sender);
+        let is_superseded = peer.is_some_and(|peer| peer.supersedes(header.incarnation));
+        let is_subscribed = peer.is_some() && !is_superseded;
+        let is_alive = is_subscribed && peer.is_some_and(Peer::is_alive);
 
         // A ping subscribes its sender, unless it comes from a witness or from `doctor`.
         if ping.relay_to.is_none() && header.sender != NodeId::ANONYMOUS {
@@ -902,7 +903,8 @@ impl Detector {
 
         let [digest, _] = self.context.digests();
         let description = self.context.local.description.clone();
-        self.send(vec![from], Body::Ack(Ack { ping, description, digest, is_subscribed }));
+        let refusal = is_superseded.then_some(Refusal::Superseded);
+        self.send(vec![from], Body::Ack(Ack { ping, description, digest, is_subscribed, refusal }));
     }
 
     /// Handles an ack. This is the only way for a peer to become alive.
@@ -928,7 +930,8 @@ impl Detector {
     }
 
     fn handle_fresh_ack(&mut self, ack: Ack, path: Path, sent_at: Instant, now: Instant) {
-        let Ack { description, digest, is_subscribed, .. } = ack;
+        let subscription = Subscription::of(&ack);
+        let Ack { description, digest, .. } = ack;
         let id = description.id();
         let Some(peer) = self.context.peers.get_mut(id) else { return };
         let probe = self.probing.answered_probe(id, peer, sent_at);
@@ -958,7 +961,7 @@ impl Detector {
         }
         // Only a direct ping subscribes, so a relayed ack says nothing about subscriptions.
         if is_direct {
-            self.follow_subscription(id, path.from, is_subscribed);
+            self.follow_subscription(id, path.from, subscription, now);
         }
         self.context.ping(id, further_addresses, now);
 
@@ -990,16 +993,25 @@ impl Detector {
     }
 
     /// Takes in what a direct ack says about whether its sender lists us.
-    fn follow_subscription(&mut self, id: NodeId, from: Endpoint, is_subscribed: bool) {
+    fn follow_subscription(&mut self, id: NodeId, from: Endpoint, subscription: Subscription, now: Instant) {
         // It's about to be a living member, and those need no lease.
         self.news.subscribers.remove(from);
 
         // In a first contact, the peer may list us a moment after sending its ack, and its ping may overtake that ack.
         // The ack must not cancel the subscription that the ping has made.
-        if is_subscribed {
-            self.context.peers.set_subscription(id, Subscription::Active);
-        } else if self.peers().get(id).is_some_and(Peer::is_described) {
-            self.context.peers.set_subscription(id, Subscription::None);
+        let Some(peer) = self.peers().get(id) else { return };
+        if subscription != Subscription::Active && !peer.is_described() {
+            return;
+        }
+
+        let has_forgotten_us = subscription == Subscription::None && peer.subscription != Subscription::None;
+        self.context.peers.set_subscription(id, subscription);
+        if has_forgotten_us {
+            self.context.outputs.push_back(Output::Unlisted(id));
+            // The others may have too, as after the goodbye of a daemon that had taken our name.
+            for other in self.repair.take_further(&self.context, id) {
+                self.probe(other, now);
+            }
         }
     }
 

@@ -28,6 +28,7 @@
 //! 7. With multicast, a newly heard daemon acts as the seed.
 //! 8. A list with a lost page is fetched again at once.
 //! 9. Members that have lost their seed ask it about five times a second between them, however many they are.
+//! 10. A member that has forgotten us gets a `Join` at once, and then one with each request.
 //!
 //! [memberlist]: https://github.com/hashicorp/memberlist#protocol
 
@@ -182,6 +183,15 @@ impl Discovery {
     pub(crate) fn handle_reset(&mut self, at: Endpoint, now: Instant) {
         for topology in self.topologies.values_mut().filter(|topology| topology.has_seed(at.address)) {
             topology.round_at = now;
+        }
+    }
+
+    /// Handles a peer that has forgotten the local node. With heartbeats or a list, it finds us again by itself.
+    pub(crate) fn handle_unlisted(&mut self, detector: &mut Detector, id: NodeId, now: Instant) {
+        for topology in self.topologies.values_mut() {
+            if topology.options.has_seeds && topology.members.contains(&id) {
+                topology.rejoin(detector, id, now);
+            }
         }
     }
 

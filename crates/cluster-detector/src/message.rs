@@ -262,6 +262,18 @@ pub(crate) struct Ack {
     /// Whether the sender lists the receiver, and so needs its news.
     #[n(3)]
     pub(crate) is_subscribed: bool,
+    /// Why it doesn't, if there is more to say than that it doesn't know the receiver.
+    #[n(4)]
+    pub(crate) refusal: Option<Refusal>,
+}
+
+/// Why a daemon that knows the name in a ping doesn't list its sender.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum Refusal {
+    /// A later incarnation answers under that name.
+    #[n(0)]
+    Superseded,
 }
 
 /// Request to a witness to ping some suspects: SWIM's `ping-req`.

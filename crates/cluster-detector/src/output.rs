@@ -21,6 +21,8 @@ pub(crate) enum Output {
     Observed(NodeName, Observation),
     /// A member with several addresses is now heard at this one.
     Heard(NodeName, IpAddr),
+    /// This peer turns out to have forgotten the local node.
+    Unlisted(NodeId),
     /// An operator has removed this dead member at another daemon.
     Forget(NodeName),
     /// Log and count this. It changes no member.

@@ -16,7 +16,7 @@ pub(crate) use self::{
     state::{Arrival, Halt},
 };
 use crate::{
-    message::{Departure, Description, NodeId, ProbeResult, Revision, TopologyTag},
+    message::{Ack, Departure, Description, NodeId, ProbeResult, Refusal, Revision, TopologyTag},
     route::Route,
     timing::{GRACE_PERIOD, INDIRECT_RENEWAL, RENEWAL_PERIOD},
 };
@@ -56,6 +56,8 @@ pub(crate) struct Peer {
 pub(crate) enum Subscription {
     /// The peer isn't known to list us, so it gets no news.
     None,
+    /// The peer lists a later incarnation of our node instead, and gets no news either.
+    Superseded,
     /// The peer lists us, so it gets our news and can be our observer.
     Active,
     /// The peer lists us, but stopped pinging us while it was our observer. It still gets our news, but can't be our
@@ -89,6 +91,17 @@ pub(crate) enum Errand {
     Own,
     /// It's part of a search that few daemons take part in, so we announce the answer.
     Shared,
+}
+
+impl Subscription {
+    /// Returns what a direct ack says.
+    pub(crate) fn of(ack: &Ack) -> Self {
+        match (ack.is_subscribed, ack.refusal) {
+            (true, _) => Self::Active,
+            (false, Some(Refusal::Superseded)) => Self::Superseded,
+            (false, None) => Self::None,
+        }
+    }
 }
 
 impl Peer {
@@ -420,7 +433,7 @@ impl Peer {
 
     /// Whether the peer is known to list the local node.
     pub(crate) fn lists_us(&self) -> bool {
-        self.subscription != Subscription::None
+        matches!(self.subscription, Subscription::Active | Subscription::Inactive)
     }
 
     /// Whether the peer has a topology. One that names no topologies may have any of them.

@@ -535,6 +535,7 @@ impl Protocol {
                     self.actions.push_back(Action::Suspicion(name, event, suspicion));
                 }
                 Output::Heard(name, host) => self.findings.push_back(Finding::Heard(name, host)),
+                Output::Unlisted(id) => self.discovery.handle_unlisted(detector, id, now),
                 Output::Forget(name) => self.findings.push_back(Finding::Forgotten(name)),
                 Output::Observed(name, observation) => {
                     if let Some(guard) = &mut self.guard {

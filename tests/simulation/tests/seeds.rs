@@ -430,6 +430,27 @@ fn a_second_machine_that_takes_a_name_is_reported_while_both_run() {
 }
 
 #[test]
+fn a_node_is_back_at_once_when_a_second_machine_that_had_taken_its_name_says_goodbye() {
+    for (size, overlap) in [(2, 2), (8, 2), (8, 30), (30, 2)] {
+        let mut cluster = Cluster::new(1, size, seeded(1));
+        cluster.run_for(seconds(11));
+        let second = 1;
+        let owner = cluster.start_successor(second);
+        cluster.run_for(seconds(overlap));
+
+        cluster.stop(second);
+        cluster.run_for(seconds(2));
+        for host in (0..size).filter(|host| *host != second) {
+            assert_eq!(
+                cluster.state(host, owner),
+                Some(MemberState::Up),
+                "{host} of {size}, after {overlap} s"
+            );
+        }
+    }
+}
+
+#[test]
 fn a_watcher_that_is_the_seed_reports_a_name_that_its_only_two_nodes_share() {
     let mut cluster = Cluster::new(1, 0, seeded(1));
     let [watcher, db] = ["watcher@nohost", "db@h"].map(|name| start_with(&mut cluster, name, &["10.0.0.1"]));

@@ -17,6 +17,8 @@ use crate::{
 /// Maximum number of probes started by another daemon's list of dead peers. In a partial partition, neighbors never
 /// agree, and would otherwise keep probing all the peers that they disagree on.
 const DISPUTED_PROBES_MAX: usize = 8;
+/// How many more peers are probed for each one that has forgotten us, so that we find them all in a few round trips.
+const FURTHER_PROBES: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Repair {
@@ -70,6 +72,11 @@ impl Repair {
     /// Returns the living peers to probe in search of the differences. They all take turns, as in SWIM.
     pub(super) fn take_alive(&mut self, context: &Context) -> Vec<NodeId> {
         self.alive_turn.take(context.peers.alive(), search::step(context))
+    }
+
+    /// Returns the living peers to probe because this one has forgotten us.
+    pub(super) fn take_further(&mut self, context: &Context, id: NodeId) -> Vec<NodeId> {
+        self.alive_turn.take_if(context.peers.alive(), FURTHER_PROBES, |other| other != id)
     }
 
     /// Returns the peers to ask a witness about in this interval. A peer that is up but doesn't answer us is in no

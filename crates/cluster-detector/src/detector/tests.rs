@@ -24,7 +24,13 @@ fn address(number: u32) -> SocketAddr {
 
 fn ack(detector: &Detector, from: u32, sent_at: Instant) -> Ack {
     let ping = Ping { number: detector.ping_number(sent_at), relay_to: None };
-    Ack { ping, description: describe(from), digest: detector.context.digests()[0], is_subscribed: true }
+    Ack {
+        ping,
+        description: describe(from),
+        digest: detector.context.digests()[0],
+        is_subscribed: true,
+        refusal: None,
+    }
 }
 
 fn receive(detector: &mut Detector, from: u32, body: Body, now: Instant) {

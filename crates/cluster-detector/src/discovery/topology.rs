@@ -486,13 +486,19 @@ impl Topology {
         }
 
         // A member that has lost its state, or was switched off when we joined, may have no other way to find us.
-        let topology = self.name.clone();
         for id in living {
-            if let Some(peer) = detector.peers().get(id).filter(|peer| !is_mutual(detector, peer))
-                && let Some(address) = peer.route.address()
-            {
-                self.add_candidate(detector, &peer.name.clone(), address, Origin::Hearsay(&topology), now);
-            }
+            self.rejoin(detector, id, now);
+        }
+    }
+
+    /// Introduces the local node to a member that doesn't list it.
+    pub(super) fn rejoin(&mut self, detector: &mut Detector, id: NodeId, now: Instant) {
+        if let Some(peer) = detector.peers().get(id).filter(|peer| !is_mutual(detector, peer))
+            && let Some(address) = peer.route.address()
+        {
+            let name = peer.name.clone();
+            let topology = self.name.clone();
+            self.add_candidate(detector, &name, address, Origin::Hearsay(&topology), now);
         }
     }
 
