@@ -45,6 +45,8 @@ pub(super) struct Namesakes(BTreeMap<NodeId, Namesake>);
 #[derive(Debug)]
 struct Namesake {
     conflict: NameConflict,
+    /// The other daemon's run, if we have heard it ourselves. Each restart is a new run, and so a new conflict.
+    run: Option<u32>,
     /// From when on the conflict has lasted too long to be a restart.
     lasting_from: Instant,
     last_heard: Instant,
@@ -87,13 +89,13 @@ impl Namesakes {
         }
 
         let conflict = NameConflict { name: name.clone(), member, other: from.address };
-        self.record(header.sender, conflict, now);
-    }
-
-    fn record(&mut self, id: NodeId, conflict: NameConflict, now: Instant) {
-        let same = self.0.get(&id).filter(|known| known.conflict == conflict);
+        let run = Some(header.revision.run);
+        let same = self
+            .0
+            .get(&header.sender)
+            .filter(|known| known.conflict == conflict && known.run.is_none_or(|it| Some(it) == run));
         let lasting_from = same.map_or(now + OVERLAP_MAX, |known| known.lasting_from);
-        self.0.insert(id, Namesake { conflict, lasting_from, last_heard: now });
+        self.0.insert(header.sender, Namesake { conflict, run, lasting_from, last_heard: now });
     }
 
     /// Records that another daemon has seen a lasting conflict over the local node's name, which the daemon at `holder`
@@ -110,7 +112,8 @@ impl Namesakes {
         let conflict = NameConflict { name: context.local.name().clone(), member: None, other };
 
         // Daemons on different networks report different addresses, so keep the first instead of flickering.
-        let namesake = self.0.entry(id).or_insert(Namesake { conflict, lasting_from: now, last_heard: now });
+        let namesake =
+            self.0.entry(id).or_insert(Namesake { conflict, run: None, lasting_from: now, last_heard: now });
         namesake.lasting_from = now;
         namesake.last_heard = now;
     }

@@ -289,3 +289,17 @@ fn a_peer_that_only_answers_by_tcp_does_not_switch_the_others_to_tcp() {
     assert_eq!(detector.endpoints([&id(1)]), [Endpoint::udp(address(1)), Endpoint::tcp(address(1))]);
     assert_eq!(detector.endpoints([&id(2)]), [Endpoint::udp(address(2))]);
 }
+
+/// A node with two addresses greets us from the one that we don't use, before its first ack replaces its last run.
+#[test]
+fn restarts_of_one_daemon_are_no_name_conflict_but_a_second_daemon_is() {
+    for (runs, conflicts) in [([1, 2, 3], 0), ([1, 1, 1], 1)] {
+        let (mut detector, mut now) = cluster(2);
+        for run in runs {
+            now += Duration::from_secs(7);
+            let message = Message::new(id(1), None, Revision { run, number: 0 }, Body::DeadPeersRequest);
+            detector.handle_message(Endpoint::udp(address(101)), message, now);
+        }
+        assert_eq!(detector.name_conflicts().count(), conflicts, "{runs:?}");
+    }
+}
