@@ -23,7 +23,7 @@ use crate::{
     discovery::{Discovery, DiscoveryOptions, SavedPeers, Seed},
     guard::{ConnectionTest, Guard, Participation},
     hosts::{Hosts, Lookup},
-    message::{Description, Message, NodeId},
+    message::{Body, Description, Message, NodeId},
     options::Options,
     output::Output,
     peer::Standing,
@@ -378,9 +378,10 @@ impl Protocol {
     }
 
     /// Handles a datagram from any source.
-    pub fn handle_datagram(&mut self, from: Endpoint, datagram: &[u8], now: Instant) -> DatagramResult {
-        match self.sessions.receive(from, datagram, now) {
+    pub fn handle_datagram(&mut self, source: Endpoint, datagram: &[u8], now: Instant) -> DatagramResult {
+        match self.sessions.receive(source, datagram, now) {
             Ok(Received::Message(from, bytes)) => match Message::decode(&bytes) {
+                Some(message) if self.may_be_echo(source, from, &message) => DatagramResult::Handshake,
                 Some(message) if message.is_known() => {
                     self.handle_message(from, message, now);
                     DatagramResult::Accepted
@@ -398,6 +399,20 @@ impl Protocol {
             Err(Rejection::UnknownSession) => DatagramResult::UnknownSession,
             Err(Rejection::UnsupportedVersion) => DatagramResult::UnsupportedVersion,
         }
+    }
+
+    /// Whether our own request for members has come back from the very address that we `dialed`, on another machine.
+    ///
+    /// A request that comes back normally shows that we are our own seed, through NAT if need be. But any UDP echo service
+    /// returns it too. NAT usually gives it another source, and by TCP it always arrives on another connection.
+    fn may_be_echo(&self, source: Endpoint, dialed: Endpoint, message: &Message) -> bool {
+        let Some(detector) = &self.detector else { return false };
+        let is_own_request =
+            detector.is_own(message) && matches!(message.body, Some(Body::MembersRequest(_)));
+
+        let host = source.address.ip().to_canonical();
+        let is_reflected = host == dialed.address.ip() && source.address.port() == dialed.address.port();
+        is_own_request && is_reflected && !detector.is_local_host(host)
     }
 
     /// Handles a message that has been decrypted. See [`Protocol::poll_message`].
@@ -628,11 +643,11 @@ impl Protocol {
 
 #[cfg(test)]
 mod tests {
-    use cluster_core::Node;
+    use cluster_core::{Node, membership::SeedEvent};
 
     use super::*;
     use crate::{
-        message::{Body, Ping, Revision},
+        message::{Ping, Revision},
         ping_number::PingNumber,
     };
 
@@ -654,5 +669,50 @@ mod tests {
         assert!(acks_ping(&mut protocol));
         protocol.leave(now);
         assert!(!acks_ping(&mut protocol));
+    }
+
+    /// Returns whether a daemon thinks that it has joined, if all that it sends to its only seed comes back with the
+    /// source that `return_path` gives it.
+    #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
+    fn joins_through(return_path: fn(Endpoint) -> Endpoint) -> bool {
+        let mut now = Instant::now();
+        let options = Options { timeout: Duration::from_millis(800), port: 7950, seed: 1 };
+        let mut protocol = Protocol::new(options, Sessions::new("shop", 7950, 1), None, now);
+        protocol.set_secrets(&["secret"]);
+        protocol.set_local(Description::new(Node::try_new("a@h").unwrap(), false), now);
+
+        let topology = TopologyName::try_new("lan").unwrap();
+        let options = DiscoveryOptions { has_seeds: true, learns: true, ..DiscoveryOptions::default() };
+        protocol.configure([(topology.clone(), options)].into(), now);
+        let seed = Seed { ip: "10.0.0.2".parse().ok(), port: Some(7950), is_ready: true };
+        protocol.set_seeds(&topology, vec![seed], false, now);
+
+        loop {
+            protocol.advance(now);
+            while let Some(Transmit { to, datagram, .. }) = protocol.poll_transmit(now) {
+                protocol.handle_datagram(return_path(to), &datagram, now);
+            }
+            while let Some(finding) = protocol.poll_finding() {
+                if let Finding::Seeds(_, SeedEvent::Status(status)) = finding {
+                    return status.has_joined;
+                }
+            }
+            now = protocol.poll_timeout();
+            protocol.handle_timeout(now);
+        }
+    }
+
+    #[test]
+    fn a_seed_that_only_echoes_is_silent_but_one_that_leads_back_to_us_is_ourselves() {
+        assert!(!joins_through(|to| to), "an echo service");
+
+        let gateway = |to| Endpoint { address: "172.17.0.1:40000".parse().unwrap(), ..to };
+        assert!(joins_through(gateway), "a published port");
+
+        let same_address = |to: Endpoint| match to.transport {
+            crate::Transport::Udp => to,
+            crate::Transport::Tcp => Endpoint::tcp((to.address.ip(), 40_000).into()),
+        };
+        assert!(joins_through(same_address), "one-to-one NAT, which keeps the port of UDP");
     }
 }

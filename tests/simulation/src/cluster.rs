@@ -205,6 +205,7 @@ impl Cluster {
         let now = machine.clock.at(self.now);
         let mut daemon = Daemon::new(&self.options, local, machine.saved.clone(), seed, now);
         if let Some(detector) = &mut daemon.detector {
+            detector.set_local_hosts([machine.address.into()].into());
             detector.restore_peers(machine.saved_peers.clone(), now.instant);
         }
         machine.leaving = None;

@@ -34,7 +34,7 @@ pub(super) struct Seeds {
     pub(super) is_reported: bool,
     /// The address and daemon of the seed that answered last. It's part of every round.
     pub(super) last: Option<(SocketAddr, NodeId)>,
-    /// The address from which the local daemon has received its own request.
+    /// The address through which the local daemon has received its own request.
     pub(super) own_address: Option<SocketAddr>,
     /// A seed that has answered without knowing the topology.
     pub(super) stranger: Option<SocketAddr>,

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     Detector,
-    datagram::{Endpoint, Transport},
+    datagram::Endpoint,
     message::{Body, Group, Members, MembersRequest, Message, NodeId, Page, TopologyTag},
     peer::Peer,
     peers::around,
@@ -209,10 +209,7 @@ impl Topology {
     ) {
         // The request has come back to us, which is how a daemon finds out that it is one of its own seeds.
         if detector.is_own(header) {
-            // The source port of a TCP connection is not that of the daemon.
-            if from.transport == Transport::Udp {
-                self.seeds.own_address = Some(from.address);
-            }
+            self.seeds.own_address = Some(from.address);
             return;
         }
 

@@ -142,7 +142,7 @@ impl FailureDetector {
 
         let mut protocol = Protocol::new(options, sessions, disconnect_after.map(|it| it.delay), now);
         protocol.set_secrets(&secrets);
-        protocol.set_local_hosts(local_ips());
+        protocol.set_local_hosts(local_ips(sockets.address));
 
         Ok(Self {
             config: config.clone(),
@@ -510,7 +510,7 @@ impl FailureDetector {
         self.write_peers(now);
         self.subnets = InterfaceAddress::all();
         self.publish_misaddressed();
-        self.protocol.set_local_hosts(local_ips());
+        self.protocol.set_local_hosts(local_ips(self.network.address()));
         let Some(detector) = self.protocol.detector() else { return };
         self.seeds.refresh();
 
@@ -583,7 +583,11 @@ impl FailureDetector {
     }
 }
 
-/// Returns this machine's IP addresses.
-fn local_ips() -> BTreeSet<IpAddr> {
-    local_hosts().iter().filter_map(|host| host.parse().ok()).collect()
+/// Returns this machine's IP addresses. The one that the detector is `bound` to needn't be on any interface.
+fn local_ips(bound: SocketAddr) -> BTreeSet<IpAddr> {
+    let mut ips: BTreeSet<IpAddr> = local_hosts().iter().filter_map(|host| host.parse().ok()).collect();
+    if !bound.ip().is_unspecified() {
+        ips.insert(bound.ip());
+    }
+    ips
 }

@@ -28,6 +28,11 @@ impl Network {
         Self { sockets, streams: Streams::new(), streamed: Vec::new(), is_accepting: true }
     }
 
+    /// Returns the address that the sockets are bound to.
+    pub(super) fn address(&self) -> SocketAddr {
+        self.sockets.address
+    }
+
     /// Waits until [`Network::receive`] may have a datagram. Cancel safe.
     pub(super) async fn ready(&mut self) {
         tokio::select! {
