@@ -547,6 +547,7 @@ impl Detector {
     pub(crate) fn handle_backlog(&mut self, datagrams: usize, now: Instant) -> QueuedDatagrams {
         let backlog = self.backlog.get_or_insert_with(|| Backlog::new(now));
         if backlog.is_hopeless(self.context.options.timeout, now) {
+            self.probing.handle_discard(&self.context);
             self.handle_timeout(now);
             return QueuedDatagrams::Discard;
         }
@@ -967,9 +968,14 @@ impl Detector {
 
         self.leaving.departures.handle_ack(id, sent_at);
         if was_silent {
-            // While a partition heals, every daemon is trying its unreachable peers already.
+            // While a partition heals, every daemon is trying its unreachable peers already. And in an overloaded
+            // cluster, a message to every member does more harm than waiting for the repair.
             let is_healing = was_unreachable && self.leaving.is_inquiring();
-            if !is_healing && search::is_ours_to_announce(&self.context, &description, sent_at) {
+            let is_overloaded = self.probing.is_stretched(&self.context);
+            if !is_healing
+                && !is_overloaded
+                && search::is_ours_to_announce(&self.context, &description, sent_at)
+            {
                 self.news.found.add(id);
             }
             // It may have been on the other side of a partition, and have heard goodbyes there.
@@ -1179,14 +1185,13 @@ impl Detector {
         }
     }
 
-    /// Pings the peers that another daemon's search has found. All daemons do that at once, so each sends a single ping
-    /// per copy of the news, instead of a whole probe.
+    /// Handles the peers that another daemon's search has found.
     fn handle_found(&mut self, mut ids: Vec<NodeId>, now: Instant) {
         for id in &ids {
             self.news.found.cancel_unsent(*id);
         }
-        ids.retain(|id| self.peers().get(*id).is_some_and(Peer::is_silent) && !self.probing.is_running(*id));
-        search::ping_once(&mut self.context, &ids, Errand::Own, now);
+        ids.retain(|id| !self.probing.is_running(*id));
+        search::handle_found(&mut self.context, ids, now);
     }
 
     /// Repeats a ping that a silent peer couldn't read, because its daemon has restarted. Our next turn in the search
@@ -1217,7 +1222,7 @@ impl Detector {
     }
 
     /// The sender may have noticed the death a moment before us, or be on the wrong side of a partition. So we keep the
-    /// request for as long as a probe can take, and only carry it out if we find the peer dead too.
+    /// request for as long as the observer's probe can take, and only carry it out if we find the peer dead too.
     fn handle_forget(&mut self, id: NodeId, now: Instant) {
         let until = now + self.options().timeout + GRACE_PERIOD;
         if let Some(peer) = self.context.peers.get_mut(id) {

@@ -23,6 +23,7 @@
 //!   are *news*, which goes to its *subscribers*: the daemons that list it.
 //! - A *goodbye* is the last description of a node that leaves. Its receivers remember the *departure* for an hour.
 //! - A peer is *silent* if it's dead, or has never answered.
+//! - A suspect is *slow* if its TCP port is open, which shows that its machine is up and its daemon hasn't exited.
 //! - The *grace period* is the extra time that a suspect gets if its machine is up, to cover a pause or a restart.
 //!
 //! # States of a peer
@@ -68,10 +69,12 @@
 //!    replaces SWIM's wait for a refutation by gossip.
 //! 7. Each ack has a digest of the living members, which reveals lost news.
 //! 8. An earlier incarnation of a name changes nothing while a later one answers, as in memberlist.
-//! 9. Unanswered pings have a budget. If all replies are late, the rounds become longer: the *local health*.
+//! 9. Unanswered pings have a budget. If most replies are late, the rounds become longer: the *local health*.
 //! 10. **A daemon that missed a goodbye learns of it from a witness.** A node that has said goodbye acks nothing, so a
 //!     later ack overrules that news.
 //! 11. A few daemons per interval search for the silent peers, and whoever finds one tells the others.
+//! 12. **A slow peer is pinged less, not more.** Only its observer and a few successors keep up their probes, while the
+//!     others take turns. A daemon that is a whole timeout behind discards its queue.
 //!
 //! [`Protocol`] is the entry point. It joins the [`Detector`] with the [`Sessions`] that carry its messages in encrypted
 //! datagrams, the discovery of members through seeds, and the [`Guard`] that closes the Erlang connections to a dead

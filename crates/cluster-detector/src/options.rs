@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::timing::ROUNDS;
+use crate::timing::{GRACE_PERIOD, ROUNDS};
 
 /// Settings of a [`Protocol`](crate::Protocol).
 #[derive(Debug, Clone, Copy)]
@@ -19,5 +19,11 @@ impl Options {
     /// Returns how long a round lasts in a healthy cluster.
     pub(crate) fn round_time(&self) -> Duration {
         self.timeout / ROUNDS
+    }
+
+    /// Returns how many rounds a suspect gets if its machine is up: the timeout, and the grace period.
+    pub(crate) fn grace_rounds(&self) -> u32 {
+        let rounds = GRACE_PERIOD.as_micros() / self.round_time().as_micros().max(1);
+        ROUNDS.saturating_add(u32::try_from(rounds).unwrap_or(u32::MAX))
     }
 }

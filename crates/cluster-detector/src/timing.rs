@@ -6,7 +6,7 @@
 //! ```text
 //! timeout ─────────► round = timeout / ROUNDS ──► probes, copies of news, the guard's steps
 //! PROBE_INTERVAL ──► RENEWAL_PERIOD ────────────► subscriptions, the age of relayed acks
-//! GRACE_PERIOD ────► the longest probe, the oldest ack that counts
+//! GRACE_PERIOD ────► the verdict on a paused peer, the oldest ack that counts
 //! SYNC_INTERVAL_MIN ► requests to seeds, the end of a name conflict
 //! ```
 //!

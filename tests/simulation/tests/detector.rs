@@ -140,6 +140,17 @@ fn a_saved_member_has_time_to_restart_together_with_its_observer_unless_its_mach
 }
 
 #[test]
+#[ignore = "make sim-small"]
+fn sim_frozen_daemons_are_reported_in_time_however_many_they_are() {
+    for (frozen, limit) in [(32, ms(8_000)), (48, ms(8_000)), (60, ms(8_000)), (63, GRACE_MAX)] {
+        for mut cluster in clusters(&[64]) {
+            (0..frozen).for_each(|node| cluster.set(node, Machine::Frozen));
+            cluster.run_until(limit, Detectors::agrees);
+        }
+    }
+}
+
+#[test]
 fn a_last_survivor_reports_all_others() {
     for (seed, size) in SEEDS.flat_map(|seed| [(seed, 3), (seed, 30)]) {
         let mut cluster = Detectors::new(seed, size);

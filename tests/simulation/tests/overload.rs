@@ -105,11 +105,11 @@ fn load_of_frozen_daemon(size: usize, from: u64, until: u64) -> u64 {
     (cluster.received(SLOW) - before) / (until - from)
 }
 
-/// At rest, it gets four.
+/// At rest, it gets four a second. A throttled daemon can afford about ten more for each spare millicore.
 #[test]
-fn a_slow_suspect_gets_hardly_more_datagrams_than_at_rest() {
+fn a_slow_suspect_gets_few_more_datagrams_than_at_rest() {
     let load = load_of_frozen_daemon(10, 0, 4);
-    assert!(load <= 8, "{load}");
+    assert!(load <= 4 + 10, "{load}");
 }
 
 #[test]

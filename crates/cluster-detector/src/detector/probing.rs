@@ -12,7 +12,7 @@ use cluster_core::{PortState, Suspicion};
 
 use self::{
     budget::Budget,
-    round::{Round, RoundKind, TcpPings},
+    round::{Round, RoundKind, Situation, TcpPings},
 };
 pub(super) use self::{
     budget::Priority,
@@ -25,7 +25,7 @@ use crate::{
     output::{Output, SuspicionEvent},
     peer::Peer,
     peers::{WITNESSES, around},
-    timing::{GRACE_PERIOD, ROUNDS},
+    timing::ROUNDS,
 };
 
 mod budget;
@@ -38,6 +38,12 @@ const WIDENING: usize = 4;
 /// Maximum number of ports tested per interval to verify other daemons' results. Each test ties up a socket, and
 /// hundreds of machines can fail at once.
 const VERIFIED_PORTS_MAX: u32 = 32;
+/// How many of a slow peer's successors in the ring probe it at the full pace. They take over if its observer fails too.
+const SUCCESSORS: usize = 3;
+/// How many of the other daemons do so at any time, on average, even if they all have a probe running.
+const BYSTANDERS: usize = 4;
+/// For how many grace periods our own overload can put off a verdict. A lasting flood must not hide a frozen peer.
+const OVERLOAD_GRACE_PERIODS_MAX: u32 = 4;
 
 #[derive(Debug)]
 pub(super) struct Probing {
@@ -104,6 +110,11 @@ impl Probing {
     /// Returns how long a round lasts at the moment.
     pub(super) fn round_time(&self, context: &Context) -> Duration {
         self.budget.round_time(context.options.round_time())
+    }
+
+    /// Whether replies are so late that rounds last longer than usual.
+    pub(super) fn is_stretched(&self, context: &Context) -> bool {
+        self.round_time(context) > context.options.round_time()
     }
 
     /// Returns the timeout, stretched as the rounds are.
@@ -268,6 +279,14 @@ impl Probing {
         }
     }
 
+    /// Handles the loss of our queued datagrams. The acks may have been among them, so slow peers get new attempts.
+    pub(super) fn handle_discard(&mut self, context: &Context) {
+        let rounds_max = context.options.grace_rounds().saturating_mul(OVERLOAD_GRACE_PERIODS_MAX);
+        for probe in self.probes.values_mut().filter(|probe| probe.round < rounds_max) {
+            probe.attempts = 0;
+        }
+    }
+
     pub(super) fn handle_interval(&mut self) {
         self.verified_ports = 0;
     }
@@ -290,8 +309,7 @@ impl Probing {
         probe.expire_port();
 
         let usual = context.options.round_time();
-        let grace_rounds = GRACE_PERIOD.as_micros() / usual.as_micros().max(1);
-        let grace_rounds = ROUNDS.saturating_add(u32::try_from(grace_rounds).unwrap_or(u32::MAX));
+        let grace_rounds = context.options.grace_rounds();
         if let Some(result) = probe.result(peer, grace_rounds, self.silent_rounds >= grace_rounds) {
             return self.end(context, id, result, now);
         }
@@ -359,13 +377,17 @@ impl Probing {
     /// Begins a probe's next round, if the budget allows its pings.
     fn begin_round(&mut self, context: &mut Context, id: NodeId, round: u32, now: Instant) {
         let timeout = context.options.timeout;
-        let shares_machine = round > 0 && context.shares_machine(id);
+        let situation = Situation {
+            shares_machine: round > 0 && context.shares_machine(id),
+            grace_rounds: context.options.grace_rounds(),
+            holds_back: self.get(id).is_some_and(Probe::is_slow) && !self.has_turn(context, id),
+        };
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), context.peers.get_mut(id)) else { return };
         if round == 0 && peer.arrival().is_some_and(|arrival| arrival.pings_first) {
             // If its ping doesn't come, ours goes out with the usual retry.
             return;
         }
-        let plan = Round::plan(probe, round, peer, shares_machine);
+        let plan = Round::plan(probe, round, peer, situation);
 
         // While other new peers' first acks keep arriving, this peer's is probably queued behind them, and another ping
         // would only add to the load. The clamp keeps a steady stream of newcomers from delaying that ping forever.
@@ -395,15 +417,39 @@ impl Probing {
         }
     }
 
+    /// Decides whether we may ping a slow peer this time.
+    ///
+    /// Many daemons can have a reason to probe the same peer, and the slower it is, the more of their probes overlap. So
+    /// those that nobody relies on for a verdict take turns, at random.
+    fn has_turn(&self, context: &mut Context, id: NodeId) -> bool {
+        let Context { local, peers, random, .. } = context;
+        // If the peer doesn't list us, we can't tell who else is probing it.
+        let is_observer = peers.get(id).is_some_and(|peer| peer.observer() == Some(local.id));
+        if is_observer || !peers.ring().contains(&id) {
+            return true;
+        }
+
+        // Our other suspects may be frozen too, so we can leave nothing to them.
+        let is_suspect = |other: &NodeId| self.get(*other).is_some_and(Probe::is_suspicious);
+        let others = Vec::from_iter(around(peers.ring(), id).filter(|other| !is_suspect(other)));
+
+        let distance = |other: NodeId| other.0.wrapping_sub(id.0);
+        let is_successor = others.get(SUCCESSORS - 1).is_none_or(|last| distance(local.id) < distance(*last));
+        is_successor || random.usize(..=others.len()) < BYSTANDERS
+    }
+
     fn send_round(&mut self, context: &mut Context, id: NodeId, round: Round, now: Instant) {
         let (Some(probe), Some(peer)) = (self.probes.get_mut(&id), context.peers.get(id)) else { return };
         let mut destinations = peer.route.destinations(context.options.port, round.search);
         let Some(&address) = destinations.first() else { return };
-        if round.kind == RoundKind::SearchOnly {
-            destinations.remove(0);
+        match round.kind {
+            RoundKind::Direct | RoundKind::Indirect => {}
+            RoundKind::SearchOnly => _ = destinations.remove(0),
+            RoundKind::PortOnly => destinations.clear(),
         }
 
-        probe.suspicion.pings += 1;
+        probe.suspicion.pings += u32::from(round.kind != RoundKind::PortOnly);
+        probe.attempts += u32::from(round.kind == RoundKind::Indirect);
         probe.sent_at = now;
 
         if round.tests_port && (!probe.is_reported() || self.verified_ports < VERIFIED_PORTS_MAX) {

@@ -27,7 +27,7 @@ const SEARCHERS_MIN: usize = 8;
 const FOREIGN_PINGS_MAX: usize = 8;
 /// How many dead peers are pinged for each one that returns, so that a partition heals in a few round trips.
 const PINGS_PER_RETURN: usize = 4;
-/// How long such a peer gets to answer before another return makes us ping it again.
+/// How long a silent peer gets to answer before news of a return makes us ping it again.
 const RETURN_PING_GAP: Duration = PROBE_INTERVAL.checked_div(2).unwrap();
 /// One in this many pings to silent peers also uses TCP, so that a partition heals even without UDP.
 const SILENT_PINGS_PER_TCP_PING: u8 = 8;
@@ -69,6 +69,14 @@ impl Search {
             self.dead.take_if(peers.dead(), PINGS_PER_RETURN, |id| peers.get(id).is_some_and(is_due));
         ping_once(context, &further, Errand::Own, now);
     }
+}
+
+/// Pings the peers that another daemon's search has found. All daemons do that at once, so each sends a single ping
+/// instead of a whole probe, however many copies of the news arrive.
+pub(super) fn handle_found(context: &mut Context, mut ids: Vec<NodeId>, now: Instant) {
+    let is_due = |peer: &Peer| peer.is_silent() && peer.single_ping.at + RETURN_PING_GAP <= now;
+    ids.retain(|id| context.peers.get(*id).is_some_and(is_due));
+    ping_once(context, &ids, Errand::Own, now);
 }
 
 /// Whether the others rely on us to announce that a silent peer has answered the ping from `sent_at`.

@@ -23,8 +23,11 @@ use crate::{
 pub(crate) const DIRECT_ROUNDS: u32 = 2;
 /// Witnessed rounds in which a receiver verifies an alert.
 const VERIFICATION_ROUNDS: u32 = 2;
-/// Witnessed rounds that an alert needs if the peer's port is open. Such a probe only asks once per timeout.
+/// Witnessed rounds that an alert needs if the peer's port is open. Such a probe rarely asks.
 const OPEN_PORT_ROUNDS: u32 = 2;
+/// How many attempts a slow peer gets before it counts as frozen. Each uses witnesses and TCP, and at 30 % loss fails
+/// with a probability of about 0.1.
+pub(crate) const SLOW_ATTEMPTS: u32 = 6;
 /// Witnessed rounds after which the peers that a suspect observes are probed too.
 const WIDENING_ROUNDS: u32 = 4;
 /// Maximum number of witnesses in a [`Suspicion`].
@@ -68,6 +71,8 @@ pub(crate) struct Probe {
     pub(crate) sent_at: Instant,
     /// Number of the current round, from 0.
     pub(crate) round: u32,
+    /// Number of rounds that have gone beyond a direct ping, since we last discarded our queue.
+    pub(crate) attempts: u32,
     /// Number of rounds with a request to a witness.
     pub(crate) requested: u32,
     /// Number of rounds in which a witness has replied, and the time of the last of them.
@@ -92,6 +97,7 @@ impl Probe {
             began: now,
             sent_at: now,
             round: 0,
+            attempts: 0,
             requested: 0,
             witnessed: 0,
             last_witnessed: None,
@@ -227,7 +233,8 @@ impl Probe {
         self.witnessed >= verified.unwrap_or(complete).min(complete)
     }
 
-    /// Returns the verdict, or `None` if the probe goes on. `grace_rounds` is the longest that a probe can last.
+    /// Returns the verdict, or `None` if the probe goes on. It ends after `grace_rounds` at the latest, unless a slow
+    /// peer has yet to get its [attempts](SLOW_ATTEMPTS). A daemon that takes turns usually gets an alert before that.
     ///
     /// A daemon that `is_cut_off` ends all its suspicions in the same round. Otherwise its members would go down one by
     /// one before it noticed that it's isolated.
@@ -255,7 +262,8 @@ impl Probe {
         let has_expired = rounds >= if is_cut_off { rounds_min } else { grace_rounds };
         if !matches!(self.purpose, Purpose::Contact(_)) {
             // A last survivor has no witnesses, and decides after the grace period.
-            let is_over = has_expired || (self.is_witnessed() && !has_grace);
+            let awaits_turn = self.is_slow() && self.attempts < SLOW_ATTEMPTS && !is_cut_off;
+            let is_over = (has_expired && !awaits_turn) || (self.is_witnessed() && !has_grace);
             return is_over.then_some(ProbeResult { liveness, incarnation });
         }
 
@@ -284,9 +292,16 @@ impl Probe {
         self.report.is_some_and(|it| it.result.liveness == Liveness::Unreachable && !it.is_refuted)
     }
 
-    /// Whether the port has answered, but a whole timeout ago or more.
-    pub(crate) fn is_port_answer_old(&self, round: u32) -> bool {
-        self.port_answer.is_some_and(|answer| round >= answer.round + ROUNDS)
+    /// Whether a living peer's port is open, and no other daemon has found the peer frozen or stopped. It's then most
+    /// likely short of CPU time.
+    pub(crate) fn is_slow(&self) -> bool {
+        let has_halted = self.report.is_some_and(|it| it.result.liveness != Liveness::Unreachable);
+        self.purpose == Purpose::Check && self.is_port_open() && !has_halted && !self.is_machine_in_doubt()
+    }
+
+    /// Returns how many rounds before this one the port last answered.
+    pub(crate) fn port_answer_age(&self, round: u32) -> Option<u32> {
+        Some(round.saturating_sub(self.port_answer?.round))
     }
 
     pub(crate) fn is_port_open(&self) -> bool {

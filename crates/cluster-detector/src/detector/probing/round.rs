@@ -19,15 +19,25 @@
 //! sends in those.
 //!
 //! A round with witnesses costs the cluster a dozen datagrams, and a port test costs the peer nothing. So the test comes
-//! first. If the port is open, the peer is merely slow, and more pings would make it slower. Its probe then sends in
-//! round 10, and after that once per timeout, when it tests the port again.
+//! first. If the port is open, the peer is merely *slow*, and more pings would make it slower. This is the probe of a
+//! frozen daemon, with the default timeout:
 //!
-//! A plan depends only on the probe and its peer. When the detector sends it, it adds what it knows about the cluster:
+//! | Rounds | Sends | Who does |
+//! |---|---|---|
+//! | 0 and 1 | a plain ping, and in round 1 the port test | every prober |
+//! | 10 | a checkpoint: pings by UDP, by TCP and through witnesses | every prober |
+//! | 6, 14, 18, 22, 26 and 30 | a plain ping | those that don't [hold back](Situation::holds_back) |
+//! | 24, 38, 52 … | a checkpoint | the same |
+//! | 17, 33, 49 … | only a port test | every prober |
+//!
+//! The verdict takes the grace period, which ends with round 95, and [`SLOW_ATTEMPTS`] checkpoints.
+//!
+//! A plan depends only on the probe, its peer and the [`Situation`]. When the detector sends it, it adds what it knows about the cluster:
 //! it also uses TCP where UDP is failing, limits the port tests, and pings more often itself if it has no witnesses.
 
 use super::{
     budget::Priority,
-    probe::{DIRECT_ROUNDS, Probe, Purpose},
+    probe::{DIRECT_ROUNDS, Probe, Purpose, SLOW_ATTEMPTS},
 };
 use crate::{
     peer::{Halt, Peer},
@@ -39,7 +49,7 @@ use crate::{
 const CHECKPOINT_ROUNDS: u32 = 4;
 /// The first checkpoint, which is also the first round in which an urgent probe asks witnesses.
 const FIRST_CHECKPOINT: u32 = DIRECT_ROUNDS;
-/// The only checkpoint of a living peer whose port is open. It's in the second half of the timeout, so it tries TCP too.
+/// A slow peer's first checkpoint. It's in the second half of the timeout, so it tries TCP too.
 const SLOW_CHECKPOINT: u32 = FIRST_CHECKPOINT + 2 * CHECKPOINT_ROUNDS;
 /// How long the early phase lasts for a peer that we have no reason to miss yet.
 const PATIENT_ROUNDS: u32 = 4;
@@ -71,6 +81,19 @@ pub(crate) enum RoundKind {
     Indirect,
     /// Nobody pings its best address. We only look for it at the others, and on its machine's other ports.
     SearchOnly,
+    /// Nobody does. We only test its TCP port.
+    PortOnly,
+}
+
+/// What a plan needs to know beyond the probe and its peer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Situation {
+    /// Whether another node runs on the peer's machine, so that an open port may not be the peer's own.
+    pub(crate) shares_machine: bool,
+    /// See [`Options::grace_rounds`](crate::Options::grace_rounds).
+    pub(crate) grace_rounds: u32,
+    /// Whether the peer is slow, and it's other daemons' turn to ping it.
+    pub(crate) holds_back: bool,
 }
 
 /// Which of a round's destinations are pinged by TCP as well as by UDP.
@@ -99,24 +122,19 @@ struct Planner<'a> {
     peer: &'a Peer,
     /// The round's number, from 0.
     number: u32,
-    /// Whether another node runs on the peer's machine, so that an open port may not be the peer's own.
-    shares_machine: bool,
+    situation: Situation,
 }
 
 impl Round {
     /// Plans the round with this `number`, or returns `None` if the probe sits it out.
-    pub(crate) fn plan(probe: &Probe, number: u32, peer: &Peer, shares_machine: bool) -> Option<Self> {
-        let planner = Planner { probe, peer, number, shares_machine };
-        if !planner.is_scheduled() && !planner.pings_in_every_round() {
-            return None;
-        }
-
+    pub(crate) fn plan(probe: &Probe, number: u32, peer: &Peer, situation: Situation) -> Option<Self> {
+        let planner = Planner { probe, peer, number, situation };
         Some(Self {
-            kind: planner.kind(),
+            kind: planner.kind()?,
             search: planner.search(),
             tcp: planner.tcp(),
             tests_port: planner.tests_port(),
-            can_wait: number > 0 && !planner.is_urgent() && !shares_machine,
+            can_wait: number > 0 && !planner.is_urgent() && !situation.shares_machine,
         })
     }
 }
@@ -133,9 +151,44 @@ impl TcpPings {
 }
 
 impl Planner<'_> {
-    /// Whether every probe sends in this round, however relaxed it is.
+    fn kind(&self) -> Option<RoundKind> {
+        if self.watches_frozen_machine() {
+            return Some(RoundKind::PortOnly);
+        }
+
+        let is_scheduled = self.is_scheduled();
+        let fills_in = self.pings_in_every_round();
+        if is_scheduled || (fills_in && !self.probe.is_port_open()) {
+            return Some(if self.escalates() { RoundKind::Indirect } else { RoundKind::Direct });
+        }
+
+        if self.repeats_slow_ping() {
+            return Some(RoundKind::Direct);
+        }
+
+        // With an open port, an unscheduled round exists only to search, so spare the slow peer.
+        if fills_in {
+            return Some(RoundKind::SearchOnly);
+        }
+        self.is_port_answer_old().then_some(RoundKind::PortOnly)
+    }
+
+    /// Whether every probe pings in this round, however relaxed it is.
     fn is_scheduled(&self) -> bool {
-        self.number == 0 || self.is_checkpoint() || self.probe.is_port_answer_old(self.number)
+        // The port has missed the test that was due after a timeout, so the machine may have died.
+        let has_port_fallen_silent = self.probe.port_answer_age(self.number) > Some(ROUNDS);
+        self.number == 0 || self.is_checkpoint() || has_port_fallen_silent
+    }
+
+    /// Whether a slow peer gets a plain ping between its checkpoints. It may not be slow at all, but have lost our
+    /// packets, and then we need its ack before a real pause can add to the same grace period.
+    fn repeats_slow_ping(&self) -> bool {
+        let is_due = self.number > FIRST_CHECKPOINT && self.number % CHECKPOINT_ROUNDS == FIRST_CHECKPOINT;
+        is_due && self.probe.is_slow() && self.phase() != Phase::BackingOff && !self.situation.holds_back
+    }
+
+    fn is_port_answer_old(&self) -> bool {
+        self.probe.port_answer_age(self.number) >= Some(ROUNDS)
     }
 
     /// Whether the probe also uses the rounds between the scheduled ones.
@@ -146,19 +199,6 @@ impl Planner<'_> {
 
         // A peer whose port is open is usually just slow, and more pings would add to its load.
         self.searches_ports() || (self.is_urgent() && !self.probe.is_port_open())
-    }
-
-    fn kind(&self) -> RoundKind {
-        if self.watches_frozen_machine() {
-            return RoundKind::SearchOnly;
-        }
-
-        // With an open port, an unscheduled round exists only to search, so spare the slow peer.
-        if self.probe.is_port_open() && !self.is_scheduled() {
-            return RoundKind::SearchOnly;
-        }
-
-        if self.escalates() { RoundKind::Indirect } else { RoundKind::Direct }
     }
 
     fn search(&self) -> Search {
@@ -178,19 +218,20 @@ impl Planner<'_> {
         }
 
         // If UDP is blocked, only TCP can show which of a shared machine's ports is the peer's.
-        if self.number < ROUNDS && self.shares_machine && self.searches_ports() {
+        if self.number < ROUNDS && self.situation.shares_machine && self.searches_ports() {
             return TcpPings::All;
         }
 
         // By now the port has been tested, and a ping by TCP can only work if it's open.
-        if self.probe.is_port_open() { TcpPings::First } else { TcpPings::None }
+        let is_plain_ping = self.repeats_slow_ping() && !self.is_scheduled();
+        if self.probe.is_port_open() && !is_plain_ping { TcpPings::First } else { TcpPings::None }
     }
 
     fn tests_port(&self) -> bool {
         let probe = self.probe;
 
         // The machine may have died since it answered.
-        if probe.is_port_answer_old(self.number) {
+        if self.is_port_answer_old() {
             return true;
         }
 
@@ -237,7 +278,7 @@ impl Planner<'_> {
         if !probe.has_reached_machine() {
             return false;
         }
-        if self.shares_machine {
+        if self.situation.shares_machine {
             return true;
         }
 
@@ -261,7 +302,7 @@ impl Planner<'_> {
         }
 
         let early_rounds =
-            if self.is_urgent() || self.shares_machine { DIRECT_ROUNDS } else { PATIENT_ROUNDS };
+            if self.is_urgent() || self.situation.shares_machine { DIRECT_ROUNDS } else { PATIENT_ROUNDS };
         if self.number < early_rounds && !self.probe.is_reported() { Phase::Early } else { Phase::Late }
     }
 
@@ -274,14 +315,23 @@ impl Planner<'_> {
         self.probe.priority() == Priority::Urgent || self.probe.is_reported() || is_missed
     }
 
-    /// Whether this is one of the rounds 2, 6, 10 and so on. A slow peer has fewer, unless we're verifying an alert.
+    /// Whether this is one of the rounds 2, 6, 10 and so on. If the peer's port is open, there are fewer, unless we're
+    /// verifying an alert.
     fn is_checkpoint(&self) -> bool {
-        let is_slow = self.probe.is_port_open() && !self.probe.verifies_alert();
-        if is_slow && self.probe.purpose == Purpose::Check {
-            return self.number == SLOW_CHECKPOINT;
+        if self.probe.is_slow() {
+            return self.is_slow_checkpoint();
         }
 
-        let distance = if is_slow { 2 * CHECKPOINT_ROUNDS } else { CHECKPOINT_ROUNDS };
+        let is_sparing = self.probe.is_port_open() && !self.probe.verifies_alert();
+        let distance = if is_sparing { 2 * CHECKPOINT_ROUNDS } else { CHECKPOINT_ROUNDS };
         self.number % distance == FIRST_CHECKPOINT
+    }
+
+    fn is_slow_checkpoint(&self) -> bool {
+        let Some(since_first) = self.number.checked_sub(SLOW_CHECKPOINT) else { return false };
+        let distance = (self.situation.grace_rounds.saturating_sub(SLOW_CHECKPOINT) / SLOW_ATTEMPTS).max(1);
+
+        // Nobody skips the first. Its witnesses reveal an alert that we have missed, and its TCP a lack of UDP.
+        since_first == 0 || (since_first.is_multiple_of(distance) && !self.situation.holds_back)
     }
 }
