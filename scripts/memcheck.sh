@@ -16,7 +16,7 @@ check() {
     (cd "$crate" && valgrind "${program#"$root "}" --quiet --test-threads 4 "${@:3}")
 }
 
-check cluster-sdk src/lib.rs abi:: host::
+check cluster-sdk src/lib.rs interface:: authoring::host_client:: host:: abi::
 for file in instances layout operations reports; do
     check cluster-sdk "tests/$file.rs"
 done

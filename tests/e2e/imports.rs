@@ -30,19 +30,40 @@ const LAYERS: [&str; 17] = [
     "platform",
 ];
 
+/// Parts of `cluster-sdk`, from the highest layer to the lowest.
+const SDK_LAYERS: [&str; 10] = [
+    "abi",
+    "tools",
+    "testing",
+    "embedding",
+    "host",
+    "runtime",
+    "authoring",
+    "options",
+    "interface",
+    "values",
+];
+
+/// The files of `cluster-sdk` that import from a higher layer, each with the file that it imports from.
+const SDK_EXCEPTIONS: [(&str, &str); 2] = [
+    // An `anyhow::Error` only reveals the fix in an HTTP error to code that names the error's type.
+    ("authoring::error_reason", "tools::http::error"),
+    // The macros expand in an author's crate, which only sees the public paths.
+    ("runtime::macros", "abi"),
+];
+
 /// Path of a module or an item, such as `["api", "routes"]`. The path of `lib.rs` is empty.
 type ModulePath = Vec<String>;
 
 #[test]
 fn modules_import_only_from_layers_below() {
-    let layer =
-        |path: &ModulePath| LAYERS.iter().position(|name| path.first().is_some_and(|first| first == name));
-    for (module, imported) in imports("cluster-host") {
-        for target in imported {
-            let (from, to) = (module.join("::"), target.join("::"));
-            assert!(layer(&module) <= layer(&target), "{from:?} must not import from {to:?}: see LAYERS");
-        }
-    }
+    assert_eq!(upward_imports("cluster-host", &LAYERS), [], "see LAYERS");
+}
+
+#[test]
+fn the_parts_of_the_sdk_import_only_from_those_below() {
+    let exceptions = SDK_EXCEPTIONS.map(|(from, to)| (from.to_owned(), to.to_owned()));
+    assert_eq!(upward_imports("crates/cluster-sdk", &SDK_LAYERS), exceptions, "see SDK_LAYERS");
 }
 
 #[test]
@@ -63,6 +84,24 @@ fn a_path_without_use_is_an_import() {
     let code = "fn load() { super::run::config_error(\"do not use this file\"); }";
     let (_, imported) = read_imports(code, &vec!["cli".to_owned(), "plugins".to_owned()]);
     assert_eq!(imported, [["cli", "run", "config_error"]]);
+}
+
+/// Returns each file that imports from a higher layer, with the file that it imports from.
+fn upward_imports(package: &str, layers: &[&str]) -> Vec<(String, String)> {
+    let layer = |path: &ModulePath| {
+        let first = path.first()?;
+        Some(layers.iter().position(|name| first == name).unwrap_or_else(|| panic!("{first} has no layer")))
+    };
+
+    let mut upward = Vec::new();
+    for (module, imported) in imports(package) {
+        // What the crate's root doesn't get from a layer comes from another crate.
+        let is_above = |target: &&ModulePath| layer(target).is_some() && layer(target) < layer(&module);
+        for target in imported.iter().filter(is_above) {
+            upward.push((module.join("::"), target.join("::")));
+        }
+    }
+    upward
 }
 
 fn assert_no_cycle(package: &str) {

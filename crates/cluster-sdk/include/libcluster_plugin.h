@@ -225,7 +225,7 @@ typedef struct {
 #endif
 
 /* If you compile for a newer CPU than the baseline (-march), set cpu_features: see CPU_FEATURES in
- * crates/cluster-sdk/src/abi/handshake.rs. */
+ * crates/cluster-sdk/src/interface/handshake.rs. */
 #define LIBCLUSTER_HANDSHAKE(NAME, VERSION, EXPORTS)                                                                       \
     {                                                                                                                     \
         {'l', 'i', 'b', 'c', 'l', 'u', 's', 't', 'e', 'r', '-', 'r', 's', 0, 1, '\n'}, LIBCLUSTER_HANDSHAKE_BYTES,         \

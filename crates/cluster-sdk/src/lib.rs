@@ -82,75 +82,44 @@
     allow(dead_code, reason = "only hosts use the other direction of some types")
 )]
 
+// Each part only uses those above it, which `tests/e2e/imports.rs` checks.
+
+// Plain values.
+mod values;
+
+// The binary interface.
 #[cfg(feature = "abi")]
-pub mod abi;
-mod builders;
+mod interface;
+
+// A plugin's options.
 #[cfg(feature = "abi")]
-mod clock;
+mod options;
+
+// What authors implement and call.
 #[cfg(feature = "abi")]
-pub mod config;
-mod config_error;
-mod configured;
-#[cfg(feature = "abi")]
-mod connector;
-#[cfg(feature = "abi")]
-mod connector_runtime;
-#[cfg(feature = "abi")]
-mod context;
-#[cfg(feature = "abi")]
-mod diagnosis;
-#[cfg(feature = "abi")]
-mod discover;
-#[cfg(feature = "abi")]
-mod duration;
-#[cfg(feature = "abi")]
-mod environment;
-#[cfg(feature = "abi")]
-mod error_reason;
-#[cfg(feature = "abi")]
-mod export;
-mod export_kind;
-#[cfg(feature = "host")]
-pub mod host;
-#[cfg(feature = "http-no-provider")]
-pub mod http;
-#[cfg(feature = "abi")]
-mod instance;
-mod jitter;
-#[cfg(feature = "abi")]
-mod lifecycle;
-mod local;
-#[cfg(feature = "abi")]
-mod log;
-#[cfg(feature = "abi")]
-mod macros;
-#[cfg(feature = "abi")]
-mod mutex;
-#[cfg(feature = "watch")]
-mod platform;
-#[cfg(all(feature = "process", unix))]
-pub mod process;
-mod properties;
-#[cfg(feature = "abi")]
-mod registry;
-mod report_error;
-mod requests;
+mod authoring;
+
+// What runs inside a plugin.
 #[cfg(feature = "abi")]
 mod runtime;
-mod secret;
-#[cfg(feature = "abi")]
-mod strategy;
-#[cfg(feature = "abi")]
-mod template;
+
+// The host's side.
+#[cfg(feature = "host")]
+pub mod host;
+
+// What programs pass to `libcluster`.
+mod embedding;
+
+// The test kit.
 #[cfg(feature = "testing")]
 pub mod testing;
-#[cfg(feature = "tls-no-provider")]
-pub mod tls;
+
+// HTTP, TLS, commands and file watching.
+mod tools;
+
+// The public names of the binary interface, on both of its sides.
 #[cfg(feature = "abi")]
-#[doc(hidden)]
-pub mod typed_options;
-#[cfg(feature = "watch")]
-pub mod watch;
+pub mod abi;
 
 pub use cluster_core::{
     Allow, Backoff, Changes, Completeness, NODE_ENTRIES_MAX, NameError, NetworkError, Node, NodeError,
@@ -165,37 +134,55 @@ pub use {
     schemars, tokio,
 };
 
-pub use self::{
-    config_error::ConfigError,
-    configured::Configured,
-    export_kind::ExportKind,
-    jitter::poll_delay,
-    local::{LocalIdentity, LocalNode, LocalReport},
-    properties::StrategyProperties,
-    report_error::ReportError,
-    requests::{Operation, StopReason},
-    secret::{SECRET_BYTES_MAX, Secret, SecretError},
-};
+#[cfg(feature = "http-no-provider")]
+pub use self::tools::http;
+#[cfg(all(feature = "process", unix))]
+pub use self::tools::process;
+#[cfg(feature = "tls-no-provider")]
+pub use self::tools::tls;
+#[cfg(feature = "watch")]
+pub use self::tools::watch;
 #[cfg(feature = "abi")]
 pub use self::{
-    connector::{Connector, ConnectorContext, Outcome},
-    context::{COUNTERS_MAX, Context},
-    diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext},
-    discover::Discover,
-    duration::{ConfigDuration, ConfigDurationError},
-    environment::Environment,
-    export::ExportDef,
-    registry::Registry,
-    strategy::Strategy,
-    template::{
-        AnyPlaceholder, NameTemplate, NameTemplateError, Placeholders, Suggestion, TemplateValues,
-        UnnamedError,
+    authoring::{
+        connector::{Connector, ConnectorContext, Outcome},
+        context::{COUNTERS_MAX, Context},
+        diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext},
+        discover::Discover,
+        registry::Registry,
+        strategy::Strategy,
+    },
+    options::{
+        config,
+        duration::{ConfigDuration, ConfigDurationError},
+        environment::Environment,
+        template::{
+            AnyPlaceholder, NameTemplate, NameTemplateError, Placeholders, Suggestion, TemplateValues,
+            UnnamedError,
+        },
+    },
+    runtime::export::ExportDef,
+};
+// Used by our strategies' macros, and by the cluster simulation.
+pub use self::{
+    embedding::configured::Configured,
+    values::{
+        config_error::ConfigError,
+        export_kind::ExportKind,
+        jitter::poll_delay,
+        local::{LocalIdentity, LocalNode, LocalReport},
+        properties::StrategyProperties,
+        report_error::ReportError,
+        requests::{Operation, StopReason},
+        secret::{SECRET_BYTES_MAX, Secret, SecretError},
     },
 };
-// Used by the cluster simulation.
 #[cfg(feature = "abi")]
 #[doc(hidden)]
-pub use registry::protocol::{Protocol as RegistryProtocol, StoreOperation};
+pub use self::{
+    embedding::typed_options,
+    runtime::registry::protocol::{Protocol as RegistryProtocol, StoreOperation},
+};
 
 /// Compiles and runs the examples in these pages.
 #[cfg(doctest)]

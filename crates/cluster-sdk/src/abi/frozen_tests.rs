@@ -11,8 +11,10 @@ use serde_json::Value;
 
 use crate::{
     Check, ConfigError, Connector, ConnectorContext, Context, DiagnosisContext, ExportDef, ExportKind,
-    LocalIdentity, LocalNode, LocalReport, Outcome, Result, Strategy, export::describe_all, host::Export,
-    instance::StartContext,
+    LocalIdentity, LocalNode, LocalReport, Outcome, Result, Strategy,
+    host::Export,
+    interface::encoding::{decode_local_report, encode_local_report},
+    runtime::{export::describe_all, instance::StartContext},
 };
 
 fn sample(name: &str) -> Value {
@@ -163,8 +165,8 @@ fn a_report_about_the_local_node_keeps_its_keys() {
 
     for (name, report) in [("local_up", LocalReport::Up(identity)), ("local_down", LocalReport::Down(reason))]
     {
-        assert_eq!(LocalReport::decode(sample(name).to_string().as_bytes()).as_ref(), Some(&report));
-        assert_contains(&serde_json::from_slice(&report.encode()).unwrap(), &sample(name));
+        assert_eq!(decode_local_report(sample(name).to_string().as_bytes()).as_ref(), Some(&report));
+        assert_contains(&serde_json::from_slice(&encode_local_report(report)).unwrap(), &sample(name));
     }
 }
 

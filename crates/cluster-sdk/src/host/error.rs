@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use crate::ConfigError;
 #[cfg(feature = "abi")]
-use crate::abi::{
+use crate::interface::{
     handshake::{INTERFACE_ABI_STABLE, INTERFACE_C},
     table::Code,
 };

@@ -6,11 +6,10 @@ use serde_json::Value;
 use tracing::level_filters::LevelFilter;
 
 use super::{TestHost, recorder::Recorder};
-use crate::clock::ClockControl;
 use crate::{
     Connector, Discover, ExportDef, ExportKind, LocalNode, Registry, Strategy,
-    abi::{Plugin, PluginEntry},
     host::{InstanceArgs, LoadedPlugin, PluginError},
+    runtime::{clock::ClockControl, entry::PluginEntry, export::Plugin},
 };
 
 /// Options for starting a [`TestHost`].
@@ -82,7 +81,7 @@ impl Default for TestOptions {
 }
 
 impl TestOptions {
-    crate::builders::builders! {
+    crate::values::builders::builders! {
         with_local(local: LocalNode),
         with_log_level(log_level: LevelFilter),
         with_members_max(members_max: usize),

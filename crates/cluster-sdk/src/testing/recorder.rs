@@ -64,7 +64,7 @@ pub(super) struct Recorder {
     events: Mutex<Events>,
     changed: Condvar,
     /// The fake clock, whose current step ends whenever something is recorded.
-    clock: Option<std::sync::Arc<crate::clock::FakeClock>>,
+    clock: Option<std::sync::Arc<crate::runtime::clock::FakeClock>>,
 }
 
 impl Recorder {
@@ -72,7 +72,7 @@ impl Recorder {
         Self { members_max, events: Mutex::default(), changed: Condvar::new(), clock: None }
     }
 
-    pub(super) fn with_clock(mut self, clock: std::sync::Arc<crate::clock::FakeClock>) -> Self {
+    pub(super) fn with_clock(mut self, clock: std::sync::Arc<crate::runtime::clock::FakeClock>) -> Self {
         self.clock = Some(clock);
         self
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::WAIT_MAX;
-use crate::{Registry, config, registry::protocol::OPERATION_TIMEOUT};
+use crate::{Registry, options::config, runtime::registry::protocol::OPERATION_TIMEOUT};
 
 /// The TTL for entries that must outlast the test.
 const LONG_TTL: Duration = Duration::from_secs(300);

@@ -1,0 +1,205 @@
+//! Checks that a strategy or a connector runs for `cluster-host doctor`.
+//!
+//! During a diagnosis, an instance calls `diagnose` instead of `run` or `start`, so it doesn't announce or connect
+//! anything. It returns the checks as JSON in its exit reason.
+
+use std::{collections::BTreeMap, fmt};
+
+use cluster_core::{Node, NodeError};
+use serde::{Deserialize, Serialize};
+
+/// The most checks that one diagnosis can return. Any further ones are dropped.
+pub const CHECKS_MAX: usize = 64;
+
+/// The result of one check, with a suggested fix.
+///
+/// Name the addresses, files and responses involved in the message, and suggest a command or an edit as the fix. Keep
+/// secrets out of both.
+///
+/// # Examples
+///
+/// ```
+/// use cluster_sdk::{Check, CheckResult};
+///
+/// let checks = [
+///     Check::pass("address", "10.0.0.7:9000"),
+///     Check::fail("tcp", "10.0.0.7:9000: connection refused", "start the service on 10.0.0.7"),
+///     Check::skipped("cookie", "there is no connection"),
+/// ];
+/// let worst = checks.iter().max_by_key(|check| check.result).ok_or("no checks")?;
+/// assert_eq!((worst.name.as_str(), worst.result), ("tcp", CheckResult::Fail));
+/// assert!(worst.help.is_some() && checks[0].help.is_none());
+/// # Ok::<(), &'static str>(())
+/// ```
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Check {
+    /// A one- or two-word name, such as `epmd`, `multicast` or `cookie`.
+    pub name: String,
+    /// How the check turned out.
+    pub result: CheckResult,
+    /// What the check found, in one sentence.
+    pub message: String,
+    /// How to fix the problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub help: Option<String>,
+}
+
+/// The verdict of a [`Check`], ordered from least to most severe.
+///
+/// # Examples
+///
+/// ```
+/// use cluster_sdk::CheckResult;
+///
+/// assert!(CheckResult::Skipped < CheckResult::Pass && CheckResult::Warn < CheckResult::Fail);
+/// assert_eq!(CheckResult::Warn.to_string(), "warn");
+/// ```
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum CheckResult {
+    /// The check didn't run, or was inconclusive.
+    Skipped,
+    /// The check found no problem.
+    Pass,
+    /// The check passed, but found an unusual or risky setting.
+    Warn,
+    /// The check found a problem.
+    Fail,
+}
+
+/// What to diagnose: one node, or the requirements common to all nodes.
+///
+/// # Examples
+///
+/// ```
+/// use cluster_sdk::{DiagnosisContext, Node};
+///
+/// let node = Node::try_new("a@10.0.0.7")?.address("10.0.0.7:9000");
+/// let context = DiagnosisContext::about(Some(&node));
+/// // The plugin receives it as JSON.
+/// let received: DiagnosisContext = serde_json::from_str(&serde_json::to_string(&context)?)?;
+/// assert_eq!(received, context);
+/// assert_ne!(DiagnosisContext::about(None), context);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiagnosisContext {
+    /// The node that can't be connected.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    node: Option<NodeFields>,
+}
+
+/// The JSON form of a node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+struct NodeFields {
+    name: String,
+    #[serde(default)]
+    addresses: Vec<String>,
+    #[serde(default)]
+    attributes: BTreeMap<String, String>,
+}
+
+impl Check {
+    /// Creates a check that found no problem.
+    #[must_use]
+    pub fn pass(name: &str, message: impl Into<String>) -> Self {
+        Self { name: name.to_owned(), result: CheckResult::Pass, message: message.into(), help: None }
+    }
+
+    /// Creates a check that didn't run or was inconclusive. Say why in the message.
+    #[must_use]
+    pub fn skipped(name: &str, message: impl Into<String>) -> Self {
+        Self { result: CheckResult::Skipped, ..Self::pass(name, message) }
+    }
+
+    /// Creates a check that found an unusual or risky setting.
+    #[must_use]
+    pub fn warn(name: &str, message: impl Into<String>, help: impl Into<String>) -> Self {
+        Self { result: CheckResult::Warn, help: Some(help.into()), ..Self::pass(name, message) }
+    }
+
+    /// Creates a check that found a problem.
+    #[must_use]
+    pub fn fail(name: &str, message: impl Into<String>, help: impl Into<String>) -> Self {
+        Self { result: CheckResult::Fail, help: Some(help.into()), ..Self::pass(name, message) }
+    }
+}
+
+impl CheckResult {
+    /// Returns the name used in JSON and tables: `skipped`, `pass`, `warn` or `fail`.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Skipped => "skipped",
+            Self::Pass => "pass",
+            Self::Warn => "warn",
+            Self::Fail => "fail",
+        }
+    }
+}
+
+impl fmt::Display for CheckResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl DiagnosisContext {
+    /// Creates the context for diagnosing `node`, or with `None`, the requirements common to all nodes.
+    #[must_use]
+    pub fn about(node: Option<&Node>) -> Self {
+        let node = node.map(|node| NodeFields {
+            name: node.name().to_string(),
+            addresses: node.addresses().map(str::to_owned).collect(),
+            attributes: node.attribute_map(),
+        });
+        Self { node }
+    }
+
+    /// Returns the node that cannot be connected.
+    pub(crate) fn node(&self) -> Result<Option<Node>, NodeError> {
+        let Some(fields) = &self.node else { return Ok(None) };
+        let mut node = Node::try_new(&fields.name)?;
+        for address in &fields.addresses {
+            node = node.address(address);
+        }
+        for (key, value) in &fields.attributes {
+            node = node.attribute(key, value);
+        }
+        Ok(Some(node))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Scripts and plugins in other languages read this JSON.
+    #[test]
+    fn context_keeps_the_node() {
+        let node = Node::try_new("a@h").unwrap().address("10.0.0.1:9").attribute("zone", "eu");
+        let context = DiagnosisContext::about(Some(&node));
+        let json = serde_json::to_string(&context).unwrap();
+        assert_eq!(json, r#"{"node":{"name":"a@h","addresses":["10.0.0.1:9"],"attributes":{"zone":"eu"}}}"#);
+        assert_eq!(serde_json::from_str::<DiagnosisContext>(&json).unwrap().node(), Ok(Some(node)));
+        let least: DiagnosisContext = serde_json::from_str(r#"{"node":{"name":"a@h"}}"#).unwrap();
+        assert_eq!(least.node(), Ok(Some(Node::try_new("a@h").unwrap())));
+        assert_eq!(serde_json::to_string(&DiagnosisContext::about(None)).unwrap(), "{}");
+        let invalid: DiagnosisContext = serde_json::from_str(r#"{"node":{"name":"a"}}"#).unwrap();
+        assert!(invalid.node().is_err());
+    }
+
+    /// Plugins in other languages write this JSON.
+    #[test]
+    fn checks_have_a_stable_json_form() {
+        let checks = [Check::fail("epmd", "no answer", "start it"), Check::pass("cookie", "read")];
+        assert_eq!(
+            serde_json::to_string(&checks).unwrap(),
+            concat!(
+                r#"[{"name":"epmd","result":"fail","message":"no answer","help":"start it"},"#,
+                r#"{"name":"cookie","result":"pass","message":"read"}]"#
+            )
+        );
+    }
+}

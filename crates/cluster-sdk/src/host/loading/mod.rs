@@ -1,0 +1,13 @@
+//! The host's side of the ABI: checks a plugin's tables, calls through them, and decodes the calls that come back.
+//!
+//! The rest of [`host`](super) works without it, which is how `libcluster` runs closures as if they were plugins.
+
+mod c_table;
+pub(super) mod calls;
+mod conflicts;
+pub(super) mod decoder;
+mod host_functions;
+pub mod layout;
+mod linked;
+pub(super) mod loaded_plugin;
+pub(super) mod running_instance;

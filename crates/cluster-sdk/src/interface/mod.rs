@@ -1,0 +1,8 @@
+//! The binary interface: the handshake, the function tables and their codes. It's frozen, and [`abi`](crate::abi)
+//! describes it.
+
+pub(crate) mod encoding;
+pub(crate) mod guard;
+pub mod handshake;
+pub(crate) mod mutex;
+pub mod table;

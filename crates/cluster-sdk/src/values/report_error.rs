@@ -1,0 +1,23 @@
+//! Why the daemon rejects a report.
+
+/// The error returned when the daemon rejects a report. Earlier reports stay in effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReportError {
+    /// The report has more nodes than the topology's `members_max` allows.
+    #[error("report has more nodes than members_max allows")]
+    TooMany,
+    /// The encoded nodes exceed 1 GiB, or the part's name exceeds 1 KiB.
+    #[error("report has too many bytes")]
+    TooLarge,
+    /// A node can't be decoded, for example because it is larger than 16 KiB or has more than
+    /// [`NODE_ENTRIES_MAX`](crate::NODE_ENTRIES_MAX) addresses and attributes.
+    #[error("report contains an invalid record")]
+    Malformed,
+    /// The instance is stopping or has exited.
+    #[error("topology is stopping")]
+    Stopping,
+    /// The daemon panicked, or returned a code that this version of the SDK doesn't know.
+    #[error("cluster-host failed to process the report")]
+    HostFailed,
+}
