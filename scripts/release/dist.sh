@@ -99,7 +99,7 @@ add() {
     sed "s|$here/|file:///build/libcluster-rs/|g" "$3" >"$sbom"
     [[ $system == macos ]] || scripts/release/check-binary.py "$4/$2" "$sbom" "$glibc"
 }
-add cluster-host-bundle cluster-host crates/cluster-host-bundle/cluster-host-bundle_bin.cdx.json "$bundle"
+add cluster-host-bundle cluster-host cluster-host/bundle/cluster-host-bundle_bin.cdx.json "$bundle"
 add cluster-host bin/cluster-host cluster-host/cluster-host_bin.cdx.json "$stage"
 crates=(cluster-host)
 for plugin in $plugins; do
@@ -125,7 +125,7 @@ python3 -B scripts/site/package.py "$stage" CHANGELOG.md
 cp crates/cluster-sdk/include/*.h "$stage/include/"
 cp -R deploy/{container,grafana,kubernetes,prometheus} "$stage/deploy/"
 scripts/release/licences.py "$target" "${crates[@]}" >"$stage/THIRD-PARTY-LICENCES.txt"
-scripts/release/licences.py "$target" crates/cluster-host-bundle >"$bundle/THIRD-PARTY-LICENCES.txt"
+scripts/release/licences.py "$target" cluster-host/bundle >"$bundle/THIRD-PARTY-LICENCES.txt"
 for directory in "$stage" "$bundle"; do
     cp LICENSE "$directory/"
     # All binaries contain the standard library of Rust.
@@ -136,7 +136,7 @@ done
 find dist -maxdepth 1 -name 'cluster-host[-_]*' ! -name "*[-_]$version-*" -delete
 if [[ $system == linux ]]; then
     cp -R "$bundle" dist/dynamic
-    add cluster-host-bundle.dynamic cluster-host crates/cluster-host-bundle/cluster-host-bundle_bin.cdx.json dist/dynamic
+    add cluster-host-bundle.dynamic cluster-host cluster-host/bundle/cluster-host-bundle_bin.cdx.json dist/dynamic
     scripts/release/archive.py dist/dynamic "dist/cluster-host-bundle-$version-$arch-linux-dynamic.tar.gz"
     repository=$(manifest repository)
     scripts/release/static/glibc-licence.sh "$arch-linux-gnu-gcc" "$repository" "$version" >"$bundle/GLIBC-LICENCE.txt"
