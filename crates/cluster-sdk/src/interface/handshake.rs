@@ -27,18 +27,18 @@ pub const INTERFACE_C: u32 = 2;
 /// Flag: panics unwind and can be caught. Without it, a panic aborts the process.
 pub const FLAG_PANIC_UNWIND: u32 = 1;
 
-/// Flag: the plugin was built from the same repository as its SDK. Such plugins run inside the daemon by default.
-/// Other plugins must not set it.
+/// Flag: the plugin comes from the same repository as its SDK. Such plugins run inside the daemon by default. Other
+/// plugins must not set it.
 pub const FLAG_SHIPPED: u32 = 2;
-/// The directories of the shipped plugins, relative to the repository root.
+/// The crate names of the shipped plugins.
 const SHIPPED: [&str; 7] = [
-    "plugins/strategy-basic",
-    "plugins/strategy-dns",
-    "plugins/strategy-ec2",
+    "strategy-basic",
+    "strategy-dns",
+    "strategy-ec2",
     "strategy-epmd",
     "strategy-gossip",
     "strategy-k8s",
-    "plugins/strategy-postgres",
+    "strategy-postgres",
 ];
 /// The size of a [`Handshake`] in bytes. It is the same in every version.
 pub const HANDSHAKE_BYTES: usize = 840;
@@ -155,8 +155,8 @@ pub enum HandshakeError {
 }
 
 impl Handshake {
-    /// Creates the handshake for a plugin built with this crate. `directory` is where the plugin's manifest is.
-    pub(crate) const fn new(plugin: &str, version: &str, directory: &str, exports: [u8; 512]) -> Self {
+    /// Creates the handshake for a plugin built with this crate. The strings come from the plugin's manifest.
+    pub(crate) const fn new(plugin: &str, version: &str, repository: &str, exports: [u8; 512]) -> Self {
         let unwinds = if cfg!(panic = "unwind") { FLAG_PANIC_UNWIND } else { 0 };
         Self {
             magic: MAGIC,
@@ -164,7 +164,7 @@ impl Handshake {
             abi_major: ABI_MAJOR,
             abi_minor: ABI_MINOR,
             interface: INTERFACE_ABI_STABLE,
-            flags: unwinds | if is_shipped(directory) { FLAG_SHIPPED } else { 0 },
+            flags: unwinds | if is_shipped(plugin, repository) { FLAG_SHIPPED } else { 0 },
             features_needed: 0,
             cpu_features: CPU_FEATURES_BUILT_FOR,
             sdk: padded(env!("CARGO_PKG_VERSION")),
@@ -276,20 +276,13 @@ const CPU_FEATURES_BUILT_FOR: u64 = (cfg!(target_feature = "sse4.2") as u64)
     | (cfg!(target_feature = "avx512f") as u64) << 6
     | (cfg!(target_feature = "aes") as u64) << 7;
 
-/// Whether a crate's directory is in [`SHIPPED`]. This runs at compile time, so the path never ends up in a binary.
-const fn is_shipped(directory: &str) -> bool {
-    let own = env!("CARGO_MANIFEST_DIR");
-    let root_bytes = own.len().saturating_sub("crates/cluster-sdk".len());
-    let (Some((own_root, _)), Some((root, name))) =
-        (own.split_at_checked(root_bytes), directory.split_at_checked(root_bytes))
-    else {
-        return false;
-    };
-
+/// Whether a crate is one of ours. A copy that has got another name is not, and neither is a stranger's crate that
+/// happens to have one of our names.
+const fn is_shipped(name: &str, repository: &str) -> bool {
     let mut shipped = SHIPPED.as_slice();
     while let [first, rest @ ..] = shipped {
         if is_equal(name, first) {
-            return is_equal(root, own_root);
+            return is_equal(repository, env!("CARGO_PKG_REPOSITORY"));
         }
         shipped = rest;
     }
@@ -333,4 +326,18 @@ const fn padded<const N: usize>(text: &str) -> [u8; N] {
     let (used, _padding) = bytes.split_at_mut(text.len());
     used.copy_from_slice(text.as_bytes());
     bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_plugin_is_ours_only_with_one_of_our_names_and_our_repository() {
+        let ours = env!("CARGO_PKG_REPOSITORY");
+        assert!(is_shipped("strategy-dns", ours));
+        assert!(!is_shipped("strategy-dns-copy", ours));
+        assert!(!is_shipped("strategy-dns", "https://example.com/someone/strategy-dns"));
+        assert!(!is_shipped("strategy-dns", ""));
+    }
 }

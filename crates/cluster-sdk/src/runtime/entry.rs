@@ -98,10 +98,10 @@ impl PluginEntry {
     pub const fn new<P: Plugin>(
         plugin: &str,
         version: &str,
-        directory: &str,
+        repository: &str,
         header: &'static LibHeader,
     ) -> Self {
-        let handshake = Handshake::new(plugin, version, directory, exports_text(P::EXPORTS));
+        let handshake = Handshake::new(plugin, version, repository, exports_text(P::EXPORTS));
         Self { handshake, header: HeaderPtr(header) }
     }
 

@@ -112,7 +112,7 @@ macro_rules! __plugin_entry {
         $crate::abi::PluginEntry::new::<Exports>(
             env!("CARGO_PKG_NAME"),
             env!("CARGO_PKG_VERSION"),
-            env!("CARGO_MANIFEST_DIR"),
+            env!("CARGO_PKG_REPOSITORY"),
             &HEADER,
         )
     };
