@@ -191,3 +191,31 @@ fn a_node_that_is_not_part_of_the_cluster_writes_nothing() {
     host.stop().unwrap();
     assert_eq!(change("absent", |store| store.announcements), 0);
 }
+
+/// A store that needs 8 s for a list.
+struct Distant;
+
+impl Registry for Distant {
+    const NAME: &'static str = "distant";
+    type Config = Config;
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
+    async fn connect(_: &Config, _: &str) -> Result<Self> {
+        Ok(Self)
+    }
+
+    async fn announce(&mut self, _: &Node, _: Duration) -> Result<()> {
+        Ok(())
+    }
+
+    async fn list(&mut self) -> Result<Vec<Result<Node>>> {
+        tokio::time::sleep(Duration::from_secs(8)).await;
+        Ok(vec![Ok(Node::try_new("b@h")?)])
+    }
+}
+
+#[test]
+fn a_registry_can_give_its_store_more_time() {
+    let host = TestOptions::with_fake_clock().registry::<Distant>(json!({ "store": "" })).unwrap();
+    assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
+}

@@ -29,6 +29,7 @@ use crate::{
 const TCP: ConnectorId = ConnectorId(1);
 pub(crate) const DETECTOR_PORT: u16 = 7950;
 const REGISTRY_INTERVAL: Duration = Duration::from_secs(3);
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A daemon from its start to its end.
 #[derive(Debug)]
@@ -84,7 +85,9 @@ impl Daemon {
         let mut daemon = Self {
             gossip: (!options.omits_gossip && !options.has_seeds())
                 .then(|| GossipProtocol::new(GOSSIP, &options.config, seed, now)),
-            registry: options.registers.then(|| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant)),
+            registry: options
+                .registers
+                .then(|| RegistryProtocol::new(REGISTRY_INTERVAL, REGISTRY_TIMEOUT, now.instant)),
             membership: Membership::new(membership, now),
             detector: options.detects.then(|| detector(seed, now.instant)),
             local,
@@ -144,7 +147,10 @@ impl Daemon {
             self.membership.strategy_stopped(&name, now);
         }
         self.gossip = self.gossip.take().map(|_| GossipProtocol::new(GOSSIP, &options.config, seed, now));
-        self.registry = self.registry.take().map(|_| RegistryProtocol::new(REGISTRY_INTERVAL, now.instant));
+        self.registry = self
+            .registry
+            .take()
+            .map(|_| RegistryProtocol::new(REGISTRY_INTERVAL, REGISTRY_TIMEOUT, now.instant));
         self.membership.strategy_started(&topology(REGISTRY), now);
         self.configure_discovery(options, now.instant);
         self.start_gossip(options, now);

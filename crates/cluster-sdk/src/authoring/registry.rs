@@ -21,7 +21,7 @@ use crate::{
 ///   [`announce`](Registry::announce). A cluster's first node therefore lists a store that nobody has written to.
 /// - It announces the local node at a jittered [interval](Registry::interval), and whenever the node changes. This
 ///   *renews* the node's entry. The `heartbeats` counter tracks the attempts.
-/// - If an operation fails or takes longer than 5 s, it drops the connection and reconnects, with backoff capped at one
+/// - If an operation fails or takes longer than the [`TIMEOUT`](Registry::TIMEOUT), it drops the connection and reconnects, with backoff capped at one
 ///   interval. A single error, such as an idle connection being closed, doesn't count as an outage.
 /// - A store outage doesn't affect any member, and afterwards every node gets time to renew its entry.
 /// - A node whose entry expires counts as silent. A node that leaves is removed immediately.
@@ -30,6 +30,13 @@ use crate::{
 /// - Invalid entries are skipped, and the topology's status says why.
 /// - If two processes use the same name, the newer one becomes the member, and the other's topology shows the conflict.
 /// - `cluster-host discover` and `doctor` never write to the store.
+///
+/// A config file for the example below needs a node, and no connector unless the nodes run Erlang:
+///
+/// ```toml
+/// node.name = "web@10.0.0.5"
+/// topologies.shop = { strategy = "memory", connect = "none" }
+/// ```
 ///
 /// Test your registry against its real store with `cluster_sdk::testing::check_registry`.
 ///
@@ -85,6 +92,11 @@ pub trait Registry: Sized + 'static {
     type Config: DeserializeOwned + JsonSchema;
     /// The default time between renewals, and between lists.
     const INTERVAL: Duration = Duration::from_secs(3);
+    /// The time limit for one call of any method but [`changed`](Registry::changed).
+    ///
+    /// A node whose call hangs has to be able to try again before it counts as silent, so a longer limit also delays the
+    /// report of a killed node. All nodes must use the same value.
+    const TIMEOUT: Duration = Duration::from_secs(5);
 
     /// Returns the time between renewals. Override this to make it configurable. All nodes must use the same value.
     #[must_use]
@@ -132,6 +144,9 @@ pub trait Registry: Sized + 'static {
     }
 
     /// Returns all unexpired entries. If an entry can't be decoded, put an `Err` that names its key in the list.
+    ///
+    /// The entries of nodes that have left stay for an hour, so after a few deploys there are many more entries than
+    /// nodes. Read them with one request if you can, and not with one for each.
     ///
     /// This runs before the first [`announce`](Registry::announce). If your table, bucket or directory doesn't exist
     /// yet, return an empty list: after an error, no node would ever get to create it.

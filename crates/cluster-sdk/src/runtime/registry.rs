@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result};
 use cluster_core::{Node, NodeList, Reason, Report};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use self::protocol::{OPERATION_TIMEOUT, Protocol, StoreOperation};
+use self::protocol::{Protocol, StoreOperation};
 use crate::{
     authoring::{
         context::Context,
@@ -24,7 +24,7 @@ const LAST_OPERATION_TIMEOUT: Duration = Duration::from_secs(1);
 const SKIPPED_HELP: &str = "correct or delete the entry in the store";
 
 #[derive(Debug, thiserror::Error)]
-#[error("the store did not answer within {} s", .0.as_secs())]
+#[error("the store did not answer within {} s", .0.as_secs_f64())]
 struct NoAnswer(Duration);
 
 struct RunningRegistry {
@@ -32,6 +32,8 @@ struct RunningRegistry {
     /// The cluster's name.
     cluster: String,
     protocol: Protocol,
+    /// See [`Registry::TIMEOUT`].
+    timeout: Duration,
     /// Why entries in the last list were skipped.
     skipped: Option<Reason>,
     stopping: Pin<Box<dyn Future<Output = StopReason>>>,
@@ -40,13 +42,14 @@ struct RunningRegistry {
 
 /// Runs until the topology stops. Store errors are reported, but don't end the instance.
 pub(crate) async fn run<R: Registry>(config: R::Config, ctx: Context) -> Result<()> {
-    let protocol = Protocol::new(R::interval(&config), Instant::now().into_std());
+    let protocol = Protocol::new(R::interval(&config), R::TIMEOUT, Instant::now().into_std());
     let mut session = RunningRegistry {
         stopping: Box::pin(ctx.stopping()),
         stopped: None,
         skipped: None,
         cluster: String::new(),
         protocol,
+        timeout: R::TIMEOUT,
         ctx,
     };
     session.handle_local();
@@ -77,7 +80,7 @@ pub(crate) async fn diagnose<R: Registry>(config: R::Config, local: LocalNode) -
         Ok((valid_nodes(store.list().await?), store.checks()))
     };
     let listed: Result<_> =
-        timeout(OPERATION_TIMEOUT, listed).await.unwrap_or_else(|_| Err(NoAnswer(OPERATION_TIMEOUT).into()));
+        timeout(R::TIMEOUT, listed).await.unwrap_or_else(|_| Err(NoAnswer(R::TIMEOUT).into()));
     let (first, others) = match listed {
         Ok(((nodes, None), checks)) => {
             (Check::pass("store", format!("it has {} nodes", nodes.len())), checks)
@@ -144,7 +147,8 @@ impl RunningRegistry {
         let mut operation = Box::pin(operation);
         let began = Instant::now();
         loop {
-            let allowed = if self.stopped.is_some() { LAST_OPERATION_TIMEOUT } else { OPERATION_TIMEOUT };
+            let allowed =
+                if self.stopped.is_some() { LAST_OPERATION_TIMEOUT.min(self.timeout) } else { self.timeout };
             let report_at = self.protocol.report_at().map(Instant::from_std);
             let deadline = began + allowed;
             tokio::select! {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::WAIT_MAX;
-use crate::{Registry, options::config, runtime::registry::protocol::OPERATION_TIMEOUT};
+use crate::{Registry, options::config};
 
 /// The TTL for entries that must outlast the test.
 const LONG_TTL: Duration = Duration::from_secs(300);
@@ -91,7 +91,7 @@ async fn check<R: Registry>(config: &R::Config) -> Result<()> {
     .await?;
 
     step("a node that leaves must be listed as having left", async {
-        in_time("withdraw", second.0.withdraw(&bob, LONG_TTL)).await?;
+        in_time(R::TIMEOUT, "withdraw", second.0.withdraw(&bob, LONG_TTL)).await?;
         wait_for(&mut first, &bob.clone().with_left()).await
     })
     .await?;
@@ -105,7 +105,7 @@ async fn check<R: Registry>(config: &R::Config) -> Result<()> {
 
     step("an entry must expire after its `ttl`, or when its connection ends", async {
         let mortal = Node::try_new("carol@10.0.0.3")?.with_incarnation(1);
-        let mut last = Timed(in_time("connect", R::connect(config, &cluster)).await?);
+        let mut last = Timed(in_time(R::TIMEOUT, "connect", R::connect(config, &cluster)).await?);
         last.announce(&mortal, SHORT_TTL).await?;
         drop(last);
         while entry(&mut second, &mortal).await?.is_some() {
@@ -129,27 +129,27 @@ struct Timed<R>(R);
 
 impl<R: Registry> Timed<R> {
     async fn announce(&mut self, node: &Node, ttl: Duration) -> Result<()> {
-        in_time("announce", self.0.announce(node, ttl)).await
+        in_time(R::TIMEOUT, "announce", self.0.announce(node, ttl)).await
     }
 }
 
-async fn in_time<T>(method: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
-    let result = timeout(OPERATION_TIMEOUT, call).await;
-    let result = result.unwrap_or_else(|_| Err(anyhow!("the daemon waits only {OPERATION_TIMEOUT:?}")));
+async fn in_time<T>(limit: Duration, method: &str, call: impl Future<Output = Result<T>>) -> Result<T> {
+    let result = timeout(limit, call).await;
+    let result = result.unwrap_or_else(|_| Err(anyhow!("the daemon waits only {limit:?}")));
     result.with_context(|| format!("`{method}` failed"))
 }
 
 /// Connects to a cluster that has no nodes yet, and lists it as the daemon would.
 async fn connect<R: Registry>(config: &R::Config, cluster: &str) -> Result<Timed<R>> {
-    let mut store = in_time("connect", R::connect(config, cluster)).await?;
-    let entries = in_time("list", store.list()).await?;
+    let mut store = in_time(R::TIMEOUT, "connect", R::connect(config, cluster)).await?;
+    let entries = in_time(R::TIMEOUT, "list", store.list()).await?;
     ensure!(entries.is_empty(), "a new cluster has the entries {entries:?}");
     Ok(Timed(store))
 }
 
 /// Returns the listed entry that has the same name as `node`.
-async fn entry(store: &mut Timed<impl Registry>, node: &Node) -> Result<Option<Node>> {
-    let nodes = in_time("list", store.0.list()).await?.into_iter().collect::<Result<Vec<_>>>()?;
+async fn entry<R: Registry>(store: &mut Timed<R>, node: &Node) -> Result<Option<Node>> {
+    let nodes = in_time(R::TIMEOUT, "list", store.0.list()).await?.into_iter().collect::<Result<Vec<_>>>()?;
     Ok(nodes.into_iter().find(|listed| listed.name() == node.name()))
 }
 

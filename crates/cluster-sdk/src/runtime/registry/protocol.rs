@@ -23,8 +23,6 @@ use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
 
 /// How long to keep the tombstone of a node that left. A crashed node stays a member for just as long.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);
-/// The timeout for each store operation.
-pub(crate) const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a report may take to reach the membership.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 /// The minimum gap between lists that are triggered by notifications.
@@ -51,6 +49,8 @@ pub enum StoreOperation {
 #[doc(hidden)]
 pub struct Protocol {
     interval: Duration,
+    /// The time limit for each store operation.
+    timeout: Duration,
     connection: Connection,
     /// How many failures there have been since everything last worked.
     failures: u32,
@@ -103,9 +103,10 @@ enum StoreHealth {
 
 #[doc(hidden)]
 impl Protocol {
-    pub fn new(interval: Duration, now: Instant) -> Self {
+    pub fn new(interval: Duration, timeout: Duration, now: Instant) -> Self {
         Self {
             interval: interval.max(Duration::from_millis(1)),
+            timeout,
             connection: Connection::Closed { retry_at: now },
             failures: 0,
             health: StoreHealth::Starting,
@@ -214,11 +215,11 @@ impl Protocol {
         self.health = match self.health {
             StoreHealth::Starting | StoreHealth::Outage if self.failures > 0 => StoreHealth::Outage,
             StoreHealth::Outage => {
-                StoreHealth::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() }
+                StoreHealth::Recovering { until: now + self.timeout + self.grace_period() }
             }
             StoreHealth::Recovering { until } if now < until => self.health,
             StoreHealth::Working { .. } if self.report_at().is_some_and(|at| at <= now) => {
-                StoreHealth::Recovering { until: now + OPERATION_TIMEOUT + self.grace_period() }
+                StoreHealth::Recovering { until: now + self.timeout + self.grace_period() }
             }
             _ => StoreHealth::Working { listed_at: now },
         };
@@ -342,7 +343,7 @@ impl Protocol {
 
     /// Returns how long a node may be missing from the list: enough for one hung operation and the next attempt.
     fn grace_period(&self) -> Duration {
-        OPERATION_TIMEOUT + self.interval * INTERVALS_MAX
+        self.timeout + self.interval * INTERVALS_MAX
     }
 
     /// Returns the interval shortened by up to a fifth, so that nodes don't all hit the store at once.

@@ -12,6 +12,7 @@ use cluster_core::{
 
 use super::*;
 
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(5);
 const INTERVAL: Duration = Duration::from_secs(3);
 const STEP: Duration = Duration::from_millis(20);
 
@@ -80,7 +81,7 @@ impl World {
             self.now,
         );
         membership.strategy_started(&Self::topology(), self.now);
-        let mut protocol = Protocol::new(INTERVAL, self.now.instant);
+        let mut protocol = Protocol::new(INTERVAL, OPERATION_TIMEOUT, self.now.instant);
         let local = node(index).with_incarnation(self.now.wall.elapsed_millis());
         protocol.handle_local(Some(local), self.now.instant);
         let peer = Peer { protocol, membership, events: Vec::new(), is_running: true, is_cut_off: false };
@@ -330,7 +331,7 @@ fn a_killed_node_is_down_and_a_stopped_node_is_removed() {
 #[test]
 fn notifications_cause_lists() {
     let now = start().instant;
-    let mut protocol = Protocol::new(INTERVAL, now);
+    let mut protocol = Protocol::new(INTERVAL, OPERATION_TIMEOUT, now);
     protocol.handle_connected(now);
     protocol.handle_list(Vec::new(), now, 1.0);
     assert_eq!(protocol.poll_operation(now), None);
@@ -349,7 +350,7 @@ fn notifications_cause_lists() {
 #[test]
 fn only_the_second_failure_is_an_outage() {
     let now = start().instant;
-    let mut protocol = Protocol::new(INTERVAL, now);
+    let mut protocol = Protocol::new(INTERVAL, OPERATION_TIMEOUT, now);
     protocol.handle_local(Some(node(1)), now);
     protocol.handle_connected(now);
     protocol.handle_list(Vec::new(), now, 1.0);
@@ -362,7 +363,7 @@ fn only_the_second_failure_is_an_outage() {
 #[test]
 fn a_new_name_replaces_the_old_one() {
     let now = start().instant;
-    let mut protocol = Protocol::new(INTERVAL, now);
+    let mut protocol = Protocol::new(INTERVAL, OPERATION_TIMEOUT, now);
     protocol.handle_local(Some(node(1)), now);
     protocol.handle_connected(now);
     protocol.handle_list(Vec::new(), now, 1.0);
