@@ -6,7 +6,7 @@
 use std::{fmt, fs, path::Path};
 
 use cluster_client::Topology;
-use cluster_core::{Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot};
+use cluster_core::{Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot, TopologyName};
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -45,6 +45,8 @@ pub(crate) struct ReadinessInputs<'a> {
     /// The local node's name, if known.
     pub(crate) node: Option<&'a NodeName>,
     pub(crate) topologies: &'a [Topology],
+    /// The topologies whose strategy or connector can't run.
+    pub(crate) without_plugin: &'a [TopologyName],
     /// Whether the topologies still have time for their first answer.
     pub(crate) is_starting: bool,
     pub(crate) state_directory: Option<&'a Path>,
@@ -172,10 +174,8 @@ impl ReadinessState {
         }
 
         let awaited =
-            Vec::from_iter(inputs.topologies.iter().filter(|it| self.awaits(it, inputs.is_starting)));
-        missing.extend(awaited.iter().take(NAMED_MAX).map(|topology| {
-            format!("topology {} has not answered yet ({})", topology.name, topology.status.health)
-        }));
+            Vec::from_iter(inputs.topologies.iter().filter_map(|it| self.topology_problem(it, inputs)));
+        missing.extend(awaited.iter().take(NAMED_MAX).cloned());
         if awaited.len() > NAMED_MAX {
             missing.push(format!("{} more topologies", awaited.len() - NAMED_MAX));
         }
@@ -220,6 +220,20 @@ impl ReadinessState {
         } else {
             None
         }
+    }
+
+    /// Returns why a topology holds up readiness, if it does.
+    fn topology_problem(&self, topology: &Topology, inputs: ReadinessInputs<'_>) -> Option<String> {
+        let name = &topology.name;
+
+        // Like a missing permission, a bad plugin won't fix itself, and it should stop the rollout that brought it.
+        let counts = self.config.topologies.as_ref().is_none_or(|named| named.contains(name));
+        if counts && !self.was_ready && inputs.without_plugin.contains(name) {
+            return Some(format!("topology {name} can't run its plugin"));
+        }
+
+        let is_awaited = self.awaits(topology, inputs.is_starting);
+        is_awaited.then(|| format!("topology {name} has not answered yet ({})", topology.status.health))
     }
 
     fn awaits(&self, topology: &Topology, is_starting: bool) -> bool {

@@ -31,6 +31,7 @@ impl Machine {
         let config = c_plugin::config(nodes.to_str().unwrap()) + OURS;
         let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
         host.wait_up(&["ours@h", "theirs@h"]);
+        host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
         Self { host, plugins, data }
     }
 
@@ -83,6 +84,9 @@ impl Machine {
         self.host.restart_with_state();
         self.host.wait_health("hall", "degraded", &[error]);
         self.host.wait_health("ours", "running", &[]);
+        self.host.wait_for("readiness, which it had before", || {
+            self.host.cli("ready").status.success().then_some(())
+        });
         self.host.wait_up(&members);
         self.host.wait_for("the log", || {
             let log = self.host.log();
@@ -157,4 +161,53 @@ fn mistakes_that_no_file_explains_keep_the_daemon_from_starting() {
         assert_eq!(host.wait_end().code(), Some(2));
         assert!(host.log().contains(error), "{}", host.log());
     }
+}
+
+/// Starts a new daemon with the C example, which has these changes, and with this text in its config file.
+fn start_new(changes: &[(&str, &str)], edit: impl FnOnce(String) -> String) -> Machine {
+    let plugins = Plugins::with(&[EPMD]);
+    c_plugin::build(&plugins, changes);
+    let data = private_directory();
+    let nodes = data.path().join("nodes");
+    fs::write(&nodes, "theirs@h").unwrap();
+
+    let config = edit(c_plugin::config(nodes.to_str().unwrap()) + OURS);
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    Machine { host, plugins, data }
+}
+
+/// Checks that a new daemon stays unready beyond the time that a slow source gets, and is ready after the `repair`.
+fn check_unready_until(machine: &Machine, repair: impl FnOnce(&Machine)) {
+    machine.host.wait_up(&["ours@h"]);
+    // The daemon only logs this once that time is over.
+    machine.host.wait_line("topology hall can't run its plugin");
+    assert_eq!(machine.host.cli("ready").status.code(), Some(1));
+
+    repair(machine);
+    machine.host.wait_up(&["ours@h", "theirs@h"]);
+    machine.host.wait_for("readiness", || machine.host.cli("ready").status.success().then_some(()));
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_new_node_with_a_misspelled_option_is_unready_until_it_is_corrected() {
+    let machine = start_new(&[], |config| config.replace("file = ", "flie = "));
+    check_unready_until(&machine, |machine| machine.edit("flie = ", "file = "));
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_new_node_whose_plugin_crashes_is_unready_until_it_is_replaced() {
+    let machine = start_new(&[("    FILE *file", "    abort();\n    FILE *file")], |config| config);
+    check_unready_until(&machine, |machine| machine.install(FILE, &version(&[])));
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_new_node_whose_pinned_file_is_missing_is_unready_until_it_arrives() {
+    let pinned = version(&[("\"0.1.0\"", "\"0.2.0\"")]);
+    let pin =
+        format!("[plugins.machines]\nsha256 = ['{}']\n", cluster_loader::ContentHash::of_bytes(&pinned));
+    let machine = start_new(&[], |config| config + &pin);
+    check_unready_until(&machine, |machine| machine.install("libmachines-next.so", &pinned));
 }

@@ -375,6 +375,7 @@ impl Backend for FakeHost {
             snapshot: &snapshot,
             node: Some(&self.node),
             topologies: &self.topologies,
+            without_plugin: &[],
             is_starting: true,
             state_directory: None,
         };

@@ -45,6 +45,7 @@ fn check_at(
         snapshot: &snapshot,
         node: Some(&node),
         topologies,
+        without_plugin: &[],
         is_starting,
         state_directory: None,
     };

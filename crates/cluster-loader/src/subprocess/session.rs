@@ -224,6 +224,7 @@ impl RunningProcess {
         let (kind, reason) = match cause {
             ExitCause::Exited(kind, reason) => (kind, reason),
             ExitCause::Closed => {
+                self.dispatcher.receiver.crashed();
                 let exit = describe_exit(status);
                 let message = match self.output_lines.last() {
                     Some(line) => format!("{exit}; its last output was {line:?}"),

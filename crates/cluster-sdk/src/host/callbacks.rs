@@ -90,6 +90,8 @@ pub trait HostCallbacks: Send + Sync {
     fn local(&self, report: LocalReport) {
         drop(report);
     }
+    /// Handles the death of the instance's process. Its [exit](Self::exited) follows.
+    fn crashed(&self) {}
     /// Handles the instance's exit.
     fn exited(&self, exit: Exit);
 }

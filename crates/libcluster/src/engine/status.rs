@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
 use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
 use parking_lot::Mutex;
 
-use crate::engine::{check::HealthCheck, clock};
+use crate::engine::{check::HealthCheck, clock, desired::ResolvedPlugin};
 
 /// The maximum number of counters per topology.
 const COUNTERS_MAX: usize = 128;
@@ -44,6 +44,10 @@ pub struct TopologyStats {
     pub last_success: Option<SystemTime>,
     /// The strategy's errors, by kind.
     pub errors: DiscoveryErrors,
+    /// Whether the strategy's plugin was unusable when it was configured, or has crashed or panicked since.
+    pub has_faulty_strategy: bool,
+    /// Whether the connector's plugin was unusable when it was configured.
+    pub has_faulty_connector: bool,
     /// The health that the strategy last reported.
     pub(crate) reported: Option<(Health, Option<Reason>)>,
 }
@@ -59,10 +63,12 @@ impl SharedStatus {
         self.topologies.lock().remove(topology);
     }
 
-    /// Sets the connector's name and isolation.
-    pub(crate) fn set_connector(&self, topology: &TopologyName, name: &str, isolation: Option<Isolation>) {
+    /// Sets a topology's connector.
+    pub(crate) fn set_connector(&self, topology: &TopologyName, plugin: Option<&ResolvedPlugin>) {
         self.with(topology, |entry| {
-            (entry.connector, entry.connector_isolation) = (name.to_owned(), isolation);
+            plugin.map_or("none", |plugin| &plugin.name).clone_into(&mut entry.connector);
+            entry.connector_isolation = plugin.map(ResolvedPlugin::isolation);
+            entry.has_faulty_connector = plugin.is_some_and(|plugin| !plugin.is_usable);
         });
     }
 
@@ -116,6 +122,11 @@ impl SharedStatus {
     /// Records that the strategy exited with an error.
     pub(crate) fn record_failure(&self, topology: &TopologyName) {
         self.with(topology, |entry| entry.errors.exited = entry.errors.exited.saturating_add(1));
+    }
+
+    /// Records that the strategy has crashed or panicked.
+    pub(crate) fn record_crash(&self, topology: &TopologyName) {
+        self.with(topology, |entry| entry.has_faulty_strategy = true);
     }
 
     /// Records the strategy's or connector's counters.

@@ -123,6 +123,11 @@ impl CallDecoder {
         }
     }
 
+    /// Passes on that the instance's process has died. It can't say so itself, so there is no [`Call`] for that.
+    pub fn crashed(&self) {
+        self.guarded((), |callbacks| callbacks.crashed());
+    }
+
     /// Calls host code. A panic there isn't the plugin's fault.
     fn guarded<T>(&self, otherwise: T, call: impl FnOnce(&dyn HostCallbacks) -> T) -> T {
         if self.has_exited() { otherwise } else { self.outside(call).unwrap_or(otherwise) }

@@ -61,12 +61,7 @@ impl Controller {
                 added.push(name.clone());
             }
 
-            let plugin = connector.map(|(_, it)| &it.plugin);
-            self.ctx.status.set_connector(
-                name,
-                plugin.map_or("none", |it| &it.name),
-                plugin.map(|it| it.isolation()),
-            );
+            self.ctx.status.set_connector(name, connector.map(|(_, it)| &it.plugin));
         }
         for name in previous.topologies.keys().filter(|name| !desired.topologies.contains_key(*name)) {
             self.remove_topology(name, added.clone(), now);

@@ -128,7 +128,16 @@ impl HostCallbacks for InstanceCallbacks {
         self.push(InstanceEvent::Local(report));
     }
 
+    fn crashed(&self) {
+        if let InstanceId::Strategy(topology) = &self.id {
+            self.status.record_crash(topology);
+        }
+    }
+
     fn exited(&self, exit: Exit) {
+        if exit.kind == ExitKind::Panicked {
+            self.crashed();
+        }
         self.push(InstanceEvent::Exited(match exit.kind {
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,
             ExitKind::Failed | ExitKind::Panicked => ExitReason::Failed(exit.into()),
