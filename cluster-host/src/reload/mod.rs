@@ -13,6 +13,7 @@ use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
     sync::Arc,
+    thread,
     time::Duration,
 };
 
@@ -22,7 +23,7 @@ use cluster_loader::{PluginFile, PluginRegistry};
 use cluster_sdk::{config::key_path, watch::FileWatcher};
 use libcluster::engine::EngineHandle;
 use tokio::{
-    sync::{Mutex, Semaphore, watch},
+    sync::{Mutex, Semaphore, oneshot, watch},
     task::spawn_blocking,
     time::timeout,
 };
@@ -68,6 +69,9 @@ pub(crate) struct ConfigReloader {
     service: Option<String>,
     meters: Arc<Counters>,
     targets: ReloadTargets,
+    /// Held for a whole reload, which a plugin can hold up for seconds.
+    turn: Mutex<()>,
+    /// Only held for a moment, because `status` needs it.
     seen: Mutex<LastSeen>,
     detached: Arc<Semaphore>,
     /// Whether the last reload was refused.
@@ -165,6 +169,7 @@ impl ConfigReloader {
             service,
             meters,
             targets,
+            turn: Mutex::new(()),
             seen: Mutex::new(LastSeen { registry, active, read, restart_keys: None }),
             detached: Arc::new(Semaphore::new(DETACHED_RELOADS_MAX)),
             refused: watch::Sender::new(false),
@@ -221,6 +226,8 @@ impl ConfigReloader {
             let quiet = async { while let Ok(Ok(_)) = timeout(QUIET, watcher.changed()).await {} };
             let _still_changing = timeout(QUIET_WAIT_MAX, quiet).await;
 
+            // A reload that somebody else has begun may be reading the same change.
+            drop(self.turn.lock().await);
             if self.is_outdated().await {
                 let _logged = self.reload().await;
             }
@@ -239,23 +246,29 @@ impl ConfigReloader {
 
     /// Reads the configuration and the plugins again, and applies them.
     async fn reload(&self) -> Result<Reloaded, ReloadError> {
-        let mut seen = self.seen.lock().await;
-        seen.read = Fingerprint::new(&self.config, seen.registry.directories());
+        let _turn = self.turn.lock().await;
+        let (old_registry, active) = self.current().await;
+        let read = Fingerprint::new(&self.config, old_registry.directories());
 
         let applied = async {
-            let (registry, checked) = self.check(&seen.registry, &seen.active.config).await?;
+            let (registry, checked) = self.check(&old_registry, &active.config).await?;
             self.meters.plugins(&registry);
             let ValidatedConfig { mut resolved, warnings } = checked?;
-            resolved.keep_strategies_of(&seen.active);
-            let changes = self.compare(&seen.active, &resolved)?;
+            resolved.keep_strategies_of(&active);
+            let changes = self.compare(&active, &resolved)?;
+            let plugin_files = file_changes(&old_registry, &registry);
+
+            // Nobody may see the new topologies next to the old plugins.
+            let mut seen = self.seen.lock().await;
             self.targets.apply(&resolved).await?;
             seen.active = resolved;
-            let plugin_files = file_changes(&seen.registry, &registry);
             seen.registry = Arc::new(registry);
             Ok(Reloaded { changes, plugin_files, warnings, previews: BTreeMap::new() })
         };
 
         let outcome = applied.await;
+        let mut seen = self.seen.lock().await;
+        seen.read = read;
         seen.restart_keys = match &outcome {
             Err(ReloadError::RestartRequired { keys, .. }) => Some(keys.clone()),
             _ => None,
@@ -281,8 +294,7 @@ impl ConfigReloader {
     /// Returns what a reload would change. Each new or changed strategy runs once, to find out which nodes
     /// would join or leave.
     pub(crate) async fn dry_run(&self) -> Result<Reloaded, ReloadError> {
-        let registry = self.registry().await;
-        let active = self.seen.lock().await.active.clone();
+        let (registry, active) = self.current().await;
         let (scanned, checked) = self.check(&registry, &active.config).await?;
         let ValidatedConfig { mut resolved, warnings } = checked?;
 
@@ -292,6 +304,11 @@ impl ConfigReloader {
         let engine = &self.targets.engine;
         let previews = dry_run(&resolved, &changes, engine.log(), engine.node().as_ref()).await;
         Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
+    }
+
+    async fn current(&self) -> (Arc<PluginRegistry>, ResolvedConfig) {
+        let seen = self.seen.lock().await;
+        (Arc::clone(&seen.registry), seen.active.clone())
     }
 
     /// Rescans the plugin directory, and checks the configuration against it. The registry is returned even
@@ -305,13 +322,16 @@ impl ConfigReloader {
         let active = active.clone();
         let registry = Arc::clone(registry);
 
-        // Reading files and loading plugins both block.
-        let task = spawn_blocking(move || {
+        // Reading files and asking plugins both block. A runtime would wait for one of its own threads when the daemon
+        // stops, so this gets a separate one.
+        let (sender, result) = oneshot::channel();
+        let work = move || {
             let mut registry = registry.rescan();
             let checked = check(&path, &active, &mut registry);
-            (registry, checked)
-        });
-        task.await.map_err(|error| ReloadError::Check(error.to_string()))
+            drop(sender.send((registry, checked)));
+        };
+        thread::Builder::new().name("reload".to_owned()).spawn(work).map_err(StartError::Thread)?;
+        result.await.map_err(|_panicked| ReloadError::Check("its thread has panicked".to_owned()))
     }
 }
 

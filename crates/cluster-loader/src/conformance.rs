@@ -107,7 +107,7 @@ fn load(program: &Path, path: &Path) -> Result<((LoadedPlugin, InspectedPlugin),
     let (copy, inspected) = inspect::open_sealed_copy(path).map_err(|reason| failure(&reason.at(path)))?;
     let process = ProcessConfig::default();
     let limits = Limits::of(&process);
-    let launcher = Launcher::new(program, Source::File(&inspected), process);
+    let launcher = Launcher::new(program, Source::File(&inspected), process, std::sync::Arc::default());
     // Any other problem with the description is left for the next check to explain.
     if let Err(PluginError::Unknown(error)) = launcher.map_err(|error| failure(&error))?.describe() {
         return Err(failure(&error));

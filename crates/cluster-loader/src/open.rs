@@ -87,7 +87,8 @@ pub fn open_plugin(
     #[cfg(feature = "loader")]
     match program {
         Some(program) => {
-            Ok(Arc::new(crate::subprocess::Launcher::new(program, source, isolation.process())?))
+            let hang = registry.hang(source);
+            Ok(Arc::new(crate::subprocess::Launcher::new(program, source, isolation.process(), hang)?))
         }
         None => Ok(Arc::new(crate::loader::load(source)?)),
     }

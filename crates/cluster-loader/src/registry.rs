@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     env::consts::DLL_SUFFIX,
     fmt,
     path::{Path, PathBuf},
@@ -10,6 +10,7 @@ use std::{
 };
 
 use cluster_sdk::{ExportKind, Reason, abi::PluginEntry, config::suggestion};
+use parking_lot::Mutex;
 
 use crate::{
     config::{PluginPin, PluginsConfig},
@@ -20,7 +21,7 @@ use crate::{
     },
     pins::Selection,
     scan::{self, DirectoryError, PluginFile},
-    source::{BuiltinPlugin, Source},
+    source::{BuiltinPlugin, Hang, Source},
 };
 
 /// The connector for a node's topologies that don't set `connect`.
@@ -66,6 +67,8 @@ pub struct PluginRegistry {
     selection: Selection,
     /// What the files supplied at earlier scans, for those that are rejected now.
     lost: Vec<LostExport>,
+    /// Whether each plugin has hung, by its path. All topologies share that until the next scan.
+    hangs: Mutex<BTreeMap<String, Arc<Hang>>>,
     guard: Option<Guard>,
     /// A directory that isn't searched, but in which users tend to put plugins.
     likely_directory: Option<PathBuf>,
@@ -396,6 +399,11 @@ impl PluginRegistry {
                 Err(LookupError { message, help: help.to_owned(), cause: LookupErrorCause::Ambiguous })
             }
         }
+    }
+
+    #[cfg_attr(not(feature = "loader"), expect(dead_code, reason = "only plugin processes can time out"))]
+    pub(crate) fn hang(&self, source: Source<'_>) -> Arc<Hang> {
+        Arc::clone(self.hangs.lock().entry(source.to_string()).or_default())
     }
 
     /// Asks the guard, if there is one.

@@ -1,8 +1,11 @@
 //! Where a plugin comes from: a file, or this program.
 
-use std::{fmt, path::Path};
+use std::{fmt, path::Path, sync::OnceLock};
 
-use cluster_sdk::{abi::PluginEntry, host::LoadedPlugin};
+use cluster_sdk::{
+    abi::PluginEntry,
+    host::{LoadedPlugin, PluginError},
+};
 
 use crate::{
     error::LoadError,
@@ -38,6 +41,9 @@ pub enum Source<'a> {
     /// A plugin that is linked into this program.
     Builtin(&'a BuiltinPlugin),
 }
+
+/// Set once a plugin has left a request unanswered. Each further one would only cost the same time again.
+pub(crate) type Hang = OnceLock<PluginError>;
 
 impl<'a> Source<'a> {
     /// Returns the plugin's name, version and exports.

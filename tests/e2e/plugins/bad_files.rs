@@ -211,3 +211,46 @@ fn long_a_new_node_whose_pinned_file_is_missing_is_unready_until_it_arrives() {
     let machine = start_new(&[], |config| config + &pin);
     check_unready_until(&machine, |machine| machine.install("libmachines-next.so", &pinned));
 }
+
+/// Returns a change to the C example with which it notes each time that it's loaded in a file, and then hangs.
+fn hanging(loads: &std::path::Path) -> String {
+    format!(
+        "#include <unistd.h>\n\
+         __attribute__((constructor)) static void hang(void) {{\n\
+             FILE *loads = fopen({loads:?}, \"a\"); fputc('x', loads); fclose(loads); pause();\n\
+         }}\nLIBCLUSTER_EXPORT"
+    )
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_plugin_that_hangs_while_it_loads_is_only_asked_once() {
+    let notes = private_directory();
+    let loads = notes.path().join("loads");
+    let plugins = Plugins::with(&[]);
+    c_plugin::build(&plugins, &[("LIBCLUSTER_EXPORT", &hanging(&loads))]);
+
+    let config = c_plugin::config("/nodes") + &c_plugin::config("/nodes").replace("hall", "annex");
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_line("cluster-host started");
+
+    // One request, and at most one start of each topology.
+    let count = fs::read(&loads).unwrap().len();
+    assert!((1..=3).contains(&count), "{count}");
+}
+
+#[test]
+fn a_plugin_that_hangs_in_a_reload_holds_up_neither_the_status_nor_the_stop() {
+    let machine = Machine::start();
+    let loads = machine.data.path().join("loads");
+    machine.install(FILE, &version(&[("LIBCLUSTER_EXPORT", &hanging(&loads))]));
+    machine.host.wait_for("the reload to load the file", || loads.exists().then_some(()));
+
+    // The reload still hangs, so the status can't know of the problem yet.
+    let (_, status, errors) = outcome(&machine.host.cli("status"));
+    assert!(status.contains("no warnings"), "{status}{errors}");
+
+    assert!(machine.host.terminate().success());
+    assert!(!machine.host.log().contains("did not respond"), "{}", machine.host.log());
+    assert_eq!(fs::read(&loads).unwrap().len(), 1);
+}

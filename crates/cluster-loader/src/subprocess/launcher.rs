@@ -35,7 +35,13 @@ use super::{
     session::{Dispatcher, RunningProcess},
     user::User,
 };
-use crate::{InstanceHandle, Plugin, error::LoadError, isolation::ProcessConfig, loader, source::Source};
+use crate::{
+    InstanceHandle, Plugin,
+    error::LoadError,
+    isolation::ProcessConfig,
+    loader,
+    source::{Hang, Source},
+};
 
 /// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
@@ -49,11 +55,17 @@ pub(crate) struct Launcher {
     file: Option<Arc<File>>,
     user: Option<User>,
     process: ProcessConfig,
+    hang: Arc<Hang>,
 }
 
 impl Launcher {
     /// Opens a checked copy of the plugin file. None of its code runs.
-    pub(crate) fn new(program: &Path, source: Source<'_>, process: ProcessConfig) -> Result<Self, LoadError> {
+    pub(crate) fn new(
+        program: &Path,
+        source: Source<'_>,
+        process: ProcessConfig,
+        hang: Arc<Hang>,
+    ) -> Result<Self, LoadError> {
         let user = process.user.as_deref().map(|name| {
             User::find(name)
                 .map_err(|message| LoadError::Isolation(format!("{source}: user {name:?}: {message}")))
@@ -67,7 +79,7 @@ impl Launcher {
             ),
         };
 
-        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, process })
+        Ok(Self { program: program.to_owned(), plugin, file, user: user.transpose()?, process, hang })
     }
 
     /// Prepares a process. Returns its command and its socket, which already holds the first message.
@@ -110,7 +122,7 @@ impl Launcher {
 
     /// Has a new process answer one request.
     fn request<T: DeserializeOwned>(&self, request: &Request) -> Result<T, PluginError> {
-        one_shot::request(self.command("request"), request)
+        one_shot::request(self.command("request"), request, &self.hang)
     }
 
     fn start_process(

@@ -17,6 +17,7 @@ use super::{
     not_started,
     process_group::ProcessGroup,
 };
+use crate::source::Hang;
 
 /// How long the process may stay silent.
 const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
@@ -25,7 +26,12 @@ const RESPONSE_WITHIN: Duration = Duration::from_secs(10);
 pub(super) fn request<T: DeserializeOwned>(
     prepared: io::Result<(Command, UnixStream)>,
     request: &Request,
+    hang: &Hang,
 ) -> Result<T, PluginError> {
+    if let Some(error) = hang.get() {
+        return Err(error.clone());
+    }
+
     let (mut command, mut socket) = prepared.map_err(not_started)?;
     // Set this first, because macOS refuses it once the other end is closed.
     socket.set_read_timeout(Some(RESPONSE_WITHIN)).map_err(not_started)?;
@@ -35,7 +41,7 @@ pub(super) fn request<T: DeserializeOwned>(
 
     // If the process has already exited, the read will find out.
     socket.write_all(&to_frame(&ToPlugin::Request(&to_json(request)))).unwrap_or_default();
-    let response = receive(&socket);
+    let response = receive(&socket, hang);
 
     // Kill before reaping. A process that is already exiting keeps its own exit status.
     drop(group);
@@ -45,7 +51,7 @@ pub(super) fn request<T: DeserializeOwned>(
 }
 
 /// Returns the body of the response, or `None` if the process closes the socket first.
-fn receive(socket: &UnixStream) -> Result<Option<Vec<u8>>, PluginError> {
+fn receive(socket: &UnixStream, hang: &Hang) -> Result<Option<Vec<u8>>, PluginError> {
     let mut frames = FrameReader::new(TO_HOST_BYTES_MAX);
     loop {
         while let Some(message) = frames
@@ -62,9 +68,8 @@ fn receive(socket: &UnixStream) -> Result<Option<Vec<u8>>, PluginError> {
         match frames.receive(socket) {
             Ok(true) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(PluginError::Died(format!(
-                    "the plugin process did not respond within {RESPONSE_WITHIN:?}"
-                )));
+                let message = format!("the plugin process did not respond within {RESPONSE_WITHIN:?}");
+                return Err(hang.get_or_init(|| PluginError::Died(message)).clone());
             }
             Ok(false) | Err(_) => return Ok(None),
         }
