@@ -44,6 +44,14 @@ pub(super) fn check_owner(path: &Path) -> Result<(), Exposure> {
     check_entry_owner(path, &path.metadata()?)
 }
 
+/// Whether a file belongs to the owner of another. For a link, both ends must.
+pub(super) fn share_owner(path: &Path, other: &Path) -> bool {
+    let Ok(other) = other.metadata() else { return false };
+    [path.symlink_metadata(), path.metadata()]
+        .into_iter()
+        .all(|it| it.is_ok_and(|it| it.uid() == other.uid()))
+}
+
 /// Whether a directory is sticky, like `/tmp`. Anyone can usually create files there, but not replace those of others.
 pub(super) fn is_sticky(directory: &Path) -> bool {
     directory.metadata().is_ok_and(|metadata| metadata.mode() & STICKY != 0)

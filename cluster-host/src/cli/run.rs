@@ -74,7 +74,7 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
     let ended = args.stdio.then(stdio::read_start).transpose().and_then(|start| {
         let directories = args.directory.for_config(args.config.as_deref());
         let read = args.config.as_ref().map(|file| Fingerprint::new(file, &directories));
-        let mut registry = args.directory.scan(&directories)?;
+        let mut registry = args.directory.scan(&directories, args.config.as_deref())?;
         let mut prepared = match start {
             Some(StartMessage { check: true, config, optional, .. }) => {
                 let errors = stdio::start::load(config, optional, &mut registry).err();

@@ -72,6 +72,8 @@ pub struct PluginRegistry {
     guard: Option<Guard>,
     /// A directory that isn't searched, but in which users tend to put plugins.
     likely_directory: Option<PathBuf>,
+    /// Why a directory that would normally be searched isn't.
+    skipped_directory: Option<Reason>,
     /// The program that plugin processes execute.
     pub(crate) program: Option<PathBuf>,
     /// Whether this program is statically linked, and so has no dynamic loader.
@@ -181,6 +183,7 @@ impl PluginRegistry {
             are_optional: self.are_optional,
             guard: self.guard.clone(),
             likely_directory: self.likely_directory.clone(),
+            skipped_directory: self.skipped_directory.clone(),
             program: self.program.clone(),
             is_static: self.is_static,
             ..Self::default()
@@ -232,6 +235,13 @@ impl PluginRegistry {
     #[must_use]
     pub fn with_likely_directory(mut self, directory: &Path) -> Self {
         self.likely_directory = Some(directory.to_owned());
+        self
+    }
+
+    /// Says why a directory that users would expect to be searched isn't. The error for an unknown name repeats that.
+    #[must_use]
+    pub fn with_skipped_directory(mut self, reason: Reason) -> Self {
+        self.skipped_directory = Some(reason);
         self
     }
 
@@ -483,6 +493,12 @@ impl PluginRegistry {
         paths.into_iter().find(|path| inspect(path).is_ok_and(|plugin| plugin.manifest.exports(kind, name)))
     }
 
+    /// Returns a file with this strategy or connector that is in a plugin directory, but lacks a plugin's extension.
+    fn misnamed(&self, kind: ExportKind, name: &str) -> Option<PathBuf> {
+        let mut others = self.directories.iter().flat_map(|directory| scan::ignored_files(directory));
+        others.find(|path| inspect(path).is_ok_and(|plugin| plugin.manifest.exports(kind, name)))
+    }
+
     /// Returns the plugin directories for a message, such as ` (searched /usr/lib/cluster-host/plugins)`.
     fn searched(&self) -> String {
         if self.directories.is_empty() || self.is_static {
@@ -531,6 +547,17 @@ impl PluginRegistry {
         let mut message = format!("no plugin has the {kind} {name:?}{}", self.searched());
 
         if self.is_healthy()
+            && let Some(file) = self.misnamed(kind, name)
+        {
+            return LookupError {
+                message: format!("{message}: {} has it, but was ignored because of its name", file.display()),
+                help: format!("rename it so that it ends in {DLL_SUFFIX}"),
+                cause: LookupErrorCause::Unknown { has_similar: false },
+            };
+        }
+
+        if self.is_healthy()
+            && self.skipped_directory.is_none()
             && let Some(file) = self.misplaced(kind, name)
         {
             let copy =
@@ -568,6 +595,8 @@ impl PluginRegistry {
             reasons.push(format!("{STATIC_PROGRAM}; to add a plugin, {STATIC_PROGRAM_HELP}"));
         }
 
+        reasons.extend(self.skipped_directory.iter().map(|skipped| skipped.message().to_owned()));
+
         // One of the rejected files may be the plugin that the user is after.
         let rejected: Vec<_> = self.rejected().collect();
         reasons.extend(self.rejections());
@@ -582,7 +611,8 @@ impl PluginRegistry {
         }
 
         // A similar name suggests a typo, which is likelier than a problem with some rejected file.
-        let rejected_help = rejected.iter().find_map(|rejected| rejected.help());
+        let skipped_help = || Some(self.skipped_directory.as_ref()?.help()?.to_owned());
+        let rejected_help = rejected.iter().find_map(|rejected| rejected.help()).or_else(skipped_help);
         let help = if let Some(help) = rejected_help
             && similar.is_none()
         {

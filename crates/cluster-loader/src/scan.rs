@@ -71,6 +71,15 @@ pub(crate) fn list(directory: &Path, paths: &mut Vec<PathBuf>) -> Result<(), Dir
     Ok(())
 }
 
+/// Returns the files in a directory that [`list`] leaves out because of their names, such as `libstrategy_x.so.1`.
+pub(crate) fn ignored_files(directory: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let mut ignored =
+        Vec::from_iter(paths.filter(|path| !is_plugin_file(path) && path.is_file()).take(PLUGIN_FILES_MAX));
+    ignored.sort();
+    ignored
+}
+
 /// Keeps only one of several files that are the same plugin, because they are links or identical copies.
 pub(crate) fn remove_duplicates(files: &mut Vec<PluginFile>) {
     let mut plugins: Vec<_> = files.iter().filter_map(|file| file.result.as_ref().ok()).collect();

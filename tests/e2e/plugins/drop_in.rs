@@ -155,18 +155,26 @@ fn a_plugin_directory_can_be_created_while_the_daemon_runs() {
 }
 
 #[test]
-fn nothing_is_searched_beside_a_pipe_or_in_a_sticky_directory() {
+fn nothing_is_searched_beside_a_pipe() {
     let checkout = Checkout::with(&[FAULTY]);
     checkout.run(&format!("cp target/{FAULTY} plugins/"));
     checkout.configure("[topologies.t]\nstrategy = 'fixed'\nconfig.nodes = []");
 
-    for script in [
-        "mkfifo pipe; cat cluster.toml > pipe & exec cluster-host run --config pipe",
-        "chmod +t .; exec cluster-host run",
-    ] {
-        let daemon = Process::start(&mut checkout.shell(&format!("{script} --listen unix:one.sock")));
-        daemon.wait_line("no plugin has the strategy");
-    }
+    let script = "mkfifo pipe; cat cluster.toml > pipe & exec cluster-host run --config pipe";
+    let daemon = Process::start(&mut checkout.shell(&format!("{script} --listen unix:one.sock")));
+    daemon.wait_line("no plugin has the strategy");
+}
+
+/// The volume of a Kubernetes Secret is sticky. `other_users.sh` has the directories of other owners.
+#[test]
+fn a_sticky_directory_does_not_hide_the_callers_own_plugins() {
+    let checkout = Checkout::with(&[FAULTY]);
+    checkout.run(&format!("cp target/{FAULTY} plugins/"));
+    checkout.configure("[topologies.t]\nstrategy = 'fixed'\nconfig.nodes = ['a@h']");
+
+    let daemon =
+        Process::start(&mut checkout.shell("chmod +t .; exec cluster-host run --listen unix:one.sock"));
+    daemon.wait_line("node up");
 }
 
 #[test]

@@ -84,6 +84,19 @@ for layout in '1000:1000 755 644' '901:901 777 644' '0:2000 2775 664' '0:0 775 6
     done
 done
 
+# The volume of a Kubernetes Secret is sticky, like /tmp. There, plugins/ has to belong to root, the daemon's user or the
+# config's owner.
+project /run/lab/secret 0:0 777 644
+chmod 1777 /run/lab/secret
+for owners in '0 0' '901 0' '902 902'; do
+    chown "${owners% *}" /run/lab/secret/plugins
+    chown "${owners#* }" /run/lab/secret/cluster.toml
+    start 901 --config /run/lab/secret/cluster.toml
+    stop
+done
+chown 0 /run/lab/secret/cluster.toml
+refuses '/run/lab/secret/plugins was skipped' as 901 cluster-host run --config /run/lab/secret/cluster.toml
+
 configure /run/lab/alice/cluster.toml 902
 configure /run/lab/etc/cluster.toml 0
 configure /run/lab/volume/cluster.toml 0

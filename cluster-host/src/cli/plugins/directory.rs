@@ -6,11 +6,12 @@ use std::{
 };
 
 use anyhow::Result;
+use cluster_core::Reason;
 use cluster_loader::{PluginRegistry, connectors};
 use cluster_sdk::abi::PluginEntry;
 
 use crate::{
-    cli::permissions::{check_owner, is_sticky, is_world_writable},
+    cli::permissions::{check_owner, is_sticky, is_world_writable, share_owner},
     platform,
 };
 
@@ -43,7 +44,11 @@ impl DirectoryArgs {
     }
 
     /// Returns the plugins in `directories` along with the built-in ones. Plugin processes run this same program.
-    pub(in crate::cli) fn scan(&self, directories: &[PathBuf]) -> Result<PluginRegistry> {
+    pub(in crate::cli) fn scan(
+        &self,
+        directories: &[PathBuf],
+        config: Option<&Path>,
+    ) -> Result<PluginRegistry> {
         let mut registry = if self.is_given() {
             PluginRegistry::scan_all(directories)
         } else {
@@ -53,6 +58,12 @@ impl DirectoryArgs {
         for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
             registry = registry.with_builtin(plugin)?;
         }
+        if let Some(reason) = config.and_then(skipped)
+            && !self.is_given()
+        {
+            registry = registry.with_skipped_directory(reason);
+        }
+
         let registry = registry.with_likely_directory(LOCAL_DIRECTORY.as_ref());
         Ok(registry.with_plugin_process(&platform::this_program()?))
     }
@@ -62,8 +73,27 @@ impl DirectoryArgs {
 pub(super) fn beside(config: &Path) -> Option<PathBuf> {
     // A stream may be redirected from a regular file, but that's somewhere else.
     let is_stream = config == "/dev/stdin" || config.starts_with("/dev/fd");
+    let directory = config.with_file_name(LOCAL_DIRECTORY);
+
+    // Anyone can add an entry to a sticky directory, such as /tmp or a Kubernetes Secret's volume. So it has to be there
+    // already, and have the right owner.
     let is_shared = is_sticky(&config.with_file_name("."));
-    (config.is_file() && !is_stream && !is_shared).then(|| config.with_file_name(LOCAL_DIRECTORY))
+    let is_trusted = !is_shared || check_owner(&directory).is_ok() || share_owner(&directory, config);
+    (config.is_file() && !is_stream && is_trusted).then_some(directory)
+}
+
+/// Returns why `plugins` beside a config file isn't searched, if it exists.
+fn skipped(config: &Path) -> Option<Reason> {
+    let directory = config.with_file_name(LOCAL_DIRECTORY);
+    if !config.is_file() || !directory.is_dir() || beside(config).is_some() {
+        return None;
+    }
+
+    let message = format!(
+        "{} was skipped, because another user has created it in a shared directory",
+        directory.display()
+    );
+    Some(Reason::new(message).with_help("if you trust it, name each directory to search with --plugins"))
 }
 
 /// Returns `./plugins` for a command that has no config file, unless it's somebody else's or everybody's.

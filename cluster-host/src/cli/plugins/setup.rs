@@ -96,7 +96,7 @@ pub(in crate::cli) fn scan(
 ) -> Result<PluginRegistry> {
     let daemon = if args.is_given() { None } else { machine.selected_with_file(config) };
     let directories = directories(args, daemon, config);
-    let registry = args.scan(&directories)?;
+    let registry = args.scan(&directories, config)?;
 
     // Root's rights are exactly what a daemon with a user of its own must not get.
     if let Some(user) = machine.user_instead_of_root(config) {

@@ -204,3 +204,13 @@ fn an_unknown_name_without_any_plugin_has_the_directory() {
         r#"no plugin has the strategy "gossip" (searched DIR): the plugin directory DIR cannot be read: No such file or directory (os error 2)"#
     );
 }
+
+#[test]
+fn the_error_for_an_unknown_name_mentions_a_file_that_was_ignored_for_its_name() {
+    let directory = scratch_directory();
+    write(&directory.path().join("libstrategy_x.so.1"), &with_exports(&plugin(), "s:x"));
+
+    let error = unknown_strategy(directory.path(), "x");
+    assert!(error.message.contains("DIR/libstrategy_x.so.1 has it"), "{error}");
+    assert!(!unknown_strategy(directory.path(), "y").message.contains("libstrategy_x"));
+}
