@@ -1,7 +1,6 @@
 //! Lists the available plugins, and finds strategies and connectors by name.
 
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     env::consts::DLL_SUFFIX,
     fmt,
@@ -39,7 +38,8 @@ const EC2_RECIPE: &str =
 ///
 /// If several plugins have a strategy or connector of the same name, a pinned file comes first, then a third party's,
 /// then one of ours, and last a built-in plugin. A release that ships a new name therefore breaks no installed plugin.
-/// Among equals, the earlier directory wins.
+/// A third party's file in a later directory overrides one in an earlier directory. For ours, the earlier one wins, so
+/// that a forgotten copy doesn't outlast an upgrade of the installation.
 ///
 /// # Examples
 ///
@@ -424,14 +424,17 @@ impl PluginRegistry {
     /// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that
     /// claim only lowers its rank.
     fn precedence(&self, source: Source<'_>) -> impl Ord + use<> {
-        let class = match source {
-            Source::Builtin(_) => 0,
-            Source::File(plugin) if plugin.is_pinned => 3,
-            Source::File(plugin) if plugin.manifest.is_shipped => 1,
-            Source::File(_) => 2,
-        };
         let directory = source.path().and_then(Path::parent);
-        (class, Reverse(self.directories.iter().position(|it| Some(it.as_path()) == directory)))
+        let position =
+            self.directories.iter().position(|it| Some(it.as_path()) == directory).unwrap_or_default();
+        let earlier_first = self.directories.len().saturating_sub(position);
+
+        match source {
+            Source::Builtin(_) => (0, 0),
+            Source::File(plugin) if plugin.is_pinned => (3, earlier_first),
+            Source::File(plugin) if plugin.manifest.is_shipped => (1, earlier_first),
+            Source::File(_) => (2, position),
+        }
     }
 
     /// Returns the rejected file that used to supply a strategy or connector.

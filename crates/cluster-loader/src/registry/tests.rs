@@ -102,16 +102,19 @@ fn a_third_party_keeps_a_name_that_a_later_release_ships() {
 }
 
 #[test]
-fn the_earlier_directory_wins() {
-    let directories = [scratch_directory(), scratch_directory()];
-    let [first, second] = directories.each_ref().map(|directory| directory.path().join("a.so"));
-    write(&first, &with_exports(&plugin(), "s:one"));
-    write(&second, &with_exports(&plugin(), "s:one s:two"));
+fn the_operators_directory_overrides_a_third_partys_plugin_but_not_one_of_ours() {
+    for (flags, winner) in [(1_u32, 1), (3, 0)] {
+        let directories = [scratch_directory(), scratch_directory()];
+        let paths = directories.each_ref().map(|directory| directory.path().join("a.so"));
+        for (path, exports) in paths.iter().zip(["s:one s:two", "s:one"]) {
+            write(path, &with_handshake(&with_exports(&plugin(), exports), FLAGS, &flags.to_le_bytes()));
+        }
 
-    let registry = PluginRegistry::scan_all(&directories.each_ref().map(|it| it.path().to_owned()));
-    assert_eq!(registry.find(ExportKind::Strategy, "one").unwrap().path(), Some(&*first));
-    assert_eq!(registry.replaced(ExportKind::Strategy, "one").unwrap().path(), Some(&*second));
-    assert_eq!(registry.find(ExportKind::Strategy, "two").unwrap().path(), Some(&*second));
+        let registry = PluginRegistry::scan_all(&directories.each_ref().map(|it| it.path().to_owned()));
+        assert_eq!(registry.find(ExportKind::Strategy, "one").unwrap().path(), Some(&*paths[winner]));
+        assert_eq!(registry.replaced(ExportKind::Strategy, "one").unwrap().path(), Some(&*paths[1 - winner]));
+        assert_eq!(registry.find(ExportKind::Strategy, "two").unwrap().path(), Some(&*paths[0]));
+    }
 }
 
 #[test]
