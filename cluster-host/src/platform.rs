@@ -5,7 +5,7 @@ use std::{
     env, fs,
     io::{self, BufRead, BufReader},
     os::unix::{fs::MetadataExt as _, net::SocketAddr},
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Command,
 };
 
@@ -23,6 +23,14 @@ pub(crate) fn this_program() -> io::Result<PathBuf> {
 /// Reads a variable from the environment of this process. A value that isn't UTF-8 counts as unset.
 pub(crate) fn variable(name: &str) -> Option<String> {
     env::var(name).ok()
+}
+
+/// Whether a file may have an access control list that its group's permission bits stand for. Those of macOS are
+/// separate from the bits.
+pub(crate) fn may_have_acl(path: &Path) -> bool {
+    // Without a buffer, this only returns the attribute's size.
+    let size = rustix::fs::getxattr(path, "system.posix_acl_access", &mut [0_u8; 0]);
+    IS_LINUX && !matches!(size, Err(rustix::io::Errno::NODATA | rustix::io::Errno::NOTSUP))
 }
 
 /// Hides this process's memory from the same user's other processes. macOS does that by default.

@@ -13,6 +13,8 @@ use std::{
 
 use nix::unistd::Uid;
 
+use crate::platform;
+
 const GROUP_WRITE: u32 = 0o020;
 const OTHERS_WRITE: u32 = 0o002;
 const STICKY: u32 = 0o1000;
@@ -31,7 +33,7 @@ pub(super) enum Exposure {
     Unknown(#[from] io::Error),
 }
 
-/// Checks that only root and this process's user can change a file or a directory, or any link or directory in its path.
+/// Checks that only root, its group and this process's user can change a file or a directory, or any link or directory in its path.
 pub(super) fn check_protected(path: &Path) -> Result<(), Exposure> {
     // This reports a missing target, and rules out a loop of links.
     fs::metadata(path)?;
@@ -100,8 +102,11 @@ fn check_entry_mode(path: &Path, metadata: &Metadata) -> Result<(), Exposure> {
         return Ok(());
     }
 
-    // The group's bits also stand for everyone on an access control list: see acl(5).
-    if mode & (GROUP_WRITE | OTHERS_WRITE) != 0 {
+    // Root's group is fine, as a umask of 002 leaves it. But the group's bits also stand for everyone on an access
+    // control list: see acl(5).
+    let is_group_trusted = metadata.gid() == 0 && !platform::may_have_acl(path);
+    let exposing = if is_group_trusted { OTHERS_WRITE } else { GROUP_WRITE | OTHERS_WRITE };
+    if mode & exposing != 0 {
         return Err(Exposure::Writable { path: path.to_owned(), mode });
     }
     Ok(())
@@ -141,7 +146,8 @@ mod tests {
         check_protected(&link).unwrap();
 
         for entry in entries {
-            for open in [0o775, 0o757] {
+            let is_of_roots_group = entry.metadata().unwrap().gid() == 0;
+            for open in [0o775, 0o757].into_iter().skip(usize::from(is_of_roots_group)) {
                 set_mode(entry, open);
                 let exposure = check_protected(&link).unwrap_err();
                 assert!(matches!(exposure, Exposure::Writable { mode, .. } if mode == open), "{exposure}");

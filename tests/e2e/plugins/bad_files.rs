@@ -254,3 +254,18 @@ fn a_plugin_that_hangs_in_a_reload_holds_up_neither_the_status_nor_the_stop() {
     assert!(!machine.host.log().contains("did not respond"), "{}", machine.host.log());
     assert_eq!(fs::read(&loads).unwrap().len(), 1);
 }
+
+#[test]
+fn doctor_does_not_advise_a_restart_after_a_plugin_was_deleted() {
+    let machine = Machine::start();
+    fs::remove_file(machine.file(FILE)).unwrap();
+
+    let config = machine.host.config_file();
+    let plugins = machine.plugins.path();
+    let doctor = format!("doctor --config {} --plugins {}", config.display(), plugins.display());
+    let (code, out, _) = outcome(&machine.host.cli(&doctor));
+    assert!(code == Some(1) && out.contains("no plugin has the strategy"), "{out}");
+
+    let mut fixes = out.lines().filter(|line| line.trim_start().starts_with("fix:"));
+    assert!(fixes.all(|fix| !fix.contains("restart")), "{out}");
+}

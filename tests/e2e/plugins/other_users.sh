@@ -103,6 +103,8 @@ configure /run/lab/volume/cluster.toml 0
 project /run/lab/of-root 0:0 755 644
 project /run/lab/foreign-directory 902:902 755 644
 project /run/lab/foreign-file 0:0 755 666
+project /run/lab/of-roots-group 0:0 775 664
+project /run/lab/foreign-group 0:902 775 664
 
 # Nobody picks up another user's ./cluster.toml without naming it.
 cd /run/lab/alice
@@ -122,7 +124,8 @@ cd /run/lab/volume
 refuses 'other users can write to /run/lab/volume' cluster-host doctor
 cd /run/lab/empty
 cluster-host check --config /run/lab/of-root/cluster.toml
-for directory in /run/lab/foreign-{directory,file}; do
+cluster-host check --config /run/lab/of-roots-group/cluster.toml
+for directory in /run/lab/foreign-{directory,file,group}; do
     refuses 'with --plugins' cluster-host check --config $directory/cluster.toml
     cluster-host check --config $directory/cluster.toml --plugins $directory/plugins
 done

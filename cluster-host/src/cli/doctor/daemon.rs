@@ -189,7 +189,10 @@ async fn check_config(client: &Client, loaded: &LoadedConfig, status: &[StatusCh
         Err(error) => {
             let reason = reason(&error);
             let details = format!("the daemon at {address} cannot reload its configuration: {reason}");
-            let fix = reason.help().unwrap_or("fix the configuration, or restart the daemon");
+            // A start checks the same files, so advising a restart could take the daemon down for good.
+            let fix = reason
+                .help()
+                .unwrap_or("fix that first; `cluster-host check` shows whether the daemon would start");
             return Check::warn("daemon", details, fix);
         }
     };
