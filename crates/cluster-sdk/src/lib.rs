@@ -39,8 +39,36 @@
 //! # fn main() {}
 //! ```
 //!
-//! To use it, set `crate-type = ["cdylib"]` in `Cargo.toml` and `strategy = "dns-poll"` in the `cluster-host` config.
-//! You can drop the two `crate = …` lines if your crate depends on `serde` and `schemars` directly.
+//! Put it into the `src/lib.rs` of a crate with this `Cargo.toml`. You can drop the two `crate = …` lines if your crate
+//! also depends on `serde` and `schemars` directly.
+//!
+//! ```toml
+//! [package]
+//! name = "strategy-dns-poll"
+//! version = "0.1.0"
+//! edition = "2024"
+//!
+//! [lib]
+//! crate-type = ["cdylib"]
+//!
+//! [dependencies]
+//! cluster-sdk = "0.1"
+//! ```
+//!
+//! Then name the strategy in a `cluster.toml`, and copy the plugin into `plugins/` beside it:
+//!
+//! ```toml
+//! [topologies.shop]
+//! strategy = "dns-poll"
+//! config = { name = "localhost" }
+//! connect = "none"
+//! ```
+//!
+//! ```sh
+//! cargo build
+//! mkdir -p plugins && cp target/debug/libstrategy_dns_poll.so plugins/
+//! cluster-host run    # and in another terminal: cluster-host members
+//! ```
 //!
 //! `cluster-host plugins new NAME` generates a crate like this, tests included, for any of these traits, and
 //! `cluster-host discover NAME` runs a single strategy. For a walkthrough, see the [guide].
