@@ -52,7 +52,7 @@ use crate::{
     output::{Output, PeerEvent, SuspicionEvent},
     peer::{ConnectionAge, Errand, Peer, Standing, Subscription},
     peers::{Peers, WITNESSES},
-    route::{self, Location},
+    route::{Location, PingScope},
     timing::{GRACE_PERIOD, PROBE_INTERVAL},
 };
 
@@ -145,7 +145,7 @@ impl Detector {
     #[must_use]
     pub fn address(&self, name: &NodeName) -> Option<SocketAddr> {
         let route = &self.peers().named(name)?.route;
-        route.destinations(self.options().port, route::Search::Addresses).first().copied()
+        route.destinations(self.options().port, PingScope::Addresses).first().copied()
     }
 
     /// Returns the members that answer by TCP, and not by UDP.
@@ -1208,6 +1208,7 @@ impl Detector {
 
     fn handle_unsubscribe(&mut self, from: Endpoint, sender: NodeId, now: Instant) {
         self.news.subscribers.remove(from);
+        // The sender has dropped us on purpose, so we don't rejoin at once. It would only drop us again.
         self.context.peers.set_subscription(sender, Subscription::None);
         // By removing us, the sender has also dropped our subscription. A ping renews it.
         self.probe(sender, now);

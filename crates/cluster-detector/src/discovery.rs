@@ -28,7 +28,8 @@
 //! 7. With multicast, a newly heard daemon acts as the seed.
 //! 8. A list with a lost page is fetched again at once.
 //! 9. Members that have lost their seed ask it about five times a second between them, however many they are.
-//! 10. A member that has forgotten us gets a `Join` at once, and then one with each request.
+//! 10. A member that has forgotten us gets a `Join` at once. One that has said that it drops us only gets one with
+//!     each request.
 //!
 //! [memberlist]: https://github.com/hashicorp/memberlist#protocol
 

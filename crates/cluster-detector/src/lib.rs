@@ -44,6 +44,8 @@
 //!                                                   └─────────────────────────────────┘
 //! ```
 //!
+//! A new peer skips *unanswered* if a witness finds it dead during its first probe.
+//!
 //! # A probe
 //!
 //! ```text

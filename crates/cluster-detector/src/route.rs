@@ -58,7 +58,7 @@ pub(crate) struct UdpPath {
 
 /// Addresses that a ping goes to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Search {
+pub(crate) enum PingScope {
     /// The best address, if there is one.
     None,
     /// All known addresses.
@@ -136,15 +136,15 @@ impl Route {
 
     /// Returns the search for the next single ping. The daemon may start at any time, so the search never ends. It
     /// slows down after its first pass, unless the peer `shares_machine` with another daemon.
-    pub(crate) fn next_search(&mut self, shares_machine: bool) -> Search {
-        let Some(pings) = &mut self.port_search else { return Search::Addresses };
+    pub(crate) fn next_search(&mut self, shares_machine: bool) -> PingScope {
+        let Some(pings) = &mut self.port_search else { return PingScope::Addresses };
         *pings = pings.wrapping_add(1);
         let distance = if shares_machine || *pings <= SEARCH_ROUNDS { 1 } else { PINGS_PER_SEARCH };
         if pings.is_multiple_of(distance) {
             // `destinations` tries the first ports in round 3, so the offset makes the search start there.
-            Search::Ports { round: *pings / distance + 2 }
+            PingScope::Ports { round: *pings / distance + 2 }
         } else {
-            Search::Addresses
+            PingScope::Addresses
         }
     }
 
@@ -235,14 +235,14 @@ impl Route {
     }
 
     /// Returns the destinations of a ping, the best one first.
-    pub(crate) fn destinations(&self, first_port: u16, search: Search) -> Vec<SocketAddr> {
+    pub(crate) fn destinations(&self, first_port: u16, search: PingScope) -> Vec<SocketAddr> {
         let mut destinations = Vec::from_iter(self.address);
         let mut ports = vec![self.address.map_or(first_port, |address| address.port()), first_port];
         match search {
-            Search::None if self.address.is_some() => return destinations,
+            PingScope::None if self.address.is_some() => return destinations,
             // A peer that has never answered has no best address, so try them all.
-            Search::None | Search::Addresses => {}
-            Search::Ports { round } => {
+            PingScope::None | PingScope::Addresses => {}
+            PingScope::Ports { round } => {
                 // The first ports are the most likely ones, and the search usually begins in round 3.
                 let step = u16::try_from(round.wrapping_add(1) % SEARCH_ROUNDS).unwrap_or_default();
                 let first = first_port.saturating_add(step * PORTS_PER_ROUND);

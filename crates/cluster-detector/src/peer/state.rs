@@ -1,6 +1,7 @@
 //! A peer's states and their transitions: the diagram in the [crate documentation](crate#states-of-a-peer), as code.
 //!
-//! [`State::apply`] is the only place where a state changes.
+//! [`State::apply`] is the only place where a state changes. What has died is decided by `Probe::result` for a suspect,
+//! and by [`Peer::handle_port`](super::Peer::handle_port) later on.
 
 use std::time::Instant;
 
@@ -25,7 +26,7 @@ pub(crate) enum State {
 /// Evidence that can change a state.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Evidence {
-    /// A fresh ack has arrived.
+    /// A fresh ack has arrived. Other descriptions only count for a peer that is alive already, so they change nothing.
     Ack,
     /// A probe has become suspicious.
     Doubt,
@@ -132,7 +133,7 @@ impl State {
 }
 
 impl Evidence {
-    /// Returns the evidence that a verdict amounts to.
+    /// Returns the evidence that a verdict amounts to. One that isn't a death is [`Liveness::Unanswered`].
     pub(super) fn of_verdict(liveness: Liveness, now: Instant) -> Self {
         match liveness {
             Liveness::Unreachable => Self::Death(Cause::Unreachable { daemon: None }, now),

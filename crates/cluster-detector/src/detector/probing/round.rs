@@ -41,7 +41,7 @@ use super::{
 };
 use crate::{
     peer::{Halt, Peer},
-    route::Search,
+    route::PingScope,
     timing::ROUNDS,
 };
 
@@ -63,7 +63,7 @@ const BACKOFF_ROUND: u32 = 2 * ROUNDS;
 pub(crate) struct Round {
     pub(crate) kind: RoundKind,
     /// The peer's addresses that get a ping by UDP.
-    pub(crate) search: Search,
+    pub(crate) search: PingScope,
     /// Which of those get one by TCP too.
     pub(crate) tcp: TcpPings,
     /// Whether to find out if the peer's TCP port is open, closed or silent.
@@ -201,14 +201,14 @@ impl Planner<'_> {
         self.searches_ports() || (self.is_urgent() && !self.probe.is_port_open())
     }
 
-    fn search(&self) -> Search {
+    fn search(&self) -> PingScope {
         if self.searches_ports() {
-            return Search::Ports { round: self.number };
+            return PingScope::Ports { round: self.number };
         }
 
         // At first contact, we don't know yet which address works.
         let is_contact = matches!(self.probe.purpose, Purpose::Contact(_));
-        if is_contact || self.escalates() { Search::Addresses } else { Search::None }
+        if is_contact || self.escalates() { PingScope::Addresses } else { PingScope::None }
     }
 
     fn tcp(&self) -> TcpPings {
