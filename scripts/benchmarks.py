@@ -41,6 +41,7 @@ BENCHMARKS = {
     "fixed_servers": [[*PYTHON, "tests.lab.fixed_servers", *PROGRAM, *TONIC]],
     "library": [[*PYTHON, "tests.lab.library", "benchmark", "--programs", TARGET / "library/debug"]],
     "many_nodes": [[*PYTHON, "tests.lab.many_nodes", "--directory", TARGET / "many-nodes"]],
+    "overload": [[*PYTHON, "tests.lab.overload", *PROGRAM, "--directory", TARGET / "overload", "--jobs", "2"]],
     "deploys": [[*WITH_NEW_OTP, *PYTHON, "tests.lab.deploys", "--program", BUNDLE, "--logs", RESULTS / "deploys"]],
     "pods": [[*WITH_NEW_OTP, "scripts/isolated.sh", *PYTHON, "tests.lab.pods", *PODS, POWER_LOSS]],
     "tuning": [[*PYTHON, "tests.lab.detector", "--steps", "curve", "tuned", "--results", RESULTS / "tuning.jsonl"]],
@@ -54,10 +55,11 @@ def main():
     if unknown := set(names) - set(BENCHMARKS):
         return f"error: there is no benchmark {min(unknown)}; use: {' '.join(BENCHMARKS)}"
     RESULTS.mkdir(parents=True, exist_ok=True)
+    # Otherwise, a small ARP table, a missing tool or a missing permission would only show after an hour.
+    checked = [command for name in ("overload", "detector") if name in names for command in BENCHMARKS[name]]
+    if any(subprocess.run([*command, "--check"]).returncode for command in checked):
+        return 1
     if "detector" in names:
-        # Otherwise, a small ARP table or a missing tool would end the run after a quarter of an hour.
-        if any(subprocess.run([*command, "--check"]).returncode for command in BENCHMARKS["detector"]):
-            return 1
         (RESULTS / "failure-detection.jsonl").unlink(missing_ok=True)
     is_complete = set(names) == set(BENCHMARKS)
     sections = {"conditions": conditions()} if is_complete else {}

@@ -26,7 +26,8 @@ SEEDS = [0, 1, 2]
 WAIT_SECONDS_MAX = 180
 REST_SECONDS = 30
 FEW_NODES = 3
-# When a larger cluster is split, all nodes together need more than two cores to answer within the timeout.
+# A partition saturates two cores in a larger cluster, and has to drop all TCP, so slow nodes would look unreachable.
+# Cutting off only a few nodes is still fine, except for earlier commits, which may never recover from it.
 PARTITION_NODES_MAX = 100
 DEPARTURES = 1_000
 DEPARTURES_PER_BATCH = 20
@@ -69,7 +70,7 @@ def main():
     current = build(ROOT, directory / "current")
     baseline = build(export(options.baseline, directory / "source"), directory / "baseline")
 
-    results = {size: (measure(current, size), measure(baseline, size)) for size in options.nodes}
+    results = {size: (measure(current, size), measure(baseline, size, is_baseline=True)) for size in options.nodes}
     lines = [[title, *(cell(key, size, *results[size]) for size in results)] for key, (title, _) in ROWS.items()]
     print(table([f"Now, and at commit {options.baseline}", *(f"{size} nodes" for size in results)], lines), end="\n\n")
 
@@ -100,13 +101,16 @@ def cell(key, size, current, baseline):
         return "–"
 
     _, unit = ROWS[key]
+    if key not in baseline:
+        return unit.format(current[key])
+
     text = f"{unit.format(current[key])}, was {unit.format(baseline[key])}"
     if ratio_max := GOALS.get((key, size)):
         return marked(f"{text} (goal: ratio ≤ {ratio_max})", current[key] <= ratio_max * baseline[key])
     return text
 
 
-def measure(program, size):
+def measure(program, size, is_baseline=False):
     with running(program) as cluster:
         cluster.grow(size)
         cluster.settle()
@@ -114,8 +118,9 @@ def measure(program, size):
 
         result["lost_page"] = max(cluster.join_with_lost_page() for _ in range(2))
         result["replacement"] = statistics.median(cluster.replace() for _ in range(9))
-        if size <= PARTITION_NODES_MAX:
+        if size <= PARTITION_NODES_MAX or not is_baseline:
             result["few_return"] = statistics.median(cluster.split_and_heal(FEW_NODES) for _ in range(3))
+        if size <= PARTITION_NODES_MAX:
             result["third_returns"] = statistics.median(cluster.split_and_heal(size // 3) for _ in range(3))
 
         cluster.settle()
