@@ -19,41 +19,17 @@ use crate::{
         Config, DiagnosticOrigin, FailureDetectorConfig, NodeConfig, PluginProblem, PluginRef, Severity,
         TopologyConfig,
     },
-    state::StateError,
     text::prefixed,
 };
 
-/// Why a host didn't start, or refused a new configuration. A running host keeps its current one.
+/// The configuration names a strategy or connector that doesn't exist, or gives one of ours wrong options.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum StartError {
-    /// The configuration names a strategy or connector that doesn't exist, or gives one of ours wrong options.
-    #[error("topology {topology}: {}", with_help(reason))]
-    Plugin {
-        /// Topology that uses the strategy or connector.
-        topology: TopologyName,
-        /// What went wrong, and the fix.
-        reason: Reason,
-    },
-    /// The failure detector cannot open its port.
-    #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
-    FailureDetector(Reason),
-    /// The DNS interface cannot open its port.
-    #[error("cannot listen for DNS on {address}: {error}; set another `listen` in [dns]")]
-    Dns {
-        /// The configured `listen` address.
-        address: std::net::SocketAddr,
-        /// The operating system's error.
-        error: std::io::Error,
-    },
-    /// The engine has refused the configuration.
-    #[error(transparent)]
-    Engine(#[from] libcluster::StartError),
-    /// The state directory cannot be used.
-    #[error(transparent)]
-    State(#[from] StateError),
-    /// The system has run out of threads or open files.
-    #[error("cannot start a thread: {0}; raise the limits on tasks and open files")]
-    Thread(#[source] std::io::Error),
+#[error("topology {topology}: {}", with_help(reason))]
+pub(crate) struct PluginError {
+    /// The topology that uses the strategy or connector.
+    topology: TopologyName,
+    /// What went wrong, and the fix.
+    reason: Reason,
 }
 
 /// A configuration, and the same in the engine's terms.
@@ -79,7 +55,7 @@ struct ParentProcess;
 
 impl ResolvedConfig {
     /// Finds and checks a configuration's plugins.
-    pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, StartError> {
+    pub(crate) fn new(mut config: Config, registry: &mut PluginRegistry) -> Result<Self, PluginError> {
         registry.apply_config(&config.plugins);
         let mut resolver = Resolver { registry, local: config.local_node(0), unusable: Vec::new() };
         let mut topologies = BTreeMap::new();
@@ -140,7 +116,7 @@ impl Resolver<'_> {
         &mut self,
         topology: &TopologyName,
         wanted: &PluginRef<'_>,
-    ) -> Result<ResolvedPlugin, StartError> {
+    ) -> Result<ResolvedPlugin, PluginError> {
         let (source, handle, problem) = match wanted.open(self.registry) {
             // Even a plugin with a problem gets to start, so that it recovers if the cause goes away by itself.
             Ok(plugin) => {
@@ -178,9 +154,9 @@ impl Resolver<'_> {
     }
 
     /// Records a problem, or fails if the daemon can't run with it.
-    fn tolerate(&mut self, topology: &TopologyName, problem: &PluginProblem) -> Result<(), StartError> {
+    fn tolerate(&mut self, topology: &TopologyName, problem: &PluginProblem) -> Result<(), PluginError> {
         if problem.severity == Severity::Error {
-            return Err(StartError::Plugin { topology: topology.clone(), reason: problem.reason() });
+            return Err(PluginError { topology: topology.clone(), reason: problem.reason() });
         }
         self.unusable.push((topology.clone(), problem.reason()));
         Ok(())

@@ -357,11 +357,13 @@ async fn reload(
         Ok(reloaded) => respond_json(&reload_result(dry_run, reloaded)),
         Err(error) => {
             let kind = match &error {
-                ReloadError::Problems(_) | ReloadError::Plugin(_) => ProblemKind::InvalidConfiguration,
+                ReloadError::Problems(_) | ReloadError::Plugin(_) | ReloadError::Engine(_) => {
+                    ProblemKind::InvalidConfiguration
+                }
                 ReloadError::RestartRequired { .. } => ProblemKind::RestartRequired,
                 ReloadError::NoFile => ProblemKind::NoConfiguration,
                 ReloadError::Stopping => ProblemKind::Stopping,
-                ReloadError::Check(_) => ProblemKind::InternalError,
+                ReloadError::Thread(_) | ReloadError::Check(_) => ProblemKind::InternalError,
             };
             Err(Problem::of(kind, error))
         }

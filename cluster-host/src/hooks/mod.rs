@@ -52,17 +52,6 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 /// How long a hook then has to save its position.
 const SAVE_MAX: Duration = Duration::from_secs(1);
 
-/// The names of the hooks that a new configuration changes.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct HookChanges {
-    /// New hooks.
-    pub(crate) added: Vec<String>,
-    /// Hooks whose options have changed. They keep their position.
-    pub(crate) changed: Vec<String>,
-    /// Removed hooks.
-    pub(crate) removed: Vec<String>,
-}
-
 /// A host's hooks.
 #[derive(Debug, Default)]
 pub(crate) struct Hooks {
@@ -180,29 +169,5 @@ impl RunningHook {
 
     fn request_stop(&self, stop: StopRequest) {
         self.control.send_modify(|control| control.stop = Some(stop));
-    }
-}
-
-impl HookChanges {
-    /// Compares two lists of hooks.
-    pub(crate) fn between(old: &[HookConfig], new: &[HookConfig]) -> Self {
-        let find = |hooks: &[HookConfig], name: &str| hooks.iter().find(|hook| hook.name == name).cloned();
-        let mut changes = Self::default();
-        for hook in new {
-            match find(old, &hook.name) {
-                None => changes.added.push(hook.name.clone()),
-                Some(previous) if previous != *hook => changes.changed.push(hook.name.clone()),
-                Some(_) => {}
-            }
-        }
-        let removed = old.iter().filter(|hook| find(new, &hook.name).is_none());
-        changes.removed = removed.map(|hook| hook.name.clone()).collect();
-        changes
-    }
-
-    /// Returns each list of names with its key in the API.
-    pub(crate) fn lists(&self) -> [(&'static str, &[String]); 3] {
-        let Self { added, changed, removed } = self;
-        [("added", added), ("changed", changed), ("removed", removed)]
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -23,12 +24,40 @@ use crate::{
     net::Listener,
     platform,
     reload::{ConfigReloader, Fingerprint, ReloadTargets},
-    resolved::{ResolvedConfig, StartError},
+    resolved::{PluginError, ResolvedConfig},
     state::{History, MachineHold, PeersFile, RestoredState, StateError, StoreKey},
 };
 
 /// How long a stopping daemon gives the disk to record a clean stop.
 const CLOSE_MAX: Duration = Duration::from_secs(2);
+
+/// Why a host didn't start.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StartError {
+    /// A plugin cannot be used.
+    #[error(transparent)]
+    Plugin(#[from] PluginError),
+    /// The failure detector cannot open its port.
+    #[error("failure detector: {0}; {help}", help = .0.help().unwrap_or_default())]
+    FailureDetector(Reason),
+    /// The DNS interface cannot open its port.
+    #[error("cannot listen for DNS on {address}: {error}; set another `listen` in [dns]")]
+    Dns {
+        /// The configured `listen` address.
+        address: SocketAddr,
+        /// The operating system's error.
+        error: io::Error,
+    },
+    /// The engine has refused the configuration.
+    #[error(transparent)]
+    Engine(#[from] libcluster::StartError),
+    /// The state directory cannot be used.
+    #[error(transparent)]
+    State(#[from] StateError),
+    /// The system has run out of threads or open files.
+    #[error("cannot start a thread: {0}; raise the limits on tasks and open files")]
+    Thread(#[source] io::Error),
+}
 
 /// Configures and starts a [`Host`].
 #[derive(Debug, Default)]

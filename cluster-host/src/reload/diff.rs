@@ -4,8 +4,7 @@ use cluster_core::{NodeName, TopologyName};
 use libcluster::engine::TopologyChange;
 
 use crate::{
-    config::{Config, FailureDetectorConfig, NodeConfig},
-    hooks::HookChanges,
+    config::{Config, FailureDetectorConfig, HookConfig, NodeConfig},
     resolved::ResolvedConfig,
 };
 
@@ -29,6 +28,17 @@ pub(crate) struct ConfigDiff {
     pub(crate) hooks: HookChanges,
     /// Other tables that differ: `node`, `failure_detector`, `plugins` or `ready`.
     pub(crate) tables: Vec<&'static str>,
+}
+
+/// The names of the hooks that a new configuration changes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct HookChanges {
+    /// New hooks.
+    pub(crate) added: Vec<String>,
+    /// Hooks whose options have changed. They keep their position.
+    pub(crate) changed: Vec<String>,
+    /// Removed hooks.
+    pub(crate) removed: Vec<String>,
 }
 
 /// The label for unchanged topologies.
@@ -132,5 +142,29 @@ impl ConfigDiff {
             ("removed", removed),
             (UNCHANGED, unchanged),
         ]
+    }
+}
+
+impl HookChanges {
+    /// Compares two lists of hooks.
+    pub(crate) fn between(old: &[HookConfig], new: &[HookConfig]) -> Self {
+        let find = |hooks: &[HookConfig], name: &str| hooks.iter().find(|hook| hook.name == name).cloned();
+        let mut changes = Self::default();
+        for hook in new {
+            match find(old, &hook.name) {
+                None => changes.added.push(hook.name.clone()),
+                Some(previous) if previous != *hook => changes.changed.push(hook.name.clone()),
+                Some(_) => {}
+            }
+        }
+        let removed = old.iter().filter(|hook| find(new, &hook.name).is_none());
+        changes.removed = removed.map(|hook| hook.name.clone()).collect();
+        changes
+    }
+
+    /// Returns each list of names with its key in the API.
+    pub(crate) fn lists(&self) -> [(&'static str, &[String]); 3] {
+        let Self { added, changed, removed } = self;
+        [("added", added), ("changed", changed), ("removed", removed)]
     }
 }

@@ -31,7 +31,7 @@ use tracing::{info, warn};
 
 pub(crate) use self::diff::ConfigDiff;
 #[cfg(test)]
-pub(crate) use self::diff::RESTART_KEYS;
+pub(crate) use self::diff::{HookChanges, RESTART_KEYS};
 use self::{
     diff::{RestartRequired, UNCHANGED},
     dry_run::dry_run,
@@ -41,7 +41,7 @@ use crate::{
     hooks::HookRunner,
     net::FileId,
     platform,
-    resolved::{ResolvedConfig, StartError},
+    resolved::{PluginError, ResolvedConfig},
     status::{Counters, ReadinessCheck},
     text::{joined, prefixed},
 };
@@ -126,7 +126,13 @@ pub(crate) enum ReloadError {
     Problems(Vec<Diagnostic>),
     /// A plugin cannot be used.
     #[error(transparent)]
-    Plugin(#[from] StartError),
+    Plugin(#[from] PluginError),
+    /// The engine has refused the configuration.
+    #[error(transparent)]
+    Engine(libcluster::StartError),
+    /// The system has run out of threads or open files.
+    #[error("cannot start a thread: {0}; raise the limits on tasks and open files")]
+    Thread(#[source] io::Error),
     /// Some of the changed keys need a daemon restart.
     #[error("{} cannot be changed by a reload; restart {unit}", keys.join(", "))]
     RestartRequired {
@@ -330,7 +336,7 @@ impl ConfigReloader {
             let checked = check(&path, &active, &mut registry);
             drop(sender.send((registry, checked)));
         };
-        thread::Builder::new().name("reload".to_owned()).spawn(work).map_err(StartError::Thread)?;
+        thread::Builder::new().name("reload".to_owned()).spawn(work).map_err(ReloadError::Thread)?;
         result.await.map_err(|_panicked| ReloadError::Check("its thread has panicked".to_owned()))
     }
 }
@@ -344,7 +350,7 @@ impl ReloadTargets {
         self.hooks.apply(config, self.engine.log());
         match self.engine.apply(desired.clone()).await {
             Err(libcluster::StartError::Stopped) => return Err(ReloadError::Stopping),
-            applied => applied.map_err(StartError::Engine)?,
+            applied => applied.map_err(ReloadError::Engine)?,
         }
         self.readiness.configure(config, desired.attaches());
         Ok(())

@@ -20,9 +20,8 @@ use tokio::{sync::oneshot, task::JoinHandle};
 use crate::{
     api::{ApiCounters, Backend, BoxFuture, Limits, serve},
     connectors,
-    hooks::HookChanges,
     net::{AccessConfig, ListenAddress, Listener},
-    reload::{ConfigDiff, ReloadError, Reloaded},
+    reload::{ConfigDiff, HookChanges, ReloadError, Reloaded},
     status::{Counters, NotReady, PluginUse, ReadinessCheck, ReadinessInputs, Ready},
 };
 

@@ -1,7 +1,7 @@
 //! Hooks that are added, changed and removed while the host runs.
 
 use super::{Rig, revisions, run_host};
-use crate::hooks::{HookChanges, STOP_MAX};
+use crate::{hooks::STOP_MAX, reload::HookChanges};
 
 const WAITS: &str = "retry = { first = '1h', cap = '1h' }";
 
