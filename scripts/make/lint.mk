@@ -67,8 +67,8 @@ python-style:
 	"$(TARGET)/real/ruff/bin/ruff" format --no-cache --diff
 
 .PHONY: reference
-reference: ## Generate configuration.md and cli.md in docs/reference/
-	UPDATE_EXPECT=1 $(CARGO) test --lib --test e2e -- reference_is_up_to_date
+reference: ## Generate configuration.md and cli.md in docs/reference/, and the OpenAPI document
+	UPDATE_EXPECT=1 $(CARGO) test --lib --test e2e -- reference_is_up_to_date document_is_generated_from_the_types
 
 .PHONY: docs
 docs: ## Build the documentation site into target/site/, and check its links. Needs micromamba

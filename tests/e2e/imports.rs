@@ -1,4 +1,5 @@
-//! Tests of the module structure: a module imports only from layers below it, and no files import each other.
+//! Tests of the module structure: a module imports only from layers below it, the trunk only imports a leaf where it
+//! starts it, and no files import each other.
 //!
 //! An import is a path that begins with `crate`, `super` or `self`, with or without `use`. So a module may call
 //! its submodules by their names, as `cli` calls its commands, while they use its items.
@@ -52,8 +53,35 @@ const SDK_EXCEPTIONS: [(&str, &str); 2] = [
     ("runtime::macros", "abi"),
 ];
 
+/// The modules that join the trunk's crates into a daemon. See "The trunk" in ARCHITECTURE.md.
+const DAEMON_TRUNK: [&str; 4] = ["config", "resolved", "reload", "host"];
+
+/// The daemon's leaves, each with the modules of the trunk that start it.
+const DAEMON_LEAVES: [(&str, &[&str]); 6] = [
+    ("api", &["host"]),
+    ("check", &["resolved"]),
+    ("cli", &[]),
+    ("dns", &["host"]),
+    // A reload starts the hooks that were added.
+    ("hooks", &["host", "reload"]),
+    ("state", &["host"]),
+];
+
+/// The trunk's crates.
+const TRUNK_CRATES: [&str; 6] = [
+    "cluster-core",
+    "crates/cluster-sdk",
+    "crates/cluster-detector",
+    "crates/cluster-loader",
+    "crates/libcluster",
+    "cluster-host",
+];
+
 /// Path of a module or an item, such as `["api", "routes"]`. The path of `lib.rs` is empty.
 type ModulePath = Vec<String>;
+
+/// The files that each file of a crate imports from.
+type Imports = BTreeMap<ModulePath, BTreeSet<ModulePath>>;
 
 #[test]
 fn modules_import_only_from_layers_below() {
@@ -64,6 +92,35 @@ fn modules_import_only_from_layers_below() {
 fn the_parts_of_the_sdk_import_only_from_those_below() {
     let exceptions = SDK_EXCEPTIONS.map(|(from, to)| (from.to_owned(), to.to_owned()));
     assert_eq!(upward_imports("crates/cluster-sdk", &SDK_LAYERS), exceptions, "see SDK_LAYERS");
+}
+
+#[test]
+fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
+    let daemon = imports("cluster-host");
+    for (leaf, expected) in DAEMON_LEAVES {
+        let mut in_trunk = importers(&daemon, leaf);
+        in_trunk.retain(|module| DAEMON_TRUNK.contains(&module.as_str()));
+        assert_eq!(in_trunk, expected, "the trunk's modules that import {leaf}");
+    }
+
+    assert_eq!(importers(&daemon, "api::page"), ["server"]);
+    assert_eq!(importers(&imports("crates/cluster-detector"), "guard"), ["fuzz", "protocol"]);
+    assert_eq!(
+        importers(&imports("crates/libcluster"), "engine::controller::failure_detector::guard"),
+        ["mod"]
+    );
+}
+
+#[test]
+fn the_trunk_depends_on_no_strategy() {
+    for package in TRUNK_CRATES {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/Cargo.toml"));
+        let manifest: toml::Table = fs::read_to_string(path).unwrap().parse().unwrap();
+
+        for dependency in manifest["dependencies"].as_table().unwrap().keys() {
+            assert!(!dependency.starts_with("strategy-"), "{package} depends on {dependency}");
+        }
+    }
 }
 
 #[test]
@@ -104,6 +161,27 @@ fn upward_imports(package: &str, layers: &[&str]) -> Vec<(String, String)> {
     upward
 }
 
+/// Returns the siblings of a module that import from it, in alphabetical order. Their parent is called `mod`, and any
+/// other module goes by its whole path.
+fn importers(imports: &Imports, module: &str) -> Vec<String> {
+    let module: ModulePath = module.split("::").map(str::to_owned).collect();
+    let parent = &module[..module.len() - 1];
+
+    let mut importers = BTreeSet::new();
+    for (file, imported) in imports {
+        if file.starts_with(&module) || !imported.iter().any(|target| target.starts_with(&module)) {
+            continue;
+        }
+
+        importers.insert(match file.strip_prefix(parent) {
+            Some([sibling, ..]) => sibling.clone(),
+            Some([]) => "mod".to_owned(),
+            None => file.join("::"),
+        });
+    }
+    Vec::from_iter(importers)
+}
+
 fn assert_no_cycle(package: &str) {
     let mut remaining = imports(package);
     let is_leaf = |imported: &BTreeSet<ModulePath>, remaining: &BTreeMap<ModulePath, _>| {
@@ -123,7 +201,7 @@ fn assert_no_cycle(package: &str) {
 
 /// Returns the files that each file imports from. An item that a module re-exports belongs to the file that
 /// defines it.
-fn imports(package: &str) -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
+fn imports(package: &str) -> Imports {
     let mut files = BTreeMap::new();
     read_directory(
         &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/src")),

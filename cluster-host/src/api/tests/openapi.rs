@@ -1,4 +1,4 @@
-//! Generates `openapi.json` from the JSON types, and compares it with the routes. `UPDATE_EXPECT=1` writes
+//! Generates `openapi.json` from the JSON types, and compares it with the routes. `make reference` writes
 //! the file.
 
 use std::collections::BTreeSet;
