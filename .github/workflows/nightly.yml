@@ -42,3 +42,6 @@ jobs:
       - if: failure() && matrix.set == 'fuzz'
         uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with: { name: failing-inputs, path: tests/fuzz/artifacts }
+      - if: failure() && matrix.set == 'platforms'
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with: { name: logs, path: /tmp/failed-test-*.log }

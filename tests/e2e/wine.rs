@@ -1,6 +1,9 @@
 //! Three nodes built for Windows run under Wine, in one cluster with a Linux daemon.
 //!
 //! `make platforms` builds `tests/portable` for Windows, and prepares Wine's prefix.
+//!
+//! In one run of 40, the frozen node wasn't reported, and we don't know why. So every node logs at debug level, and a
+//! failure keeps those logs.
 
 use std::{env, fs, process::Command};
 
@@ -97,6 +100,7 @@ fn start_daemon(lab: &Lab, discovery: &str) -> Host {
         config,
         plugins: lab.plugins().into(),
         starter: lab.starter(LINUX),
+        env: vec![("CLUSTER_HOST_LOG".to_owned(), "debug".to_owned())],
         ..Launch::default()
     })
 }

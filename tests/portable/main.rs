@@ -1,7 +1,8 @@
 //! A node that prints how its members change, and leaves when its standard input closes.
 //!
 //! Run it as `portable-node NAME TOPOLOGY [ADDRESS]`, with `CLUSTER_SECRET` set. `TOPOLOGY` is a
-//! [`TopologyConfig`] in JSON. It prints lines such as `b@10.0.0.2 up` and `b@10.0.0.2 down frozen`.
+//! [`TopologyConfig`] in JSON. It prints lines such as `b@10.0.0.2 up` and `b@10.0.0.2 down frozen`. The
+//! library's log goes to standard error.
 
 #![expect(clippy::print_stdout, reason = "the tests read its output")]
 
@@ -9,9 +10,16 @@ use std::{env, error::Error, io, net::IpAddr};
 
 use libcluster::{Cluster, Delivery, Member, Secret, TopologyConfig};
 use tokio::task::spawn_blocking;
+use tracing_subscriber::filter::LevelFilter;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
+    tracing_subscriber::fmt()
+        .with_max_level(LevelFilter::DEBUG)
+        .with_ansi(false)
+        .with_writer(io::stderr)
+        .init();
+
     let mut arguments = env::args().skip(1);
     let name = arguments.next().ok_or("the name is missing")?;
     let config: TopologyConfig = serde_json::from_str(&arguments.next().ok_or("the topology is missing")?)?;

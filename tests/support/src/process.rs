@@ -3,6 +3,7 @@
 use std::{
     ffi::OsStr,
     fs::{self, File},
+    io::{self, Write as _},
     path::{Path, PathBuf},
     process::{Child, ChildStdin, Command, ExitStatus, Stdio},
     sync::{Mutex, MutexGuard, PoisonError},
@@ -176,6 +177,7 @@ impl Drop for Process {
             && thread::panicking()
         {
             print_end(log, &self.log());
+            keep_copy(&self.log());
         }
     }
 }
@@ -185,4 +187,22 @@ fn print_end(path: &Path, log: &str) {
     let lines: Vec<_> = log.lines().rev().take(LOG_LINES_MAX).collect();
     eprintln!("--- the end of {} ---", path.display());
     lines.iter().rev().for_each(|line| eprintln!("{line}"));
+}
+
+/// Saves the whole log of a failed test, whose own directories are about to be deleted. A rare failure may not come again.
+#[expect(clippy::print_stderr, reason = "the test harness shows the output of a failed test")]
+fn keep_copy(log: &str) {
+    if log.lines().count() <= LOG_LINES_MAX {
+        return;
+    }
+
+    let save = || -> io::Result<PathBuf> {
+        let mut file = tempfile::Builder::new().prefix("failed-test-").suffix(".log").tempfile()?;
+        file.write_all(log.as_bytes())?;
+        Ok(file.into_temp_path().keep()?)
+    };
+    match save() {
+        Ok(path) => eprintln!("--- the whole log is in {} ---", path.display()),
+        Err(error) => eprintln!("--- cannot keep the whole log: {error} ---"),
+    }
 }

@@ -126,7 +126,7 @@ impl Observing {
     }
 
     /// Handles a peer that has replaced us with another observer. If it died before that one heard the news, each of us
-    /// would rely on the other, and nobody would ever report it.
+    /// would rely on the other, and the report would be up to 9 s late.
     pub(super) fn begin_handover(&mut self, id: NodeId) {
         self.handovers.insert(id, HANDOVER_INTERVALS);
     }
