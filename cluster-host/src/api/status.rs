@@ -74,7 +74,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
         checks.add(Check::warn(
             "readiness",
             not_ready.to_string(),
-            "that is normal just after a start; otherwise, see the conditions in [ready]",
+            "that is normal just after a start; otherwise, see the topologies' health and the conditions in [ready]",
         ));
     }
 

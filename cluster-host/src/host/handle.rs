@@ -135,21 +135,11 @@ impl HostHandle {
             snapshot: &snapshot,
             node: node.as_ref(),
             topologies: &topologies,
-            without_plugin: &self.topologies_without_plugin(&snapshot),
+            without_plugin: &self.engine.topologies_without_plugin(),
             is_starting,
             state_directory: self.state_directory.as_deref(),
         };
         self.readiness.check(inputs)
-    }
-
-    /// Returns the topologies whose plugins can't run. A strategy that has answered evidently can.
-    fn topologies_without_plugin(&self, snapshot: &Snapshot) -> Vec<TopologyName> {
-        let mut topologies = self.engine.topologies();
-        topologies.retain(|name, stats| {
-            let has_answered = snapshot.topologies.get(name).is_some_and(|status| status.answered);
-            stats.has_faulty_connector || (stats.has_faulty_strategy && !has_answered)
-        });
-        topologies.into_keys().collect()
     }
 
     /// Returns the local node's name, if known.

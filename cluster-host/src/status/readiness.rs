@@ -3,7 +3,7 @@
 //! By default, a host that has become ready stays ready ([`ReadyConfig::once`]). Otherwise, losing one node could take
 //! all the others out of service.
 
-use std::{fmt, fs, path::Path};
+use std::{collections::BTreeSet, fmt, fs, path::Path};
 
 use cluster_client::Topology;
 use cluster_core::{Health, Member, MemberState, NodeName, Readiness, Reason, Snapshot, TopologyName};
@@ -45,8 +45,8 @@ pub(crate) struct ReadinessInputs<'a> {
     /// The local node's name, if known.
     pub(crate) node: Option<&'a NodeName>,
     pub(crate) topologies: &'a [Topology],
-    /// The topologies whose strategy or connector can't run.
-    pub(crate) without_plugin: &'a [TopologyName],
+    /// The topologies whose strategy or connector hasn't shown that it runs.
+    pub(crate) without_plugin: &'a BTreeSet<TopologyName>,
     /// Whether the topologies still have time for their first answer.
     pub(crate) is_starting: bool,
     pub(crate) state_directory: Option<&'a Path>,
@@ -228,11 +228,12 @@ impl ReadinessState {
 
         // Like a missing permission, a bad plugin won't fix itself, and it should stop the rollout that brought it.
         let counts = self.config.topologies.as_ref().is_none_or(|named| named.contains(name));
-        if counts && !self.was_ready && inputs.without_plugin.contains(name) {
+        let lacks_plugin = counts && !self.was_ready && inputs.without_plugin.contains(name);
+        if lacks_plugin && !inputs.is_starting {
             return Some(format!("topology {name} can't run its plugin"));
         }
 
-        let is_awaited = self.awaits(topology, inputs.is_starting);
+        let is_awaited = lacks_plugin || self.awaits(topology, inputs.is_starting);
         is_awaited.then(|| format!("topology {name} has not answered yet ({})", topology.status.health))
     }
 

@@ -7,7 +7,7 @@ use test_support::write_file;
 
 use crate::harness::{
     c_plugin,
-    host::{EPMD, Host, Launch, Plugins, cluster_host, outcome, private_directory},
+    host::{EPMD, FAULTY, Host, Launch, Plugins, cluster_host, outcome, private_directory},
 };
 
 const OURS: &str = "[topologies.ours]\nstrategy = 'epmd'\nconfig.hosts = ['ours@h']\n";
@@ -268,4 +268,62 @@ fn doctor_does_not_advise_a_restart_after_a_plugin_was_deleted() {
 
     let mut fixes = out.lines().filter(|line| line.trim_start().starts_with("fix:"));
     assert!(fixes.all(|fix| !fix.contains("restart")), "{out}");
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_new_node_whose_plugin_hangs_is_unready_until_it_is_replaced() {
+    let machine = start_new(
+        &[
+            ("    FILE *file", "    pause();\n    FILE *file"),
+            ("#include <stdio.h>", "#include <stdio.h>\n#include <unistd.h>"),
+        ],
+        |config| config,
+    );
+    check_unready_until(&machine, |machine| machine.install(FILE, &version(&[])));
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_saved_members_do_not_make_a_new_node_with_a_bad_file_ready() {
+    let mut machine = start_new(&[], |config| config + "\n[ready]\nmin_members = 5\n");
+    machine.host.wait_up(&["ours@h", "theirs@h"]);
+    machine.host.kill_once_saved();
+
+    machine.edit("min_members = 5", "");
+    machine.install(FILE, b"");
+    machine.host.restart_with_state();
+    machine.host.wait_line("topology hall can't run its plugin");
+    assert_eq!(machine.host.cli("ready").status.code(), Some(1));
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_new_node_whose_connector_crashes_is_unready_until_it_runs() {
+    let plugins = Plugins::with(&[EPMD, FAULTY]);
+    let data = private_directory();
+    let file = data.path().join("connections");
+    fs::write(&file, "die").unwrap();
+
+    let config = format!(
+        "[topologies.hall]\nstrategy = 'epmd'\nconfig.hosts = ['a@h']\n\
+         connect.dying-own.file = '{}'",
+        file.display()
+    );
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_line("topology hall can't run its plugin");
+    assert_eq!(host.cli("ready").status.code(), Some(1));
+
+    fs::write(&file, "").unwrap();
+    host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
+}
+
+/// It may be waiting for its source, which only delays readiness.
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_strategy_that_says_nothing_or_returns_errors_does_not_block_readiness() {
+    let plugins = Plugins::with(&[FAULTY]);
+    let config = "[topologies.quiet]\nstrategy = 'slow'\n[topologies.failing]\nstrategy = 'fails'".to_owned();
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
 }

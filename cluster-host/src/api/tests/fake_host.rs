@@ -1,6 +1,7 @@
 //! A host without a controller, and an API server for it, for tests of the API and the commands.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -374,7 +375,7 @@ impl Backend for FakeHost {
             snapshot: &snapshot,
             node: Some(&self.node),
             topologies: &self.topologies,
-            without_plugin: &[],
+            without_plugin: &BTreeSet::new(),
             is_starting: true,
             state_directory: None,
         };

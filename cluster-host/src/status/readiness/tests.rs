@@ -45,7 +45,7 @@ fn check_at(
         snapshot: &snapshot,
         node: Some(&node),
         topologies,
-        without_plugin: &[],
+        without_plugin: &BTreeSet::new(),
         is_starting,
         state_directory: None,
     };

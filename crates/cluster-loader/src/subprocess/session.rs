@@ -60,13 +60,15 @@ pub(super) struct RunningProcess {
 enum ExitCause {
     /// The process closed the socket, usually because it died. Only its exit status can say why.
     Closed,
-    /// The instance reported this exit, or the daemon is ending it.
+    /// The instance reported this exit, or the daemon no longer needs it.
     Exited(ExitCode, Option<Reason>),
+    /// The daemon is ending the process for this fault.
+    Faulty(ExitCode, Reason),
 }
 
 impl ExitCause {
     fn killed(kind: ExitCode, why: &str) -> Self {
-        Self::Exited(kind, Some(Reason::new(format!("the plugin process was killed: {why}"))))
+        Self::Faulty(kind, Reason::new(format!("the plugin process was killed: {why}")))
     }
 }
 
@@ -221,10 +223,14 @@ impl RunningProcess {
         }
         self.output_lines.finish(Instant::now(), &mut |line| self.dispatcher.log(line));
 
+        if !matches!(cause, ExitCause::Exited(..)) {
+            self.dispatcher.receiver.broke_down();
+        }
+
         let (kind, reason) = match cause {
             ExitCause::Exited(kind, reason) => (kind, reason),
+            ExitCause::Faulty(kind, reason) => (kind, Some(reason)),
             ExitCause::Closed => {
-                self.dispatcher.receiver.crashed();
                 let exit = describe_exit(status);
                 let message = match self.output_lines.last() {
                     Some(line) => format!("{exit}; its last output was {line:?}"),
@@ -246,12 +252,13 @@ pub(super) struct Dispatcher {
     /// Frames that wait to be written.
     outgoing: Vec<u8>,
     deadlines: Deadlines,
+    keep_alives: u64,
 }
 
 impl Dispatcher {
     pub(super) fn new(receiver: Arc<CallDecoder>, hang_after: Duration) -> Self {
         let deadlines = Deadlines::new(Instant::now(), hang_after);
-        Self { receiver, report: Code::OUT_OF_ORDER, outgoing: Vec::new(), deadlines }
+        Self { receiver, report: Code::OUT_OF_ORDER, outgoing: Vec::new(), deadlines, keep_alives: 0 }
     }
 
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
@@ -264,12 +271,12 @@ impl Dispatcher {
             }
             ToHost::Response { code, body } => {
                 let reason = Reason::new(format!("cannot be started: {}", PluginError::decode(code, body)));
-                return Err(ExitCause::Exited(ExitCode::FAILED, Some(reason)));
+                return Err(ExitCause::Faulty(ExitCode::FAILED, reason));
             }
         };
 
         match call {
-            Call::Heartbeat => self.deadlines.on_keep_alive(Instant::now()),
+            Call::Heartbeat => self.on_keep_alive(),
             Call::ReportBegin { .. } => self.report = self.receiver.call(call),
             Call::ReportChunk { .. } if self.report == Code::OK => self.report = self.receiver.call(call),
             // The report has been rejected, so its remaining chunks are ignored.
@@ -286,6 +293,16 @@ impl Dispatcher {
             call => _ = self.receiver.call(call),
         }
         Ok(())
+    }
+
+    fn on_keep_alive(&mut self) {
+        self.deadlines.on_keep_alive(Instant::now());
+        self.keep_alives += 1;
+
+        // The SDK sends the first one before any of the plugin's own code runs.
+        if self.keep_alives == 2 {
+            self.receiver.alive();
+        }
     }
 
     fn log(&self, line: &str) {

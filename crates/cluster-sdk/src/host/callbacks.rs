@@ -90,8 +90,11 @@ pub trait HostCallbacks: Send + Sync {
     fn local(&self, report: LocalReport) {
         drop(report);
     }
-    /// Handles the death of the instance's process. Its [exit](Self::exited) follows.
-    fn crashed(&self) {}
+    /// Handles the news that an instance in its own process has started, and that its thread isn't blocked.
+    fn alive(&self) {}
+    /// Handles the news that the instance's process has refused to start it, has died, or had to be killed. The
+    /// [exit](Self::exited) follows.
+    fn broke_down(&self) {}
     /// Handles the instance's exit.
     fn exited(&self, exit: Exit);
 }

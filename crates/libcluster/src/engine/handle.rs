@@ -96,6 +96,12 @@ impl EngineHandle {
         self.status.entries()
     }
 
+    /// Returns the topologies whose strategy or connector hasn't shown that it runs, because it's still starting, was
+    /// refused, crashes or hangs. A strategy that only reports errors does run.
+    pub fn topologies_without_plugin(&self) -> BTreeSet<TopologyName> {
+        self.status.without_plugin()
+    }
+
     /// Returns the counters, for metrics.
     pub fn counters(&self) -> &Arc<Counters> {
         &self.counters

@@ -1,6 +1,10 @@
 //! What the controller shares with other threads besides the members: the topologies' statistics and the local node.
 
-use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::SystemTime,
+};
 
 use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
 use parking_lot::Mutex;
@@ -13,6 +17,8 @@ const COUNTERS_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(crate) struct SharedStatus {
     topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
+    /// The topologies whose strategy or connector hasn't shown that it runs.
+    without_plugin: Mutex<BTreeSet<TopologyName>>,
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
     /// The application's current health check.
@@ -44,10 +50,6 @@ pub struct TopologyStats {
     pub last_success: Option<SystemTime>,
     /// The strategy's errors, by kind.
     pub errors: DiscoveryErrors,
-    /// Whether the strategy's plugin was unusable when it was configured, or has crashed or panicked since.
-    pub has_faulty_strategy: bool,
-    /// Whether the connector's plugin was unusable when it was configured.
-    pub has_faulty_connector: bool,
     /// The health that the strategy last reported.
     pub(crate) reported: Option<(Health, Option<Reason>)>,
 }
@@ -68,8 +70,15 @@ impl SharedStatus {
         self.with(topology, |entry| {
             plugin.map_or("none", |plugin| &plugin.name).clone_into(&mut entry.connector);
             entry.connector_isolation = plugin.map(ResolvedPlugin::isolation);
-            entry.has_faulty_connector = plugin.is_some_and(|plugin| !plugin.is_usable);
         });
+    }
+
+    pub(crate) fn set_without_plugin(&self, topologies: BTreeSet<TopologyName>) {
+        *self.without_plugin.lock() = topologies;
+    }
+
+    pub(crate) fn without_plugin(&self) -> BTreeSet<TopologyName> {
+        self.without_plugin.lock().clone()
     }
 
     /// Sets the local node's name.
@@ -122,11 +131,6 @@ impl SharedStatus {
     /// Records that the strategy exited with an error.
     pub(crate) fn record_failure(&self, topology: &TopologyName) {
         self.with(topology, |entry| entry.errors.exited = entry.errors.exited.saturating_add(1));
-    }
-
-    /// Records that the strategy has crashed or panicked.
-    pub(crate) fn record_crash(&self, topology: &TopologyName) {
-        self.with(topology, |entry| entry.has_faulty_strategy = true);
     }
 
     /// Records the strategy's or connector's counters.

@@ -123,9 +123,14 @@ impl CallDecoder {
         }
     }
 
-    /// Passes on that the instance's process has died. It can't say so itself, so there is no [`Call`] for that.
-    pub fn crashed(&self) {
-        self.guarded((), |callbacks| callbacks.crashed());
+    /// Passes on that the instance is [alive](HostCallbacks::alive). The host concludes that, so there is no [`Call`] for it.
+    pub fn alive(&self) {
+        self.guarded((), |callbacks| callbacks.alive());
+    }
+
+    /// Passes on that the instance has [broken down](HostCallbacks::broke_down), which it can't say itself.
+    pub fn broke_down(&self) {
+        self.guarded((), |callbacks| callbacks.broke_down());
     }
 
     /// Calls host code. A panic there isn't the plugin's fault.

@@ -67,6 +67,7 @@ impl Controller {
             self.remove_topology(name, added.clone(), now);
         }
         self.events.set_sources(&desired.sources());
+        self.publish_fitness();
 
         // A removal that isn't waiting for any added topology is due right away.
         self.remove_due();

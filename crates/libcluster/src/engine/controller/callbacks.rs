@@ -128,15 +128,17 @@ impl HostCallbacks for InstanceCallbacks {
         self.push(InstanceEvent::Local(report));
     }
 
-    fn crashed(&self) {
-        if let InstanceId::Strategy(topology) = &self.id {
-            self.status.record_crash(topology);
-        }
+    fn alive(&self) {
+        self.push(InstanceEvent::Alive);
+    }
+
+    fn broke_down(&self) {
+        self.push(InstanceEvent::BrokeDown);
     }
 
     fn exited(&self, exit: Exit) {
         if exit.kind == ExitKind::Panicked {
-            self.crashed();
+            self.broke_down();
         }
         self.push(InstanceEvent::Exited(match exit.kind {
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,

@@ -8,14 +8,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Health, Reason, TopologyName};
+use cluster_core::{Health, Isolation, Reason, TopologyName};
 use cluster_sdk::{
     StopReason,
-    host::{InstanceArgs, InstanceHandle},
+    host::{HostCallbacks as _, InstanceArgs, InstanceHandle},
 };
 use tracing::{level_filters::LevelFilter, warn};
 
-use super::{callbacks::InstanceCallbacks, context::Context, spec::InstanceSpec};
+use super::{callbacks::InstanceCallbacks, context::Context, fitness::Fitness, spec::InstanceSpec};
 use crate::engine::{
     desired::ResolvedPlugin,
     restart::{ExitReason, RestartDecision, RestartPolicy, RestartTracker},
@@ -29,6 +29,7 @@ pub(crate) const STOP_MAX: Duration = Duration::from_secs(2);
 pub(crate) struct SupervisedInstance {
     pub(crate) spec: InstanceSpec,
     pub(crate) restarts: RestartTracker,
+    pub(crate) fitness: Fitness,
     state: InstanceState,
     /// The serial number of the current start.
     start: u64,
@@ -54,7 +55,14 @@ impl SupervisedInstance {
     /// Creates an instance that is due to start.
     pub(crate) fn new(spec: InstanceSpec, policy: RestartPolicy, now: Instant) -> Self {
         let restarts = RestartTracker::new(policy, now);
-        Self { spec, restarts, state: InstanceState::Waiting { due: now }, start: 0, ending: Vec::new() }
+        Self {
+            spec,
+            restarts,
+            fitness: Fitness::Unknown,
+            state: InstanceState::Waiting { due: now },
+            start: 0,
+            ending: Vec::new(),
+        }
     }
 
     /// Returns when the instance is next due to start.
@@ -111,6 +119,11 @@ impl SupervisedInstance {
         let plugin = handle.start(&args, Arc::clone(&callbacks) as _);
         let plugin =
             plugin.map_err(|error| ExitReason::Failed(format!("cannot start the plugin: {error}").into()))?;
+
+        // Only a plugin process sends keep-alives, so a start is all the life that the others have to show.
+        if self.spec.plugin.isolation() == Isolation::InProcess {
+            callbacks.alive();
+        }
         self.state = InstanceState::Running { plugin, callbacks };
         Ok(())
     }
@@ -145,6 +158,7 @@ impl SupervisedInstance {
     pub(crate) fn replace(&mut self, spec: InstanceSpec, policy: RestartPolicy, now: Instant) {
         self.spec = spec;
         self.restarts = RestartTracker::new(policy, now);
+        self.fitness = Fitness::Unknown;
 
         self.state = match std::mem::replace(&mut self.state, InstanceState::Waiting { due: now }) {
             InstanceState::Running { plugin, .. } => {

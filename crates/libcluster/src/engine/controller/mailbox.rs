@@ -11,6 +11,7 @@ use cluster_sdk::{LocalReport, ReportError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::{fitness::Sign, spec::InstanceId};
 use crate::engine::restart::ExitReason;
 
 /// How many nodes may wait in one topology's reports. A report that doesn't fit is refused, unless it's the
@@ -26,7 +27,25 @@ pub(crate) enum InstanceEvent {
     Connector(ConnectorInput),
     /// The local node's state.
     Local(LocalReport),
+    /// The instance has started, and hasn't blocked its thread.
+    Alive,
+    /// The instance is about to exit against its will.
+    BrokeDown,
     Exited(ExitReason),
+}
+
+impl InstanceEvent {
+    /// Returns what this event shows about the plugin that sent it.
+    pub(crate) fn sign(&self, sender: &InstanceId) -> Option<Sign> {
+        match (sender, self) {
+            // A strategy may exit because its source is down, but a connector has no such excuse.
+            (_, Self::BrokeDown) | (InstanceId::Connector(_), Self::Exited(_)) => Some(Sign::Breakdown),
+            (InstanceId::Strategy(_), _) => Some(Sign::Life),
+            // Each connector is asked for its connections when it starts, so there's no need to wait for a node.
+            (InstanceId::Connector(_), Self::Connector(_) | Self::Local(_)) => Some(Sign::Work),
+            (InstanceId::Connector(_), Self::Health(..) | Self::Alive) => None,
+        }
+    }
 }
 
 /// The reports and events waiting for the controller.

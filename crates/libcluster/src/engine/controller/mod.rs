@@ -14,6 +14,7 @@ mod commands;
 mod context;
 mod event_log;
 mod failure_detector;
+mod fitness;
 mod instance;
 mod local_node;
 mod mailbox;
@@ -45,6 +46,7 @@ pub(crate) use self::{
     commands::Command,
     context::Context,
     failure_detector::{FailureDetector, SocketWatch, Sockets},
+    fitness::{Fitness, Sign},
     local_node::{LocalNodeTracker, incarnation_at},
 };
 pub use self::{
@@ -332,6 +334,7 @@ impl Controller {
         for (topology, pending) in drained.reports {
             let id = InstanceId::Strategy(topology.clone());
             if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
+                self.on_sign(&id, Sign::Work);
                 for report in pending.reports {
                     self.on_report(&topology, report);
                 }
@@ -376,16 +379,22 @@ impl Controller {
     }
 
     fn on_instance_event(&mut self, id: &InstanceId, event: InstanceEvent) {
+        if let Some(sign) = event.sign(id) {
+            self.on_sign(id, sign);
+        }
+
         let now = clock::now();
         match (id, event) {
             // Counters travel with the health, so `Starting` only means that a strategy has counted something before
-            // it had a health to report. The other two events only make sense for connectors.
+            // it had a health to report. The next two events only make sense for connectors, and the last two are
+            // nothing but signs.
             (
                 InstanceId::Strategy(_),
                 InstanceEvent::Health(Health::Starting, _)
                 | InstanceEvent::Connector(_)
                 | InstanceEvent::Local(_),
-            ) => {}
+            )
+            | (_, InstanceEvent::Alive | InstanceEvent::BrokeDown) => {}
             (InstanceId::Strategy(topology), InstanceEvent::Health(health, reason)) => {
                 self.ctx.status.record_health(topology, health, reason.as_ref());
                 // The reason still shows, as a note.
@@ -419,6 +428,23 @@ impl Controller {
             }
             (id, InstanceEvent::Exited(exit)) => self.on_exit(id, &exit),
         }
+    }
+
+    fn on_sign(&mut self, id: &InstanceId, sign: Sign) {
+        let Some(instance) = self.instances.get_mut(id) else { return };
+        let before = instance.fitness;
+        instance.fitness = before.after(sign);
+
+        if instance.fitness != before {
+            self.publish_fitness();
+        }
+    }
+
+    /// Tells other threads which topologies have a plugin that doesn't run.
+    fn publish_fitness(&self) {
+        let unfit = self.instances.values().filter(|instance| instance.fitness != Fitness::Runs);
+        let topologies = unfit.flat_map(|instance| instance.spec.topologies.iter().cloned());
+        self.ctx.status.set_without_plugin(topologies.collect());
     }
 
     fn on_role_event(&mut self, event: RoleEvent) {

@@ -187,7 +187,6 @@ impl DesiredTopology {
             plugin: plugin.and_then(|it| it.source.clone()),
             plugin_version: plugin.and_then(|it| it.version.clone()),
             isolation: plugin.map(ResolvedPlugin::isolation).unwrap_or_default(),
-            has_faulty_strategy: plugin.is_some_and(|it| !it.is_usable),
             ..TopologyStats::default()
         }
     }
