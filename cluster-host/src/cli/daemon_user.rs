@@ -4,6 +4,7 @@ use std::{borrow::Cow, env};
 
 use nix::unistd::{Gid, Uid, User};
 
+use super::permissions::RootGroup;
 use crate::{config::installation::SERVICE_USER, text::joined};
 
 /// A user and its group.
@@ -23,6 +24,11 @@ impl DaemonUser {
     /// Whether this is root or this process's user, neither of whom gains anything by having us run code.
     pub(super) fn is_trusted(self) -> bool {
         self.uid.is_root() || self.uid == Uid::effective()
+    }
+
+    /// Returns whether root's group can be trusted next to this user. Some container platforms put every user in it.
+    pub(super) fn root_group(self) -> RootGroup {
+        if self.gid.as_raw() == 0 { RootGroup::Untrusted } else { RootGroup::Trusted }
     }
 
     /// Returns the shell command that runs the current command as this user.

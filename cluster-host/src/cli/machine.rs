@@ -19,7 +19,7 @@ pub(super) use self::process::{DaemonProcess, is_same_file};
 use super::{
     ApiArgs, CommandError,
     daemon_user::DaemonUser,
-    permissions::{Exposure, check_owner, check_protected},
+    permissions::{Exposure, RootGroup, check_owner, check_protected},
     print_error,
 };
 use crate::{
@@ -294,7 +294,7 @@ pub(super) fn local_file() -> Option<PathBuf> {
 /// Checks that a command other than `run` may use an existing config file that nobody has named.
 pub(super) fn check_found_file(file: &Path) -> Result<(), Exposure> {
     if Uid::effective().is_root() {
-        return check_protected(file);
+        return check_protected(file, RootGroup::Untrusted);
     }
     check_local_file(file)
 }

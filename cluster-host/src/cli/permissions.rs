@@ -33,11 +33,19 @@ pub(super) enum Exposure {
     Unknown(#[from] io::Error),
 }
 
-/// Checks that only root, its group and this process's user can change a file or a directory, or any link or directory in its path.
-pub(super) fn check_protected(path: &Path) -> Result<(), Exposure> {
+/// Whether the members of root's group may change a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum RootGroup {
+    /// For plugins, which root often installs with a umask of 002.
+    Trusted,
+    Untrusted,
+}
+
+/// Checks that only root and this process's user can change a file or a directory, or any link or directory in its path.
+pub(super) fn check_protected(path: &Path, root_group: RootGroup) -> Result<(), Exposure> {
     // This reports a missing target, and rules out a loop of links.
     fs::metadata(path)?;
-    follow(&mut PathBuf::new(), &std::path::absolute(path)?)
+    follow(&mut PathBuf::new(), &std::path::absolute(path)?, root_group)
 }
 
 /// Checks that a file belongs to root or this process's user. For a link, both ends must.
@@ -65,7 +73,7 @@ pub(super) fn is_world_writable(path: &Path) -> bool {
 }
 
 /// Follows a path one name at a time, and checks each directory, link and file on the way.
-fn follow(resolved: &mut PathBuf, path: &Path) -> Result<(), Exposure> {
+fn follow(resolved: &mut PathBuf, path: &Path, root_group: RootGroup) -> Result<(), Exposure> {
     for component in path.components() {
         if component == Component::ParentDir {
             resolved.pop();
@@ -75,12 +83,12 @@ fn follow(resolved: &mut PathBuf, path: &Path) -> Result<(), Exposure> {
         resolved.push(component);
         let metadata = resolved.symlink_metadata()?;
         check_entry_owner(resolved, &metadata)?;
-        check_entry_mode(resolved, &metadata)?;
+        check_entry_mode(resolved, &metadata, root_group)?;
 
         if metadata.is_symlink() {
             let target = resolved.read_link()?;
             resolved.pop();
-            follow(resolved, &target)?;
+            follow(resolved, &target, root_group)?;
         }
     }
     Ok(())
@@ -95,16 +103,16 @@ fn check_entry_owner(path: &Path, metadata: &Metadata) -> Result<(), Exposure> {
     Err(Exposure::OtherOwner { path: path.to_owned(), uid })
 }
 
-fn check_entry_mode(path: &Path, metadata: &Metadata) -> Result<(), Exposure> {
+fn check_entry_mode(path: &Path, metadata: &Metadata, root_group: RootGroup) -> Result<(), Exposure> {
     // A link's mode means nothing. In a sticky directory, other users can only add entries, which then belong to them.
     let mode = metadata.mode() & PERMISSIONS;
     if metadata.is_symlink() || (metadata.is_dir() && mode & STICKY != 0) {
         return Ok(());
     }
 
-    // Root's group is fine, as a umask of 002 leaves it. But the group's bits also stand for everyone on an access
-    // control list: see acl(5).
-    let is_group_trusted = metadata.gid() == 0 && !platform::may_have_acl(path);
+    // The group's bits also stand for everyone on an access control list: see acl(5).
+    let is_group_trusted =
+        root_group == RootGroup::Trusted && metadata.gid() == 0 && !platform::may_have_acl(path);
     let exposing = if is_group_trusted { OTHERS_WRITE } else { GROUP_WRITE | OTHERS_WRITE };
     if mode & exposing != 0 {
         return Err(Exposure::Writable { path: path.to_owned(), mode });
@@ -143,19 +151,18 @@ mod tests {
         for entry in entries {
             set_mode(entry, 0o755);
         }
-        check_protected(&link).unwrap();
+        check_protected(&link, RootGroup::Untrusted).unwrap();
 
         for entry in entries {
-            let is_of_roots_group = entry.metadata().unwrap().gid() == 0;
-            for open in [0o775, 0o757].into_iter().skip(usize::from(is_of_roots_group)) {
+            for open in [0o775, 0o757] {
                 set_mode(entry, open);
-                let exposure = check_protected(&link).unwrap_err();
+                let exposure = check_protected(&link, RootGroup::Untrusted).unwrap_err();
                 assert!(matches!(exposure, Exposure::Writable { mode, .. } if mode == open), "{exposure}");
             }
 
             // The sticky bit only protects directories.
             set_mode(entry, 0o1777);
-            assert_eq!(check_protected(&link).is_ok(), entry.is_dir());
+            assert_eq!(check_protected(&link, RootGroup::Untrusted).is_ok(), entry.is_dir());
             set_mode(entry, 0o755);
         }
     }

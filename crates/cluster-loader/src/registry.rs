@@ -69,7 +69,7 @@ pub struct PluginRegistry {
     lost: Vec<LostExport>,
     /// Whether each plugin has hung, by its path. All topologies share that until the next scan.
     hangs: Mutex<BTreeMap<String, Arc<Hang>>>,
-    guard: Option<Guard>,
+    guards: Vec<Guard>,
     /// A directory that isn't searched, but in which users tend to put plugins.
     likely_directory: Option<PathBuf>,
     /// Why a directory that would normally be searched isn't.
@@ -181,7 +181,7 @@ impl PluginRegistry {
             directories: self.directories.clone(),
             builtins: self.builtins.clone(),
             are_optional: self.are_optional,
-            guard: self.guard.clone(),
+            guards: self.guards.clone(),
             likely_directory: self.likely_directory.clone(),
             skipped_directory: self.skipped_directory.clone(),
             program: self.program.clone(),
@@ -222,11 +222,11 @@ impl PluginRegistry {
         self
     }
 
-    /// Has [`open_plugin`](crate::open_plugin) ask `guard` before it loads a file. This is for commands that have more
-    /// rights than the daemon whose plugins they run.
+    /// Has [`open_plugin`](crate::open_plugin) ask `guard` before it loads a file, along with any earlier guards. This is
+    /// for directories in which somebody with fewer rights could leave a file.
     #[must_use]
     pub fn with_guard(mut self, guard: impl Fn(&Path) -> Result<(), Reason> + Send + Sync + 'static) -> Self {
-        self.guard = Some(Guard(Arc::new(guard)));
+        self.guards.push(Guard(Arc::new(guard)));
         self
     }
 
@@ -416,9 +416,9 @@ impl PluginRegistry {
         Arc::clone(self.hangs.lock().entry(source.to_string()).or_default())
     }
 
-    /// Asks the guard, if there is one.
+    /// Asks the guards.
     pub(crate) fn check_guard(&self, file: &Path) -> Result<(), Reason> {
-        self.guard.as_ref().map_or(Ok(()), |Guard(guard)| guard(file))
+        self.guards.iter().try_for_each(|Guard(guard)| guard(file))
     }
 
     /// Ranks plugins that have the same name; the highest is used. Any plugin can claim to be shipped, but here that

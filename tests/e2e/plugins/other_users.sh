@@ -66,9 +66,9 @@ refuses() {
         { echo "in $PWD, '${*:2}' does not say '$1'"; cat /run/lab/output; exit 1; }
 }
 
-# USER ARGUMENT...
+# USER ARGUMENT...: starts a daemon in the user's own group, or in GROUP.
 start() {
-    HOME=/run/lab/daemon setpriv --reuid "$1" --regid "$1" --clear-groups cluster-host run "${@:2}" 2> /run/lab/output &
+    HOME=/run/lab/daemon setpriv --reuid "$1" --regid "${GROUP:-$1}" --clear-groups cluster-host run "${@:2}" 2> /run/lab/output &
     until cluster-host topologies 2> /dev/null | grep -q running; do kill -0 $!; sleep 0.1; done
 }
 
@@ -96,6 +96,13 @@ for owners in '0 0' '901 0' '902 902'; do
 done
 chown 0 /run/lab/secret/cluster.toml
 refuses '/run/lab/secret/plugins was skipped' as 901 cluster-host run --config /run/lab/secret/cluster.toml
+
+# That also goes for a directory that is replaced while the daemon runs.
+chown 0 /run/lab/secret/plugins
+start 901 --config /run/lab/secret/cluster.toml
+chown 902 /run/lab/secret/plugins
+refuses '/run/lab/secret/plugins was skipped' cluster-host reload
+stop
 
 configure /run/lab/alice/cluster.toml 902
 configure /run/lab/etc/cluster.toml 0
@@ -163,6 +170,14 @@ check_root_next_to_user 'sudo setpriv --reuid 901 --regid 901 --clear-groups'
 # The printed command works.
 refuses sudo cluster-host doctor
 runs_as 901 sh -c "$(sed -n 's/^sudo //p' /run/lab/output)"
+stop
+
+# Root's group may change a plugin, unless that's the daemon's group.
+start 901 --config /run/lab/etc/cluster.toml
+cluster-host check --config /run/lab/of-roots-group/cluster.toml
+stop
+GROUP=0 start 901 --config /run/lab/etc/cluster.toml
+refuses 'other users can write' cluster-host check --config /run/lab/of-roots-group/cluster.toml
 stop
 
 # No other user runs a plugin just because a daemon says that it's in its directory.

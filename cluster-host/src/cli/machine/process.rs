@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use cluster_client::{Address, Client};
 use tokio::net::UnixStream;
 
-use crate::cli::{daemon_user::DaemonUser, permissions::check_protected};
+use crate::cli::{
+    daemon_user::DaemonUser,
+    permissions::{RootGroup, check_protected},
+};
 
 /// A daemon that answers on a Unix socket.
 #[derive(Debug, Clone, PartialEq)]
@@ -44,7 +47,7 @@ impl DaemonProcess {
     /// Returns the config file, if this process may act on it without giving the daemon's user its own rights.
     pub(in crate::cli) fn trusted_config(&self) -> Option<&Path> {
         let file = self.config_file.as_deref()?;
-        (self.user.is_trusted() || check_protected(file).is_ok()).then_some(file)
+        (self.user.is_trusted() || check_protected(file, RootGroup::Untrusted).is_ok()).then_some(file)
     }
 }
 

@@ -58,10 +58,10 @@ impl DirectoryArgs {
         for plugin in BUILTINS.get_or_init(|| vec![connectors::plugin()]) {
             registry = registry.with_builtin(plugin)?;
         }
-        if let Some(reason) = config.and_then(skipped)
+        if let Some(config) = config
             && !self.is_given()
         {
-            registry = registry.with_skipped_directory(reason);
+            registry = guard_shared_directory(registry, config);
         }
 
         let registry = registry.with_likely_directory(LOCAL_DIRECTORY.as_ref());
@@ -69,17 +69,36 @@ impl DirectoryArgs {
     }
 }
 
+/// Keeps a registry from using `plugins` beside a config file while it belongs to a stranger.
+fn guard_shared_directory(registry: PluginRegistry, config: &Path) -> PluginRegistry {
+    if let Some(reason) = skipped(config) {
+        return registry.with_skipped_directory(reason);
+    }
+
+    // Once a deploy has removed the directory, anyone can create the next one.
+    let config = config.to_owned();
+    let directory = config.with_file_name(LOCAL_DIRECTORY);
+    registry.with_guard(move |file| {
+        if file.parent() == Some(&directory) && !has_trusted_owner(&directory, &config) {
+            return Err(created_by_stranger(&directory));
+        }
+        Ok(())
+    })
+}
+
 /// Returns `plugins` beside a config file, unless someone who can't change the file could have created it.
 pub(super) fn beside(config: &Path) -> Option<PathBuf> {
     // A stream may be redirected from a regular file, but that's somewhere else.
     let is_stream = config == "/dev/stdin" || config.starts_with("/dev/fd");
     let directory = config.with_file_name(LOCAL_DIRECTORY);
+    (config.is_file() && !is_stream && has_trusted_owner(&directory, config)).then_some(directory)
+}
 
-    // Anyone can add an entry to a sticky directory, such as /tmp or a Kubernetes Secret's volume. So it has to be there
-    // already, and have the right owner.
+/// Anyone can add an entry to a sticky directory, such as `/tmp` or a Kubernetes Secret's volume. So there, the plugin
+/// directory has to exist, and have the right owner.
+fn has_trusted_owner(directory: &Path, config: &Path) -> bool {
     let is_shared = is_sticky(&config.with_file_name("."));
-    let is_trusted = !is_shared || check_owner(&directory).is_ok() || share_owner(&directory, config);
-    (config.is_file() && !is_stream && is_trusted).then_some(directory)
+    !is_shared || check_owner(directory).is_ok() || share_owner(directory, config)
 }
 
 /// Returns why `plugins` beside a config file isn't searched, if it exists.
@@ -88,12 +107,15 @@ fn skipped(config: &Path) -> Option<Reason> {
     if !config.is_file() || !directory.is_dir() || beside(config).is_some() {
         return None;
     }
+    Some(created_by_stranger(&directory))
+}
 
+fn created_by_stranger(directory: &Path) -> Reason {
     let message = format!(
         "{} was skipped, because another user has created it in a shared directory",
         directory.display()
     );
-    Some(Reason::new(message).with_help("if you trust it, name each directory to search with --plugins"))
+    Reason::new(message).with_help("if you trust it, name each directory to search with --plugins")
 }
 
 /// Returns `./plugins` for a command that has no config file, unless it's somebody else's or everybody's.

@@ -14,7 +14,7 @@ use crate::{
     cli::{
         machine::{DaemonProcess, LOCAL_FILE, Machine, check_found_file, is_same_file},
         output::config_error,
-        permissions::check_protected,
+        permissions::{RootGroup, check_protected},
         print_error,
     },
     config::load_pins,
@@ -101,13 +101,13 @@ pub(in crate::cli) fn scan(
     // Root's rights are exactly what a daemon with a user of its own must not get.
     if let Some(user) = machine.user_instead_of_root(config) {
         let help = format!("run it as the daemon's user: {}", user.current_command());
-        return Ok(guard(registry, directories, help));
+        return Ok(guard(registry, directories, user.root_group(), help));
     }
 
     // That daemon can claim any directory as its own.
     if let Some(daemon) = daemon.filter(|daemon| !daemon.user.is_trusted()) {
         let help = format!("run it as the daemon's user: {}", daemon.user.current_command());
-        return Ok(guard(registry, daemon.plugin_directories.clone(), help));
+        return Ok(guard(registry, daemon.plugin_directories.clone(), daemon.user.root_group(), help));
     }
 
     if args.is_given() || !Uid::effective().is_root() {
@@ -118,7 +118,7 @@ pub(in crate::cli) fn scan(
     let of_daemon = daemon.map_or(&[][..], |daemon| &daemon.plugin_directories);
     let found = Vec::from_iter(directories.into_iter().filter(|it| it.exists() && !of_daemon.contains(it)));
     for directory in &found {
-        if let Err(exposure) = check_protected(directory) {
+        if let Err(exposure) = check_protected(directory, RootGroup::Trusted) {
             bail!(
                 "root doesn't use the directory {} unless you name it, because {exposure}; run the command without sudo, or name \
                  each plugin directory with --plugins",
@@ -129,6 +129,7 @@ pub(in crate::cli) fn scan(
     Ok(guard(
         registry,
         found,
+        RootGroup::Trusted,
         "run the command without sudo, or name the directory with --plugins".to_owned(),
     ))
 }
@@ -155,12 +156,17 @@ fn directories(args: &DirectoryArgs, daemon: Option<&DaemonProcess>, config: Opt
 }
 
 /// Keeps a registry from loading any file in `directories` that another user can change.
-fn guard(registry: PluginRegistry, directories: Vec<PathBuf>, help: String) -> PluginRegistry {
+fn guard(
+    registry: PluginRegistry,
+    directories: Vec<PathBuf>,
+    root_group: RootGroup,
+    help: String,
+) -> PluginRegistry {
     registry.with_guard(move |file| {
         if !directories.iter().any(|directory| file.parent() == Some(directory)) {
             return Ok(());
         }
-        check_protected(file).map_err(|exposure| {
+        check_protected(file, root_group).map_err(|exposure| {
             let message = format!("this command doesn't load {}, because {exposure}", file.display());
             Reason::new(message).with_help(help.as_str())
         })
