@@ -11,9 +11,10 @@ use cluster_client::{Service, Status, StatusCheck, Topology, Verdict};
 use cluster_core::{
     Health, Instances, Member, NodeName, Obstacle, Reason, ReasonCode, Selected, Snapshot, TopologyName,
 };
-use cluster_loader::PluginRegistry;
+use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
 use libcluster::engine::{AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, UNWATCHED_HELP};
+use semver::Version;
 
 use super::backend::Backend;
 use crate::{
@@ -310,7 +311,7 @@ impl Checks {
     }
 }
 
-/// Warns if an upgrade has no effect, because an earlier plugin directory has another version.
+/// Warns if a new plugin file has no effect, because another version of it comes first.
 fn check_version(registry: &PluginRegistry, part: &PluginUse) -> Option<Check> {
     let used = registry.find(part.kind, &part.name).ok()?;
     let unused = registry.replaced(part.kind, &part.name)?;
@@ -318,7 +319,11 @@ fn check_version(registry: &PluginRegistry, part: &PluginUse) -> Option<Check> {
         && unused.manifest().name == used.manifest().name
         && unused.manifest().version != used.manifest().version;
 
-    is_other_version.then(|| {
+    // This is how an upgrade is dropped in, and the old file may be part of an image.
+    let version = |source: Source<'_>| Version::parse(&source.manifest().version).ok();
+    let is_upgrade = !used.is_shipped() && version(unused).is_some_and(|old| Some(old) < version(used));
+
+    (is_other_version && !is_upgrade).then(|| {
         let details = format!("{unused} isn't used, because {used} has another version and comes first");
         Check::warn("plugin", details, "remove the version that you don't want")
     })

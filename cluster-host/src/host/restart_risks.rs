@@ -35,7 +35,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
             "the state directory was deleted, so a restart would lose all that it held",
-            "restart the daemon, and then repeat any `drain`, `hold --instance` and `attributes`",
+            "restart the daemon once `cluster-host check` passes, and then repeat any `drain`, `hold --instance` and `attributes`",
         ));
     }
     if let StateHealth::Failing(reason) = health {
@@ -99,14 +99,13 @@ async fn try_files(reloader: &ConfigReloader) -> Result<Findings, Check> {
         let unit = reloader.unit();
         return Err(risk(
             format!("{unit} still runs with the old value of {}", keys.join(", ")),
-            &format!("undo that change, or run 'systemctl restart {unit}'"),
+            &format!("undo that change, or run 'systemctl restart {unit}' once `cluster-host check` passes"),
         ));
     }
     if let (Some(next), Some(node)) = (config.node, &reloader.node)
         && next.name != *node
     {
-        let help =
-            "restore the machine's address or host name, or restart the daemon at a time that suits you";
+        let help = "restore the machine's address or host name, or restart the daemon once `cluster-host check` passes";
         return Err(risk(format!("after a restart, {node} would be {}", next.name), help));
     }
     // Plugins are expensive to check, and the last reload has done that.

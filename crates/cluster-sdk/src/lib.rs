@@ -55,7 +55,8 @@
 //! cluster-sdk = "0.1"
 //! ```
 //!
-//! Then name the strategy in a `cluster.toml`, and copy the plugin into `plugins/` beside it:
+//! Then install [`cluster-host`](https://docs.rs/cluster-host), name the strategy in a `cluster.toml`, and copy the
+//! plugin into `plugins/` beside it. Without a `[node]` table, the daemon only watches the nodes that it finds:
 //!
 //! ```toml
 //! [topologies.shop]
@@ -71,7 +72,8 @@
 //! ```
 //!
 //! `cluster-host plugins new NAME` generates a crate like this, tests included, for any of these traits, and
-//! `cluster-host discover NAME` runs a single strategy. For a walkthrough, see the [guide].
+//! `cluster-host discover dns-poll --config '{ name = "localhost" }'` runs a strategy without a daemon. For a
+//! walkthrough, see the [guide].
 //!
 //! # Things to know
 //!
