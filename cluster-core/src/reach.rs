@@ -32,7 +32,8 @@ pub struct Reach {
     pub(crate) outages: OrdMap<NodeName, Outage>,
     /// Those of them that have never answered, and so haven't told us their attributes.
     pub(crate) undescribed: NameSet,
-    /// Members that haven't answered since another member claimed one of their roles.
+    /// Members whose roles don't count until they answer, because another member has claimed one of them, or because
+    /// their daemon is gone.
     pub(crate) contested: NameSet,
     /// Members that their source reports as terminating, but that still serve.
     pub(crate) last_resort: NameSet,

@@ -4,9 +4,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::{Instances, Selected};
 use crate::{
+    Backoff,
     Liveness::{self, Frozen, Stopped, Unreachable},
     Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
-    membership::{MembershipOptions, SeedEvent, SeedStatus, TestedHosts, TopologySpec},
+    membership::{
+        ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent, SeedStatus, TestedHosts,
+        TopologySpec,
+    },
 };
 
 /// The first letter of a node is its service, and the digit is its machine.
@@ -67,6 +71,36 @@ impl Daemon {
     fn list(&mut self) -> &mut Self {
         let view = View::complete(ALL.split(' ').map(name).map(Node::new));
         self.membership.handle_report(&topology(), Report::Reset(view), self.now).unwrap();
+        self
+    }
+
+    /// Gives the topology a connector, which is connected to these nodes.
+    fn connect(&mut self, nodes: &str) -> &mut Self {
+        let id = ConnectorId(1);
+        self.membership.add_connector(ConnectorSpec {
+            id,
+            name: "tcp".into(),
+            uses_addresses: true,
+            uses_attributes: Vec::new(),
+            connections_persist: false,
+            disconnects_dead_nodes: false,
+            keeps_unreachable: false,
+            ends_with_node: false,
+            dials_max: 16,
+            deadline: Duration::from_secs(5),
+            retry: Backoff::CONNECT,
+            list_interval: None,
+        });
+        let mut spec = TopologySpec::new(topology());
+        spec.uses_failure_detector = true;
+        spec.connector = Some(id);
+        self.membership.change_topology(spec, self.now);
+
+        self.membership.handle_connector(id, ConnectorInput::Started, self.now);
+        for node in nodes.split(' ').map(name) {
+            let connected = ConnectorInput::Changed { generation: 0, node, state: Ok(()) };
+            self.membership.handle_connector(id, connected, self.now);
+        }
         self
     }
 
@@ -309,6 +343,23 @@ fn a_role_never_selects_a_lost_or_saved_instance() {
         .check("primary.d", "")
         .lose("d1 w3 w4", Unreachable)
         .check("primary.d", "");
+}
+
+#[test]
+fn a_connected_member_loses_its_role_with_its_daemon() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(with_role("d1", "primary")).connect(ALL).check("primary.d", "1");
+
+    daemon.lose("d1", Stopped).check("d", "1 2").check("primary.d", "");
+    daemon.describe(with_role("d2", "primary")).check("primary.d", "2");
+
+    daemon.restart().connect(ALL).list().answer("w3 w4").describe(with_role("d2", "primary"));
+    daemon.lose("d1", Liveness::Unanswered).wait(100).check("d", "1 2").check("primary.d", "2");
+
+    daemon
+        .describe(with_role("d1", "primary"))
+        .describe(with_role("d2", "primary"))
+        .check("primary.d", "1 2");
 }
 
 #[test]

@@ -314,6 +314,7 @@ impl Membership {
             || (self.local_state.is_unconfirmed && local.is_some());
         let is_unwatched =
             known.is_some_and(|(it, decision)| it.probe.is_unanswered() && decision.state == MemberState::Up);
+        let has_lost_daemon = evidence.as_ref().is_some_and(|it| it.probe.has_stopped_answering());
 
         self.overview.needing_heartbeats.set(node, depends_on_heartbeats);
         self.overview.unconfirmed.set(node, is_unconfirmed);
@@ -347,6 +348,10 @@ impl Membership {
             member.as_ref().is_some_and(|it| it.state == MemberState::Discovered && it.incarnation.is_none());
         self.overview.reach.undescribed.set(node, is_new && outage.is_some());
         match &member {
+            // A connection keeps the member up, but without its daemon, nobody checks its roles or withdraws them.
+            Some(member) if member.is_up() && has_lost_daemon => {
+                self.overview.reach.contested.set(node, true);
+            }
             Some(member) if member.is_up() => self.contest_roles(member),
             Some(_) => {}
             None => self.overview.reach.contested.set(node, false),

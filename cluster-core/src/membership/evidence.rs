@@ -114,6 +114,10 @@ impl ProbeStatus {
         matches!(self, Self::Unanswered | Self::UnansweredSinceRestart)
     }
 
+    pub(super) fn has_stopped_answering(self) -> bool {
+        matches!(self, Self::Dead { .. } | Self::UnansweredSinceRestart)
+    }
+
     pub(super) fn answers(self) -> bool {
         matches!(self, Self::Alive { .. })
     }
