@@ -374,7 +374,8 @@ impl LocalNodeTracker {
         self.refresh();
 
         let configured = self.local.clone().with_attributes(attributes.clone());
-        if self.largest_description_bytes() > DESCRIPTION_BYTES_MAX.max(description_bytes(&configured)) {
+        let bytes_max = DESCRIPTION_BYTES_MAX.max(description_bytes(&configured));
+        if self.largest_description_bytes() > bytes_max {
             // If the description doesn't fit in a datagram, the other nodes wouldn't hear about the check
             // either.
             let keys: Vec<_> = std::mem::take(&mut self.overrides).into_keys().collect();
@@ -383,6 +384,14 @@ impl LocalNodeTracker {
                 bytes_max = DESCRIPTION_BYTES_MAX,
                 "node is too large; dropping the attributes that were set at run time"
             );
+            self.refresh();
+        }
+
+        // The hold itself has to stay, but its reason can be cut short.
+        while self.largest_description_bytes() > bytes_max
+            && let Some(reason) = self.hold.as_mut().filter(|reason| reason.chars().count() > 1)
+        {
+            reason.pop();
             self.refresh();
         }
     }
@@ -775,6 +784,18 @@ mod tests {
         let configured = BTreeMap::from([("b".to_owned(), "x".repeat(600))]);
         tracker.set_attributes(&[], &configured);
         assert_eq!(tracker.local().attributes, configured);
+    }
+
+    #[test]
+    fn a_reload_shortens_the_reason_of_a_hold_that_no_longer_fits() {
+        let mut tracker = tracker();
+        tracker.set_sidecar();
+        tracker.update(NodeUpdate::hold(&"x".repeat(550))).unwrap();
+        tracker.set_attributes(&[], &BTreeMap::from([("b".to_owned(), "x".repeat(300))]));
+
+        let local = tracker.local();
+        assert!(local.leaving && description_bytes(local) <= DESCRIPTION_BYTES_MAX);
+        assert!(local.attributes["maintenance"].starts_with("xxx"));
     }
 
     /// A node without a configured name becomes a member when its connector reports the name.
