@@ -2,6 +2,7 @@
 //! variables is passed on, since the others may hold secrets.
 
 use std::{
+    cmp::Reverse,
     collections::BTreeMap,
     ffi::{OsStr, OsString},
 };
@@ -85,13 +86,28 @@ impl Environment<'_> {
         errors
     }
 
-    /// Replaces the values of `env` in `text` with `***`, since a command may print them in its errors.
+    /// Replaces the values of `env` and `pass_env` in `text` with `***`, since a command may print them in its errors.
     ///
-    /// Values shorter than 4 bytes are left alone, because they would match almost anywhere.
+    /// Values shorter than 4 bytes are left alone, because they would match almost anywhere. So are the variables
+    /// that every command gets, such as `PATH`.
     #[must_use]
     pub fn hide(&self, text: &str) -> String {
-        let long = self.env.values().filter(|value| value.len() >= HIDDEN_BYTES_MIN);
-        long.fold(text.to_owned(), |text, value| text.replace(value.as_str(), "***"))
+        self.hide_with(text, std::env::vars_os())
+    }
+
+    fn hide_with(&self, text: &str, host: impl Iterator<Item = (OsString, OsString)>) -> String {
+        let mut values = Vec::from_iter(self.env.values().cloned());
+        for (name, value) in host {
+            let is_named = self.pass_env.iter().any(|pattern| is_like(&name, pattern));
+            if is_named && !PASSED_ON.iter().any(|pattern| is_like(&name, pattern)) {
+                values.push(value.to_string_lossy().into_owned());
+            }
+        }
+
+        // One value may be a part of another, which would then only be half hidden.
+        values.retain(|value| value.len() >= HIDDEN_BYTES_MIN);
+        values.sort_by_key(|value| Reverse(value.len()));
+        values.iter().fold(text.to_owned(), |text, value| text.replace(value, "***"))
     }
 
     fn of(&self, host: impl Iterator<Item = (OsString, OsString)>) -> BTreeMap<OsString, OsString> {
@@ -152,6 +168,16 @@ mod tests {
         let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let hidden = Environment { env: &env, pass_env: &[] }.hide("a bad token: hunter2");
         assert_eq!(hidden, "a bad token: ***");
+    }
+
+    #[test]
+    fn values_of_pass_env_are_hidden_too() {
+        let host = [("DB_USER", "alice"), ("DB_PASSWORD", "alice-1234"), ("HOME", "/home/db")];
+        let host = host.map(|(name, value)| (name.into(), value.into()));
+        let environment = Environment { env: &BTreeMap::new(), pass_env: &["*".to_owned()] };
+
+        let hidden = environment.hide_with("/home/db: alice-1234 is wrong", host.into_iter());
+        assert_eq!(hidden, "/home/db: *** is wrong");
     }
 
     #[test]
