@@ -4,8 +4,8 @@
 //! holds it while the role's check passes: see "Roles" in `docs/reference/node.md`.
 //!
 //! During a failover, the old and the new holder shouldn't both be listed. So a node loses a role at the
-//! first failed check, but needs two passes in a row to gain it. As long as two nodes never pass at the same
-//! time, the old holder gives the role up before the new one claims it.
+//! first failed check, but needs two passes in a row to gain it. An old holder that fails its check therefore
+//! gives the role up before the new one claims it. One that hangs keeps it for two timeouts, and may overlap.
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use libcluster::engine::{Identity, RoleCheck, RoleResult};
@@ -82,5 +82,31 @@ async fn repeat(
             }
             results.send(RoleResult { role: role.clone(), is_held }).await.ok()?;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn one_failure_loses_a_role_and_two_passes_gain_it() {
+        // Each run takes its exit code from the file's first line, and passes once there are none left.
+        let directory = tempfile::tempdir().unwrap();
+        let codes = directory.path().join("codes");
+        std::fs::write(&codes, "0\n1\n0\n1\n0\n0\n1\n").unwrap();
+        let script =
+            r#"code=$(head -n 1 "$0"); tail -n +2 "$0" > "$0.new"; mv "$0.new" "$0"; exit ${code:-0}"#;
+        let config = format!(
+            "exec = ['sh', '-c', '{script}', '{}']\ninterval = '100ms'\ntimeout = '1m'",
+            codes.display()
+        );
+
+        let (sender, mut results) = mpsc::channel(1);
+        tokio::spawn(repeat("primary".to_owned(), toml::from_str(&config).unwrap(), false, sender));
+
+        let mut next =
+            async || timeout(test_support::DEADLINE, results.recv()).await.unwrap().unwrap().is_held;
+        assert_eq!([next().await, next().await, next().await, next().await], [false, true, false, true]);
     }
 }

@@ -304,8 +304,8 @@ impl ConnectorContext {
 
     /// Discards all connections and returns the context for reporting new ones.
     ///
-    /// Call this when the node that owned the connections restarts, for example. From then on, reports made through
-    /// older contexts are ignored, so late news about an old connection does no harm.
+    /// Call this when the node that owned the connections restarts, for example. From then on, what older contexts
+    /// report about connections is ignored, so late news does no harm. Their reports about the local node still count.
     ///
     /// # Examples
     ///

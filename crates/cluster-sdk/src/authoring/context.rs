@@ -134,7 +134,8 @@ impl Context {
         }
     }
 
-    /// Reports a list of nodes, replacing all earlier reports. This doesn't block.
+    /// Reports a list of nodes, without blocking. A complete view replaces the earlier reports for its part of the
+    /// source, while a partial one only adds and updates nodes.
     ///
     /// If a lookup fails, don't report an empty view, as that removes every member. Call [`Context::degraded`] or
     /// return an error from `run` instead.

@@ -64,8 +64,9 @@ pub trait Discover: Sized + 'static {
 
     /// Returns the time limit for one lookup. Override this if your options allow a longer one.
     ///
-    /// A lookup that takes longer is dropped and counts as failed. Since that may leave a connection in any state, the
-    /// next lookup gets a [new](Discover::new) strategy.
+    /// A lookup that takes longer is dropped at its next `await` and counts as failed, so move calls that can block to
+    /// `spawn_blocking`. Since that may leave a connection in any state, the next lookup gets a [new](Discover::new)
+    /// strategy.
     #[must_use]
     fn timeout(config: &Self::Config) -> Duration {
         Self::TIMEOUT
@@ -86,7 +87,7 @@ pub trait Discover: Sized + 'static {
     /// Creates the strategy's state each time it starts, and after a lookup has timed out. Don't contact the source here.
     ///
     /// # Errors
-    /// Returning an error ends this instance, and the daemon restarts it with exponential backoff.
+    /// Returning an error ends this instance, and by default the daemon restarts it with exponential backoff.
     fn new(config: &Self::Config) -> Result<Self>;
 
     /// Looks up the nodes once. Returning a view marks the strategy as healthy, and an error marks it as degraded.

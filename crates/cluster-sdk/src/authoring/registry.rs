@@ -22,9 +22,11 @@ use crate::{
 /// - It announces the local node at a jittered [interval](Registry::interval), and whenever the node changes. This
 ///   *renews* the node's entry. The `heartbeats` counter tracks the attempts.
 /// - If an operation fails or takes longer than the [`TIMEOUT`](Registry::TIMEOUT), it drops the connection and reconnects, with backoff capped at one
-///   interval. A single error, such as an idle connection being closed, doesn't count as an outage.
+///   interval. A single error on a connection that has worked, such as one closed for being idle, doesn't count as an
+///   outage, but a timeout does.
 /// - A store outage doesn't affect any member, and afterwards every node gets time to renew its entry.
-/// - A node whose entry expires counts as silent. A node that leaves is removed immediately.
+/// - A node whose entry expires counts as silent. A node that leaves is removed when the others next read the list,
+///   provided that it can reach the store within a second.
 /// - A lost node is reconnected once it answers the failure detector, or once its entry has outlasted three intervals.
 ///   This keeps a node from another cluster from taking a crashed node's place.
 /// - Invalid entries are skipped, and the topology's status says why.
@@ -92,7 +94,7 @@ pub trait Registry: Sized + 'static {
     type Config: DeserializeOwned + JsonSchema;
     /// The default time between renewals, and between lists.
     const INTERVAL: Duration = Duration::from_secs(3);
-    /// The time limit for one call of any method but [`changed`](Registry::changed).
+    /// The time limit for one call of any method but [`changed`](Registry::changed). While stopping, it's one second.
     ///
     /// A node whose call hangs has to be able to try again before it counts as silent, so a longer limit also delays the
     /// report of a killed node. All nodes must use the same value.

@@ -73,8 +73,8 @@ pub trait Strategy: Sized + 'static {
     /// would go on showing the strategy as healthy.
     ///
     /// # Errors
-    /// Returning an error ends this instance, and the daemon restarts it with exponential backoff. Nodes that were
-    /// already reported remain members.
+    /// Returning an error ends this instance, and by default the daemon restarts it with exponential backoff. Nodes
+    /// that were already reported remain members.
     fn run(config: Self::Config, ctx: Context) -> impl Future<Output = Result<()>>;
 
     /// Returns checks that help `cluster-host doctor` explain why no nodes are found.

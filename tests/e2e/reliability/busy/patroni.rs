@@ -1,4 +1,4 @@
-//! The role `primary` with real Patroni, PostgreSQL and etcd: DNS never returns two primaries.
+//! The role `primary` with real Patroni, PostgreSQL and etcd: DNS doesn't return two primaries in these failovers.
 
 use std::{
     fs,
