@@ -42,10 +42,16 @@ pub(crate) fn ghosts(hosts: &[Host], now: Duration) -> Vec<String> {
     for (witness, daemon) in running() {
         let departures = daemon.rules.departures(witness.clock.at(now).instant);
         for (name, incarnation) in departures.filter(|(name, _)| !runs(name)) {
+            let node = hosts.iter().find(|host| host.name == *name && !host.is_replaced);
+            let last_run = node.map(|host| host.application.incarnation);
+
+            // The node has come back since, and died. A daemon that has heard of that is right to ignore the goodbye.
+            if incarnation.is_some() && last_run > incarnation {
+                continue;
+            }
+
             // If the node's clock was set back, a lower incarnation may be a later run, which hasn't said goodbye.
-            let has_run_since = hosts.iter().any(|host| {
-                host.name == *name && !host.is_replaced && Some(host.application.incarnation) < incarnation
-            });
+            let has_run_since = last_run.is_some() && last_run < incarnation;
             let has_left = |member: &Member| {
                 member.incarnation == incarnation || (member.incarnation < incarnation && !has_run_since)
             };
