@@ -318,6 +318,21 @@ fn long_a_new_node_whose_connector_crashes_is_unready_until_it_runs() {
     host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
 }
 
+#[test]
+fn removing_a_connector_that_crashes_makes_a_new_node_ready() {
+    let data = private_directory();
+    let file = data.path().join("connections");
+    fs::write(&file, "die").unwrap();
+
+    let plugins = Plugins::with(&[EPMD, FAULTY]);
+    let config = format!("{OURS}connect.dying-own.file = '{}'", file.display());
+    let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
+    host.wait("the member", |view| view.state("ours@h").is_some());
+
+    write_file(&host.config_file(), &format!("{OURS}connect = 'none'"));
+    host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
+}
+
 /// It may be waiting for its source, which only delays readiness.
 #[test]
 #[ignore = "waits for 10 s"]

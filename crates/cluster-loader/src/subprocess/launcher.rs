@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
+    time::Duration,
 };
 
 use cluster_sdk::{
@@ -45,6 +46,8 @@ use crate::{
 
 /// How many keep-alives are sent per `hang_after`.
 const KEEP_ALIVES: u32 = 4;
+/// The longest time between two of them, because a new node's readiness may be waiting for the second.
+const KEEP_ALIVE_INTERVAL_MAX: Duration = Duration::from_millis(2_500);
 
 /// A plugin that runs in separate processes.
 #[derive(Debug)]
@@ -144,7 +147,8 @@ impl Launcher {
         let session = RunningProcess::new(process, socket, output.into(), dispatcher)?;
         let instance = ProcessInstance::new(session, receiver);
 
-        let request = Request::Start(Box::new(StartRequest::new(start, hang_after / KEEP_ALIVES)));
+        let keep_alive = KEEP_ALIVE_INTERVAL_MAX.min(hang_after / KEEP_ALIVES);
+        let request = Request::Start(Box::new(StartRequest::new(start, keep_alive)));
         instance.send(&ToPlugin::Request(&to_json(&request)));
         Ok(instance)
     }

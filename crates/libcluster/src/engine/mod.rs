@@ -23,6 +23,7 @@ mod counters;
 mod demand;
 pub(crate) mod desired;
 pub(crate) mod endpoints;
+mod fitness;
 mod handle;
 pub(crate) mod identity;
 pub mod limits;

@@ -9,7 +9,7 @@ use std::{
 use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
 use parking_lot::Mutex;
 
-use crate::engine::{check::HealthCheck, clock, desired::ResolvedPlugin};
+use crate::engine::{check::HealthCheck, clock, desired::ResolvedPlugin, fitness::Fitness};
 
 /// The maximum number of counters per topology.
 const COUNTERS_MAX: usize = 128;
@@ -17,8 +17,8 @@ const COUNTERS_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(crate) struct SharedStatus {
     topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
-    /// The topologies whose strategy or connector hasn't shown that it runs.
-    without_plugin: Mutex<BTreeSet<TopologyName>>,
+    /// An entry for each topology's strategy, and another for its connector.
+    fitness: Mutex<Vec<(TopologyName, Fitness)>>,
     /// The local node's name, if known.
     node: Mutex<Option<NodeName>>,
     /// The application's current health check.
@@ -73,12 +73,16 @@ impl SharedStatus {
         });
     }
 
-    pub(crate) fn set_without_plugin(&self, topologies: BTreeSet<TopologyName>) {
-        *self.without_plugin.lock() = topologies;
+    pub(crate) fn set_fitness(&self, fitness: Vec<(TopologyName, Fitness)>) {
+        *self.fitness.lock() = fitness;
     }
 
+    /// Returns the topologies whose strategy or connector hasn't shown that it runs.
     pub(crate) fn without_plugin(&self) -> BTreeSet<TopologyName> {
-        self.without_plugin.lock().clone()
+        let now = clock::now().instant;
+        let fitness = self.fitness.lock();
+        let unfit = fitness.iter().filter(|(_, fitness)| !fitness.runs(now));
+        unfit.map(|(topology, _)| topology.clone()).collect()
     }
 
     /// Sets the local node's name.

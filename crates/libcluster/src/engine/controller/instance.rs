@@ -15,9 +15,10 @@ use cluster_sdk::{
 };
 use tracing::{level_filters::LevelFilter, warn};
 
-use super::{callbacks::InstanceCallbacks, context::Context, fitness::Fitness, spec::InstanceSpec};
+use super::{callbacks::InstanceCallbacks, context::Context, spec::InstanceSpec};
 use crate::engine::{
     desired::ResolvedPlugin,
+    fitness::Fitness,
     restart::{ExitReason, RestartDecision, RestartPolicy, RestartTracker},
 };
 

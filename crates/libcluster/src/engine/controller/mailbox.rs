@@ -11,8 +11,8 @@ use cluster_sdk::{LocalReport, ReportError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{fitness::Sign, spec::InstanceId};
-use crate::engine::restart::ExitReason;
+use super::spec::InstanceId;
+use crate::engine::{fitness::Sign, restart::ExitReason};
 
 /// How many nodes may wait in one topology's reports. A report that doesn't fit is refused, unless it's the
 /// only one.

@@ -14,7 +14,6 @@ mod commands;
 mod context;
 mod event_log;
 mod failure_detector;
-mod fitness;
 mod instance;
 mod local_node;
 mod mailbox;
@@ -46,7 +45,6 @@ pub(crate) use self::{
     commands::Command,
     context::Context,
     failure_detector::{FailureDetector, SocketWatch, Sockets},
-    fitness::{Fitness, Sign},
     local_node::{LocalNodeTracker, incarnation_at},
 };
 pub use self::{
@@ -59,6 +57,7 @@ use crate::engine::{
     check::{CheckEvent, Checker},
     clock,
     desired::{DesiredState, Sources},
+    fitness::Sign,
     net::local_hosts,
     restart::{ExitReason, RestartDecision},
     roles::{RoleChecker, RoleEvent, RoleResult},
@@ -433,18 +432,21 @@ impl Controller {
     fn on_sign(&mut self, id: &InstanceId, sign: Sign) {
         let Some(instance) = self.instances.get_mut(id) else { return };
         let before = instance.fitness;
-        instance.fitness = before.after(sign);
+        instance.fitness = before.after(sign, clock::now().instant);
 
         if instance.fitness != before {
             self.publish_fitness();
         }
     }
 
-    /// Tells other threads which topologies have a plugin that doesn't run.
+    /// Tells other threads how fit each topology's strategy and connector are.
     fn publish_fitness(&self) {
-        let unfit = self.instances.values().filter(|instance| instance.fitness != Fitness::Runs);
-        let topologies = unfit.flat_map(|instance| instance.spec.topologies.iter().cloned());
-        self.ctx.status.set_without_plugin(topologies.collect());
+        let mut fitness = Vec::new();
+        for instance in self.instances.values() {
+            fitness
+                .extend(instance.spec.topologies.iter().map(|topology| (topology.clone(), instance.fitness)));
+        }
+        self.ctx.status.set_fitness(fitness);
     }
 
     fn on_role_event(&mut self, event: RoleEvent) {
@@ -548,6 +550,7 @@ impl Controller {
             if instance.is_running() {
                 self.stopping.push((instance, now.instant + STOP_MAX));
             }
+            self.publish_fitness();
         }
     }
 
