@@ -33,6 +33,13 @@ pub(crate) fn may_have_acl(path: &Path) -> bool {
     IS_LINUX && !matches!(size, Err(rustix::io::Errno::NODATA | rustix::io::Errno::NOTSUP))
 }
 
+/// Returns a process's supplementary groups, according to `proc_pid_status(5)`. They're unknown on macOS.
+pub(crate) fn supplementary_groups(pid: i32) -> Option<Vec<u32>> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let groups = status.lines().find_map(|line| line.strip_prefix("Groups:"))?;
+    groups.split_whitespace().map(|group| group.parse().ok()).collect()
+}
+
 /// Hides this process's memory from the same user's other processes. macOS does that by default.
 pub(crate) fn protect_memory() -> io::Result<()> {
     #[cfg(target_os = "linux")]

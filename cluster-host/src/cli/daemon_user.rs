@@ -2,33 +2,46 @@
 
 use std::{borrow::Cow, env};
 
-use nix::unistd::{Gid, Uid, User};
+use nix::unistd::{Gid, Group, Uid, User};
+use tokio::net::unix::UCred;
 
 use super::permissions::RootGroup;
-use crate::{config::installation::SERVICE_USER, text::joined};
+use crate::{config::installation::SERVICE_USER, platform, text::joined};
 
 /// A user and its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct DaemonUser {
     pub(super) uid: Uid,
     pub(super) gid: Gid,
+    /// Root's group can't be trusted if this user is in it, as on some container platforms.
+    pub(super) root_group: RootGroup,
 }
 
 impl DaemonUser {
     /// Returns the user that the Debian package creates, if it exists.
     pub(super) fn of_package() -> Option<Self> {
         let User { uid, gid, .. } = User::from_name(SERVICE_USER).ok()??;
-        Some(Self { uid, gid })
+        let root_group = Group::from_gid(Gid::from_raw(0)).ok().flatten();
+        let is_member = root_group.is_none_or(|group| group.mem.iter().any(|member| member == SERVICE_USER));
+        Some(Self::new(uid, gid, is_member))
+    }
+
+    /// Returns the user of the process at the other end of a socket.
+    pub(super) fn of_peer(peer: UCred) -> Self {
+        let groups = peer.pid().and_then(platform::supplementary_groups);
+        let may_be_member = groups.is_none_or(|groups| groups.contains(&0));
+        Self::new(peer.uid().into(), peer.gid().into(), may_be_member)
+    }
+
+    fn new(uid: Uid, gid: Gid, has_root_group_too: bool) -> Self {
+        let is_member = has_root_group_too || gid.as_raw() == 0;
+        let root_group = if is_member { RootGroup::Untrusted } else { RootGroup::Trusted };
+        Self { uid, gid, root_group }
     }
 
     /// Whether this is root or this process's user, neither of whom gains anything by having us run code.
     pub(super) fn is_trusted(self) -> bool {
         self.uid.is_root() || self.uid == Uid::effective()
-    }
-
-    /// Returns whether root's group can be trusted next to this user. Some container platforms put every user in it.
-    pub(super) fn root_group(self) -> RootGroup {
-        if self.gid.as_raw() == 0 { RootGroup::Untrusted } else { RootGroup::Trusted }
     }
 
     /// Returns the shell command that runs the current command as this user.

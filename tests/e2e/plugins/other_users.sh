@@ -66,9 +66,10 @@ refuses() {
         { echo "in $PWD, '${*:2}' does not say '$1'"; cat /run/lab/output; exit 1; }
 }
 
-# USER ARGUMENT...: starts a daemon in the user's own group, or in GROUP.
+# USER ARGUMENT...: starts a daemon in the user's own group, unless GROUP_OPTIONS has others for setpriv.
 start() {
-    HOME=/run/lab/daemon setpriv --reuid "$1" --regid "${GROUP:-$1}" --clear-groups cluster-host run "${@:2}" 2> /run/lab/output &
+    # shellcheck disable=SC2086
+    HOME=/run/lab/daemon setpriv --reuid "$1" ${GROUP_OPTIONS:---regid $1 --clear-groups} cluster-host run "${@:2}" 2> /run/lab/output &
     until cluster-host topologies 2> /dev/null | grep -q running; do kill -0 $!; sleep 0.1; done
 }
 
@@ -102,6 +103,14 @@ chown 0 /run/lab/secret/plugins
 start 901 --config /run/lab/secret/cluster.toml
 chown 902 /run/lab/secret/plugins
 refuses '/run/lab/secret/plugins was skipped' cluster-host reload
+stop
+
+# Root's commands don't take such a directory on a daemon's word either.
+chown 0 /run/lab/secret/plugins
+start 0 --config /run/lab/secret/cluster.toml
+chown 902 /run/lab/secret/plugins
+refuses 'plugins was skipped' cluster-host check --config /run/lab/secret/cluster.toml
+refuses 'plugins was skipped' cluster-host strategies fixed
 stop
 
 configure /run/lab/alice/cluster.toml 902
@@ -172,13 +181,15 @@ refuses sudo cluster-host doctor
 runs_as 901 sh -c "$(sed -n 's/^sudo //p' /run/lab/output)"
 stop
 
-# Root's group may change a plugin, unless that's the daemon's group.
+# Root's group may change a plugin, unless the daemon is in it.
 start 901 --config /run/lab/etc/cluster.toml
 cluster-host check --config /run/lab/of-roots-group/cluster.toml
 stop
-GROUP=0 start 901 --config /run/lab/etc/cluster.toml
-refuses 'other users can write' cluster-host check --config /run/lab/of-roots-group/cluster.toml
-stop
+for groups in '--regid 0 --clear-groups' '--regid 901 --groups 0'; do
+    GROUP_OPTIONS=$groups start 901 --config /run/lab/etc/cluster.toml
+    refuses 'other users can write' cluster-host check --config /run/lab/of-roots-group/cluster.toml
+    stop
+done
 
 # No other user runs a plugin just because a daemon says that it's in its directory.
 project /run/lab/daemon 901:901 755 644

@@ -16,7 +16,7 @@ pub(in crate::cli) struct DaemonProcess {
     socket: PathBuf,
     pub(in crate::cli) user: DaemonUser,
     /// Its config file. The daemon's user can claim any path here.
-    pub(super) config_file: Option<PathBuf>,
+    pub(in crate::cli) config_file: Option<PathBuf>,
     pub(in crate::cli) plugin_directories: Vec<PathBuf>,
 }
 
@@ -29,7 +29,7 @@ impl DaemonProcess {
 
         Some(Self {
             socket: socket.clone(),
-            user: DaemonUser { uid: peer.uid().into(), gid: peer.gid().into() },
+            user: DaemonUser::of_peer(peer),
             config_file: daemon.config_file.map(PathBuf::from),
             plugin_directories: daemon.plugin_directories.iter().map(PathBuf::from).collect(),
         })

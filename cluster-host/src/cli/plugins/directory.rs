@@ -62,6 +62,9 @@ impl DirectoryArgs {
             && !self.is_given()
         {
             registry = guard_shared_directory(registry, config);
+            if let Some(reason) = skipped(config) {
+                registry = registry.with_skipped_directory(reason);
+            }
         }
 
         let registry = registry.with_likely_directory(LOCAL_DIRECTORY.as_ref());
@@ -69,15 +72,12 @@ impl DirectoryArgs {
     }
 }
 
-/// Keeps a registry from using `plugins` beside a config file while it belongs to a stranger.
-fn guard_shared_directory(registry: PluginRegistry, config: &Path) -> PluginRegistry {
-    if let Some(reason) = skipped(config) {
-        return registry.with_skipped_directory(reason);
-    }
-
-    // Once a deploy has removed the directory, anyone can create the next one.
+/// Keeps a registry from loading from `plugins` beside a config file while that belongs to a stranger. Once a deploy has
+/// removed the directory, anyone can create the next one.
+pub(super) fn guard_shared_directory(registry: PluginRegistry, config: &Path) -> PluginRegistry {
     let config = config.to_owned();
     let directory = config.with_file_name(LOCAL_DIRECTORY);
+
     registry.with_guard(move |file| {
         if file.parent() == Some(&directory) && !has_trusted_owner(&directory, &config) {
             return Err(created_by_stranger(&directory));

@@ -96,18 +96,21 @@ pub(in crate::cli) fn scan(
 ) -> Result<PluginRegistry> {
     let daemon = if args.is_given() { None } else { machine.selected_with_file(config) };
     let directories = directories(args, daemon, config);
-    let registry = args.scan(&directories, config)?;
+    let mut registry = args.scan(&directories, config)?;
+    if let Some(file) = daemon.and_then(|daemon| daemon.config_file.as_deref()) {
+        registry = directory::guard_shared_directory(registry, file);
+    }
 
     // Root's rights are exactly what a daemon with a user of its own must not get.
     if let Some(user) = machine.user_instead_of_root(config) {
         let help = format!("run it as the daemon's user: {}", user.current_command());
-        return Ok(guard(registry, directories, user.root_group(), help));
+        return Ok(guard(registry, directories, user.root_group, help));
     }
 
     // That daemon can claim any directory as its own.
     if let Some(daemon) = daemon.filter(|daemon| !daemon.user.is_trusted()) {
         let help = format!("run it as the daemon's user: {}", daemon.user.current_command());
-        return Ok(guard(registry, daemon.plugin_directories.clone(), daemon.user.root_group(), help));
+        return Ok(guard(registry, daemon.plugin_directories.clone(), daemon.user.root_group, help));
     }
 
     if args.is_given() || !Uid::effective().is_root() {
