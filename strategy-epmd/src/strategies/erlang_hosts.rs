@@ -39,8 +39,9 @@ pub struct ErlangHosts {
 
 /// Finds the nodes registered with epmd on each host in `.hosts.erlang`, the file behind `net_adm:world/0`.
 /// It has one host per line, with quotes and a final dot: `'db1.example'.` Unlike libcluster, the strategy
-/// rereads it every round. A host that doesn't answer keeps its known nodes. Hidden nodes and shells are
-/// ignored, as with `local_epmd`.
+/// rereads it every round. A host that doesn't answer keeps its known nodes, but one that has never answered
+/// since the strategy started counts as empty after 12 rounds. Hidden nodes and shells are ignored,
+/// as with `local_epmd`.
 #[derive(Debug, Clone, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
