@@ -26,7 +26,7 @@ use crate::{
 ///   outage, but a timeout does.
 /// - A store outage doesn't affect any member, and afterwards every node gets time to renew its entry.
 /// - A node whose entry expires counts as silent. A node that leaves is removed when the others next read the list,
-///   provided that it can reach the store within a second.
+///   provided that it's connected to the store, and that answers within a second.
 /// - A lost node is reconnected once it answers the failure detector, or once its entry has outlasted three intervals.
 ///   This keeps a node from another cluster from taking a crashed node's place.
 /// - Invalid entries are skipped, and the topology's status says why.
