@@ -62,7 +62,7 @@ pub struct TcpConfig {
     /// How long a node may stay silent before it's disconnected. A refusal counts at once.
     #[serde(default = "default_dead_after")]
     dead_after: ConfigDuration,
-    /// Timeout for each of a node's addresses.
+    /// Timeout for connecting to a node. If it has several addresses, each gets an equal share.
     #[serde(default = "default_connect_timeout")]
     connect_timeout: ConfigDuration,
 }
@@ -240,16 +240,20 @@ impl TcpConfig {
 
     /// Connects to the first address that accepts, or returns every address's error.
     async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
+        // The daemon cancels the operation at its deadline, so a silent address mustn't use up all of the time.
+        let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
+        let share = self.connect_timeout.get() / count.max(1);
+
         let mut reasons = Vec::new();
         for address in addresses {
             let attempt = async {
                 let stream = open(*address).await?;
                 set_keepalive(&stream, self.dead_after.get()).map(|()| stream)
             };
-            let reason = match timeout(self.connect_timeout.get(), attempt).await {
+            let reason = match timeout(share, attempt).await {
                 Ok(Ok(stream)) => return Ok((stream, *address)),
                 Ok(Err(error)) => error.to_string(),
-                Err(_elapsed) => format!("no answer within {}", self.connect_timeout),
+                Err(_elapsed) => format!("no answer within {}", ConfigDuration::from(share)),
             };
             reasons.push(format!("{address}: {reason}"));
         }

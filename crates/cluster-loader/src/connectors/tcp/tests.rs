@@ -104,6 +104,21 @@ fn tries_each_address_and_prefers_its_port() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
+fn a_silent_address_leaves_time_for_the_next_one() {
+    // Linux drops connection requests while the backlog is full.
+    let silent = Service::start();
+    SockRef::from(&silent.0).listen(0).unwrap();
+    let _queued = StdStream::connect(("127.0.0.1", silent.port())).unwrap();
+
+    let service = Service::start();
+    let host = host(silent.port());
+    let app = node("app@h").address("127.0.0.1").address(&format!("127.0.0.1:{}", service.port()));
+    assert_eq!(connect(&host, &app), OperationOutcome::Done);
+    let _open = service.accept();
+}
+
+#[test]
 fn connects_to_the_new_address_of_a_node() {
     let (old, new) = (Service::start(), Service::start());
     let host = host(1);
