@@ -69,7 +69,8 @@ pub trait Connector: Sized + 'static {
     /// The daemon trusts such connections: a member counts as up immediately, even if its last connection
     /// was short-lived.
     const CONNECTIONS_PERSIST: bool = false;
-    /// Whether the connector connects by address. If so, a node is reconnected when its addresses change.
+    /// Whether the connector connects by address. If so, a node is reconnected when it loses an address that it was
+    /// dialed with. That doesn't cover inbound connections, or those from before the daemon started.
     const USES_ADDRESSES: bool = false;
     /// The attributes that the connector connects by, such as a public key. If one of them changes, the node is
     /// disconnected and connected again. A change of any other attribute doesn't affect its connection.
@@ -113,7 +114,7 @@ pub trait Connector: Sized + 'static {
     ///
     /// The daemon calls this as soon as its sources drop a connected node, which is well before
     /// [`Connector::disconnect`]. It calls again half a second after each check, until the node is listed again or the
-    /// connection ends, and also after [`Outcome::Retained`].
+    /// connection ends, and also after [`Outcome::Retained`]. The calls pause while the local node is leaving.
     fn disconnect_if_dead(&self, node: &NodeName) -> impl Future<Output = ()> {
         std::future::ready(())
     }
@@ -270,7 +271,8 @@ impl ConnectorContext {
         self.newest.load(Ordering::SeqCst)
     }
 
-    /// Returns the topology's name. If several topologies share the connector, returns the first.
+    /// Returns the name under which the daemon logs this instance, such as `connector tcp`. It doesn't identify a
+    /// topology, because several can share a connector.
     #[must_use]
     pub fn topology(&self) -> &str {
         self.context.topology()
@@ -391,8 +393,8 @@ impl ConnectorContext {
 
     /// Returns why the connector is stopping, or `None` if it isn't. Useful in [`Connector::stop`].
     ///
-    /// For a connector, `Restart` means that another instance replaces it in the same daemon. When the daemon exits,
-    /// the reason is always `Leave`, even if the local node stays.
+    /// For a connector, `Restart` means that the daemon keeps running, and replaces or removes it. When the daemon
+    /// exits, the reason is always `Leave`, even if the local node stays.
     #[must_use]
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.context.shared().stop.borrow().map(|stop| stop.reason)

@@ -144,8 +144,9 @@ impl Context {
     /// the topology as degraded.
     ///
     /// # Errors
-    /// Returns a [`ReportError`] if the view exceeds a limit or contains an invalid node, or if the instance is
-    /// stopping. Earlier reports stay in effect, and the daemon shows the reason in the topology's status.
+    /// Returns a [`ReportError`] if the view is too large or contains an invalid node, or if the instance has exited.
+    /// Earlier reports stay in effect. The daemon only applies `members_max` later: it leaves out the new nodes that
+    /// don't fit, and says so in the topology's status.
     pub fn report(&self, view: View) -> Result<(), ReportError> {
         self.shared.host.report(&Report::Reset(view))
     }
@@ -171,7 +172,8 @@ impl Context {
         self.shared.set_health(HealthCode::RUNNING, Some(note.into()));
     }
 
-    /// Reports a problem. Nodes that were already reported remain members. Repeating the same reason has no effect.
+    /// Reports a problem. Nodes that were already reported remain members, although their TTLs keep running.
+    /// Repeating the same reason has no effect.
     pub fn degraded(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
     }

@@ -4,7 +4,8 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReportError {
-    /// The report has more nodes than the topology's `members_max` allows.
+    /// The report has more nodes than the host accepts. The daemon only returns this if earlier reports are still
+    /// waiting, while `TestHost` compares each report with `members_max`.
     #[error("report has more nodes than members_max allows")]
     TooMany,
     /// The encoded nodes exceed 1 GiB, or the part's name exceeds 1 KiB.
@@ -14,7 +15,7 @@ pub enum ReportError {
     /// [`NODE_ENTRIES_MAX`](crate::NODE_ENTRIES_MAX) addresses and attributes.
     #[error("report contains an invalid record")]
     Malformed,
-    /// The instance is stopping or has exited.
+    /// The instance has exited.
     #[error("topology is stopping")]
     Stopping,
     /// The daemon panicked, or returned a code that this version of the SDK doesn't know.
