@@ -1,6 +1,11 @@
 //! A bad plugin file costs only the topologies that need it.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    thread,
+    time::Duration,
+};
 
 use tempfile::TempDir;
 use test_support::write_file;
@@ -202,6 +207,19 @@ fn long_a_new_node_whose_plugin_crashes_is_unready_until_it_is_replaced() {
     check_unready_until(&machine, |machine| machine.install(FILE, &version(&[])));
 }
 
+/// A restarted plugin that stays alive for 10 s counts as running. Waiting that long for its restart must not.
+#[test]
+#[ignore = "waits for 13 s"]
+fn long_a_crashed_plugin_keeps_a_new_node_unready_during_a_long_backoff() {
+    let crash = ("    FILE *file", "    abort();\n    FILE *file");
+    let machine = start_new(&[crash], |config| config + "[topologies.hall.opts]\nrestart_delay = '1h'\n");
+    machine.host.wait_line("SIGABRT");
+
+    #[expect(clippy::disallowed_methods, reason = "nothing must happen in this time")]
+    thread::sleep(Duration::from_secs(13));
+    check_unready_until(&machine, |machine| machine.install(FILE, &version(&[])));
+}
+
 #[test]
 #[ignore = "waits for 10 s"]
 fn long_a_new_node_whose_pinned_file_is_missing_is_unready_until_it_arrives() {
@@ -213,7 +231,7 @@ fn long_a_new_node_whose_pinned_file_is_missing_is_unready_until_it_arrives() {
 }
 
 /// Returns a change to the C example with which it notes each time that it's loaded in a file, and then hangs.
-fn hanging(loads: &std::path::Path) -> String {
+fn hanging(loads: &Path) -> String {
     format!(
         "#include <unistd.h>\n\
          __attribute__((constructor)) static void hang(void) {{\n\

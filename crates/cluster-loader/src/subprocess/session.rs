@@ -223,24 +223,22 @@ impl RunningProcess {
         }
         self.output_lines.finish(Instant::now(), &mut |line| self.dispatcher.log(line));
 
-        if !matches!(cause, ExitCause::Exited(..)) {
-            self.dispatcher.receiver.broke_down();
-        }
-
-        let (kind, reason) = match cause {
-            ExitCause::Exited(kind, reason) => (kind, reason),
-            ExitCause::Faulty(kind, reason) => (kind, Some(reason)),
+        let receiver = &self.dispatcher.receiver;
+        match cause {
+            ExitCause::Exited(kind, reason) => {
+                let reason = reason.as_ref().map(ReasonBytes::from).unwrap_or_default();
+                receiver.call(Call::Exited { kind, reason });
+            }
+            ExitCause::Faulty(kind, reason) => receiver.broke_down(kind, ReasonBytes::from(&reason)),
             ExitCause::Closed => {
                 let exit = describe_exit(status);
                 let message = match self.output_lines.last() {
                     Some(line) => format!("{exit}; its last output was {line:?}"),
                     None => exit,
                 };
-                (ExitCode::FAILED, Some(Reason::new(message)))
+                receiver.broke_down(ExitCode::FAILED, ReasonBytes::from(&Reason::new(message)));
             }
-        };
-        let reason = reason.as_ref().map(ReasonBytes::from).unwrap_or_default();
-        self.dispatcher.receiver.call(Call::Exited { kind, reason });
+        }
     }
 }
 

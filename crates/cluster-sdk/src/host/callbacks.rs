@@ -92,9 +92,11 @@ pub trait HostCallbacks: Send + Sync {
     }
     /// Handles the news that an instance in its own process has started, and that its thread isn't blocked.
     fn alive(&self) {}
-    /// Handles the news that the instance's process has refused to start it, has died, or had to be killed. The
-    /// [exit](Self::exited) follows.
-    fn broke_down(&self) {}
+    /// Handles an exit that the instance didn't choose: its process has refused to start it, has died, or had to be
+    /// killed. This is called instead of [`exited`](Self::exited), which it calls by default.
+    fn broke_down(&self, exit: Exit) {
+        self.exited(exit);
+    }
     /// Handles the instance's exit.
     fn exited(&self, exit: Exit);
 }

@@ -47,8 +47,10 @@ impl RestartPolicy {
 pub(crate) enum ExitReason {
     /// The instance returned without an error.
     Finished,
-    /// An error, a panic, or a failed start.
+    /// An error, or a failed start.
     Failed(Reason),
+    /// A panic, or a plugin process that refused to start the instance, died or had to be killed.
+    BrokeDown(Reason),
 }
 
 impl ExitReason {
@@ -56,7 +58,7 @@ impl ExitReason {
     pub(crate) fn reason(&self) -> Reason {
         match self {
             Self::Finished => "the plugin ended".into(),
-            Self::Failed(reason) => reason.clone(),
+            Self::Failed(reason) | Self::BrokeDown(reason) => reason.clone(),
         }
     }
 }
@@ -102,9 +104,10 @@ impl RestartTracker {
     pub(crate) fn on_exit(&mut self, exit: &ExitReason, now: Instant, random: f64) -> RestartDecision {
         let RestartPolicy { restart, max_restarts, max_seconds, backoff } = self.policy;
         match (restart, exit) {
-            (Restart::Permanent, _) | (Restart::Transient, ExitReason::Failed(_)) => {}
+            (Restart::Permanent, _)
+            | (Restart::Transient, ExitReason::Failed(_) | ExitReason::BrokeDown(_)) => {}
             (Restart::Transient | Restart::Temporary, ExitReason::Finished) => return RestartDecision::Done,
-            (Restart::Temporary, ExitReason::Failed(reason)) => {
+            (Restart::Temporary, ExitReason::Failed(reason) | ExitReason::BrokeDown(reason)) => {
                 return RestartDecision::GiveUp(reason.clone().map_message(|message| {
                     format!("{message} (not restarted, because of restart = \"temporary\")")
                 }));

@@ -128,9 +128,9 @@ impl CallDecoder {
         self.guarded((), |callbacks| callbacks.alive());
     }
 
-    /// Passes on that the instance has [broken down](HostCallbacks::broke_down), which it can't say itself.
-    pub fn broke_down(&self) {
-        self.guarded((), |callbacks| callbacks.broke_down());
+    /// Ends an instance that has [broken down](HostCallbacks::broke_down), which it can't say itself.
+    pub fn broke_down(&self, kind: ExitCode, reason: ReasonBytes<'_>) {
+        self.end(kind, reason, |callbacks, exit| callbacks.broke_down(exit));
     }
 
     /// Calls host code. A panic there isn't the plugin's fault.
@@ -306,6 +306,11 @@ impl CallDecoder {
     }
 
     fn exited(&self, kind: ExitCode, reason: ReasonBytes<'_>) {
+        self.end(kind, reason, |callbacks, exit| callbacks.exited(exit));
+    }
+
+    /// Makes the instance's last callback, unless it has already exited.
+    fn end(&self, kind: ExitCode, reason: ReasonBytes<'_>, call: impl FnOnce(&dyn HostCallbacks, Exit)) {
         let kind = match kind {
             ExitCode::FINISHED => ExitKind::Finished,
             ExitCode::PANICKED => ExitKind::Panicked,
@@ -315,7 +320,7 @@ impl CallDecoder {
         let exit = Exit { kind, reason: reason.to_reason() };
         // Set before the callback, so that no other callback follows it.
         if !self.exited.swap(true, Ordering::AcqRel) {
-            self.outside(|callbacks| callbacks.exited(exit)).unwrap_or_default();
+            self.outside(|callbacks| call(callbacks, exit)).unwrap_or_default();
         }
     }
 

@@ -132,17 +132,19 @@ impl HostCallbacks for InstanceCallbacks {
         self.push(InstanceEvent::Alive);
     }
 
-    fn broke_down(&self) {
-        self.push(InstanceEvent::BrokeDown);
+    fn broke_down(&self, exit: Exit) {
+        self.push(InstanceEvent::Exited(match exit.kind {
+            // It had to be killed after we asked it to stop.
+            ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,
+            ExitKind::Failed | ExitKind::Panicked => ExitReason::BrokeDown(exit.into()),
+        }));
     }
 
     fn exited(&self, exit: Exit) {
-        if exit.kind == ExitKind::Panicked {
-            self.broke_down();
-        }
         self.push(InstanceEvent::Exited(match exit.kind {
             ExitKind::Finished | ExitKind::Stopped => ExitReason::Finished,
-            ExitKind::Failed | ExitKind::Panicked => ExitReason::Failed(exit.into()),
+            ExitKind::Failed => ExitReason::Failed(exit.into()),
+            ExitKind::Panicked => ExitReason::BrokeDown(exit.into()),
         }));
     }
 }

@@ -29,8 +29,6 @@ pub(crate) enum InstanceEvent {
     Local(LocalReport),
     /// The instance has started, and hasn't blocked its thread.
     Alive,
-    /// The instance is about to exit against its will.
-    BrokeDown,
     Exited(ExitReason),
 }
 
@@ -39,7 +37,9 @@ impl InstanceEvent {
     pub(crate) fn sign(&self, sender: &InstanceId) -> Option<Sign> {
         match (sender, self) {
             // A strategy may exit because its source is down, but a connector has no such excuse.
-            (_, Self::BrokeDown) | (InstanceId::Connector(_), Self::Exited(_)) => Some(Sign::Breakdown),
+            (_, Self::Exited(ExitReason::BrokeDown(_))) | (InstanceId::Connector(_), Self::Exited(_)) => {
+                Some(Sign::Breakdown)
+            }
             (InstanceId::Strategy(_), _) => Some(Sign::Life),
             // Each connector is asked for its connections when it starts, so there's no need to wait for a node.
             (InstanceId::Connector(_), Self::Connector(_) | Self::Local(_)) => Some(Sign::Work),

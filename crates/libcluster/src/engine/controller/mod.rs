@@ -385,15 +385,15 @@ impl Controller {
         let now = clock::now();
         match (id, event) {
             // Counters travel with the health, so `Starting` only means that a strategy has counted something before
-            // it had a health to report. The next two events only make sense for connectors, and the last two are
-            // nothing but signs.
+            // it had a health to report. The next two events only make sense for connectors, and the last one is
+            // nothing but a sign.
             (
                 InstanceId::Strategy(_),
                 InstanceEvent::Health(Health::Starting, _)
                 | InstanceEvent::Connector(_)
                 | InstanceEvent::Local(_),
             )
-            | (_, InstanceEvent::Alive | InstanceEvent::BrokeDown) => {}
+            | (_, InstanceEvent::Alive) => {}
             (InstanceId::Strategy(topology), InstanceEvent::Health(health, reason)) => {
                 self.ctx.status.record_health(topology, health, reason.as_ref());
                 // The reason still shows, as a note.
@@ -526,7 +526,7 @@ impl Controller {
                 if matches!(decision, RestartDecision::RestartAt(_)) {
                     self.ctx.status.record_restarts(topology, instance.restarts.count);
                 }
-                if matches!(exit, ExitReason::Failed(_)) {
+                if *exit != ExitReason::Finished {
                     self.ctx.status.record_failure(topology);
                 }
                 self.membership.strategy_stopped(topology, now);
