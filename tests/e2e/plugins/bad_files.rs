@@ -8,11 +8,11 @@ use std::{
 };
 
 use tempfile::TempDir;
-use test_support::write_file;
+use test_support::{wait_until, write_file};
 
 use crate::harness::{
     c_plugin,
-    host::{EPMD, FAULTY, Host, Launch, Plugins, cluster_host, outcome, private_directory},
+    host::{EPMD, FAULTY, Host, Launch, Plugins, children, cluster_host, outcome, private_directory},
 };
 
 const OURS: &str = "[topologies.ours]\nstrategy = 'epmd'\nconfig.hosts = ['ours@h']\n";
@@ -268,9 +268,13 @@ fn a_plugin_that_hangs_in_a_reload_holds_up_neither_the_status_nor_the_stop() {
     let (_, status, errors) = outcome(&machine.host.cli("status"));
     assert!(status.contains("no warnings"), "{status}{errors}");
 
+    let processes = children(&machine.host);
     assert!(machine.host.terminate().success());
     assert!(!machine.host.log().contains("did not respond"), "{}", machine.host.log());
     assert_eq!(fs::read(&loads).unwrap().len(), 1);
+
+    let is_alive = |pid: &u32| Path::new(&format!("/proc/{pid}")).exists();
+    wait_until("the end of the plugin processes", || !processes.iter().any(is_alive));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::{
     mem::MaybeUninit,
     os::unix::net::UnixStream,
     process::ExitCode,
-    sync::Arc,
+    sync::{Arc, Barrier},
     thread,
 };
 
@@ -58,8 +58,7 @@ fn run(builtins: &[&'static PluginEntry]) -> io::Result<Infallible> {
     init.limits.apply()?;
     platform::name_plugin_process()?;
 
-    let watched = socket.try_clone()?;
-    thread::Builder::new().stack_size(WATCHER_STACK_BYTES).spawn(move || exit_with_host(&watched))?;
+    exit_with_host(socket.try_clone()?)?;
     let host = Arc::new(HostProxy::new(socket.try_clone()?));
     let mut process = PluginProcess { plugin: load(&init.plugin, file, builtins), host, instance: None };
 
@@ -127,9 +126,20 @@ fn load(
 
 /// Kills this process when the daemon closes the socket or exits. This needs its own thread, because the
 /// plugin can block the main one.
-fn exit_with_host(socket: &UnixStream) {
-    platform::wait_until_closed(socket);
-    exit();
+fn exit_with_host(socket: UnixStream) -> io::Result<()> {
+    let started = Arc::new(Barrier::new(2));
+    thread::Builder::new().stack_size(WATCHER_STACK_BYTES).spawn({
+        let started = Arc::clone(&started);
+        move || {
+            started.wait();
+            platform::wait_until_closed(&socket);
+            exit();
+        }
+    })?;
+
+    // A thread can't start while a library is being loaded, so a plugin that hangs there would keep it from ever running.
+    started.wait();
+    Ok(())
 }
 
 /// Kills this process and everything that the plugin started. A normal exit would run the plugin's code.
