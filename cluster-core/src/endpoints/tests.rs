@@ -363,6 +363,13 @@ fn a_connected_member_loses_its_role_with_its_daemon() {
 }
 
 #[test]
+fn a_terminating_member_that_is_still_connected_also_loses_its_role_with_its_daemon() {
+    let mut daemon = Daemon::formed(None);
+    daemon.describe(with_role("d1", "primary")).connect(ALL).list_pods("d1! d2 w3 w4");
+    daemon.check("primary.d", "1").lose("d1", Stopped).check("primary.d", "");
+}
+
+#[test]
 fn a_primary_that_steps_down_while_it_is_cut_off_is_removed_at_its_own_daemon() {
     let mut daemon = Daemon::formed(Some("d1"));
     daemon.membership.set_local(with_role("d1", "primary"), daemon.now);

@@ -320,7 +320,8 @@ impl Membership {
         self.overview.unconfirmed.set(node, is_unconfirmed);
         self.overview.unwatched.set(node, is_unwatched && !is_unconfirmed);
 
-        self.overview.reach.last_resort.set(node, decision.as_ref().is_some_and(|it| it.is_last_resort));
+        let is_last_resort = decision.as_ref().is_some_and(|it| it.is_last_resort);
+        self.overview.reach.last_resort.set(node, is_last_resort);
         self.overview.reach.idle.set(node, decision.as_ref().is_some_and(|it| it.is_idle));
 
         // The decision has one entry for each reporting topology, in the same order.
@@ -348,8 +349,8 @@ impl Membership {
             member.as_ref().is_some_and(|it| it.state == MemberState::Discovered && it.incarnation.is_none());
         self.overview.reach.undescribed.set(node, is_new && outage.is_some());
         match &member {
-            // A connection keeps the member up, but without its daemon, nobody checks its roles or withdraws them.
-            Some(member) if member.is_up() && has_lost_daemon => {
+            // A connection keeps the member serving, but without its daemon, nobody checks its roles or withdraws them.
+            Some(member) if (member.is_up() || is_last_resort) && has_lost_daemon => {
                 self.overview.reach.contested.set(node, true);
             }
             Some(member) if member.is_up() => self.contest_roles(member),
