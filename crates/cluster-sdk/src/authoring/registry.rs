@@ -24,11 +24,11 @@ use crate::{
 /// - If an operation fails or takes longer than the [`TIMEOUT`](Registry::TIMEOUT), it drops the connection and reconnects, with backoff capped at one
 ///   interval. A single error on a connection that has worked, such as one closed for being idle, doesn't count as an
 ///   outage, but a timeout does.
-/// - A store outage doesn't affect any member, and afterwards every node gets time to renew its entry.
+/// - An outage of the whole store takes no member down, and afterwards every node gets time to renew its entry.
 /// - A node whose entry expires counts as silent. A node that leaves is removed when the others next read the list,
 ///   provided that it's connected to the store, and that answers within a second.
-/// - A lost node is reconnected once it answers the failure detector, or once its entry has outlasted three intervals.
-///   This keeps a node from another cluster from taking a crashed node's place.
+/// - A lost node is usually reconnected only once it restarts, answers the failure detector, or its entry has outlasted
+///   three intervals. That makes it less likely that a node from another cluster takes a crashed node's place.
 /// - Invalid entries are skipped, and the topology's status says why.
 /// - If two processes use the same name, the newer one becomes the member, and the other's topology shows the conflict.
 /// - `cluster-host discover` and `doctor` never write to the store.
