@@ -165,7 +165,7 @@ impl Topology {
         }
         self.add(new, confirmation, &mut accepted);
 
-        self.awaits_list = false;
+        self.end_wait_for_list(now.instant);
         self.set_ttl(ttl, now.instant);
 
         // An empty partial list only announces its part, whose real answer is still to come.
@@ -214,7 +214,7 @@ impl Topology {
         living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
-        if self.awaits_list {
+        if self.awaits_list() {
             return Err(ReportRefused::ChangesBeforeList);
         }
         let mut upserts = decode(&changes.upserts)?;

@@ -88,7 +88,7 @@ pub(crate) struct Topology {
     /// Last answer of each part of the source, or of the source if it has no parts.
     pub(super) answers: Vec<Answer>,
     /// Whether the strategy has yet to report its first list. Incremental changes need one as their base.
-    pub(super) awaits_list: bool,
+    awaits_list: bool,
     /// Whether we know the source's nodes, because every part has answered or they were restored.
     pub(super) has_answered: bool,
     /// Name of the local node.
@@ -321,6 +321,8 @@ impl Topology {
         let ttl = match node.status {
             // The failure detector tells us when a learned node stops answering, and when the seeds drop a node.
             Status::Confirmed if node.is_learned || node.is_hearsay => None,
+            // That time to live came from the strategy's last instance. The new one may be unable to reach its source.
+            Status::Confirmed if self.awaits_list => None,
             Status::Confirmed => self.ttl,
             Status::Unconfirmed { absence: Absence::Restored | Absence::Replaced, .. } => {
                 self.inherited_ttl()
@@ -635,6 +637,14 @@ impl Topology {
             if let Some(node) = self.nodes.get_mut(name) {
                 node.skip(time);
             }
+        }
+    }
+
+    /// Handles a list having arrived. Before an instance's first one, no node could be heard, so none counts as late.
+    pub(super) fn end_wait_for_list(&mut self, now: Instant) {
+        if self.awaits_list {
+            self.awaits_list = false;
+            self.listening_since = self.listening_since.map(|_| now);
         }
     }
 

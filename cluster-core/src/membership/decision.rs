@@ -529,7 +529,9 @@ fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
         Absence::Missing { .. } if down_since(source).is_some() => Some(since),
         Absence::Missing { others_since } => {
             let after_others = others_since.map(|since| since.later(source.prune.after));
-            after_others.into_iter().chain([since.later(source.prune.hold)]).min_by_key(|at| at.instant)
+            // An empty answer is weaker evidence than one with other nodes, so it never counts sooner.
+            let after_hold = since.later(source.prune.hold.max(source.prune.after));
+            after_others.into_iter().chain([after_hold]).min_by_key(|at| at.instant)
         }
     }
 }

@@ -97,7 +97,7 @@ struct PruneTable {
     /// How long a node must be missing before it is removed. Nodes that announce their departure are removed
     /// immediately.
     after: ConfigDuration,
-    /// Longer wait for when the source returns no nodes at all, which is usually a fault.
+    /// Longer wait for when the source returns no nodes at all, which is usually a fault. It's at least `after`.
     hold: ConfigDuration,
     /// Mark a node `leaving` as soon as a non-empty result omits it. Set this if the source drops nodes
     /// before they stop, as Nomad does, but not for Consul. Default: up to the strategy; among ours, `true` only

@@ -245,6 +245,13 @@ impl Scenario {
         self.membership.change_topology(spec, self.now());
     }
 
+    /// A reload sets `prune.after`.
+    pub(super) fn prune_after(&mut self, seconds: u64) {
+        let mut spec = self.spec(2_000);
+        spec.prune.after = Duration::from_secs(seconds);
+        self.membership.change_topology(spec, self.now());
+    }
+
     /// Whether the connector has a connection to a node, which need not be a member.
     pub(super) fn is_connected(&self, node: &str) -> bool {
         let connection = self.membership.connectors[&CONNECTOR].connections().get(&name(node));

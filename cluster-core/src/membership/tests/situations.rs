@@ -524,6 +524,17 @@ fn a_service_is_deleted_and_created_again_after_30_s() {
 }
 
 #[test]
+fn prune_after_can_be_longer_than_the_wait_after_an_empty_list() {
+    let mut cluster = Scenario::with(NONE, "a b c");
+    cluster.prune_after(600);
+    cluster.list("a b");
+    cluster.wait(599);
+    cluster.check("a b c");
+    cluster.wait(1);
+    cluster.check("a b");
+}
+
+#[test]
 fn a_dns_name_is_scaled_to_zero_and_back() {
     let mut cluster = Scenario::with(NONE, "a b");
     cluster.list("");
@@ -576,7 +587,7 @@ fn one_pod_of_three_crash_loops() {
 }
 
 #[test]
-fn a_source_fails_for_an_hour() {
+fn a_list_or_a_registry_is_unreachable_for_an_hour() {
     for connect in [NONE, Tcp] {
         let mut cluster = Scenario::with(connect, "a b c");
         cluster.fail("403");
@@ -1281,6 +1292,27 @@ fn a_reload_turns_the_failure_detector_off_during_an_outage_of_a_registry() {
         cluster.check("a b:down c");
         assert_eq!((cluster.count(EventKind::NodeDown, "a"), cluster.count(EventKind::NodeUp, "b")), (0, 0));
     }
+}
+
+/// A plugin upgrade restarts the strategy, which may then find that its password has changed.
+#[test]
+fn a_restarted_registry_that_cannot_reach_its_store_loses_no_member() {
+    let mut cluster = Scenario::with_heartbeats(NONE, "a b");
+    cluster.beat("");
+    cluster.restart_strategy();
+    cluster.fail("password authentication failed");
+    cluster.wait(7_200);
+    cluster.check("a b");
+    assert!(cluster.membership.snapshot().unconfirmed.is_empty());
+
+    // The other nodes need a moment to get back into the store.
+    cluster.listen();
+    cluster.wait(8);
+    cluster.check_no_events();
+
+    cluster.beat("a");
+    cluster.wait(60);
+    cluster.check("a b:down");
 }
 
 /// Returns the report of a registry with these entries.

@@ -30,7 +30,8 @@ use crate::{
 /// - A lost node is usually reconnected only once it restarts, answers the failure detector, or its entry has outlasted
 ///   three intervals. That makes it less likely that a node from another cluster takes a crashed node's place.
 /// - Invalid entries are skipped, and the topology's status says why.
-/// - If two processes use the same name, the newer one becomes the member, and the other's topology shows the conflict.
+/// - If two processes use the same name, the one with the higher incarnation becomes the member, and the other's
+///   topology shows the conflict.
 /// - `cluster-host discover` and `doctor` never write to the store.
 ///
 /// A config file for the example below needs a node, and no connector unless the nodes run Erlang:
