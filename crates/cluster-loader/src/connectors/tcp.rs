@@ -62,7 +62,7 @@ pub struct TcpConfig {
     /// How long a node may stay silent before it's disconnected. A refusal counts at once.
     #[serde(default = "default_dead_after")]
     dead_after: ConfigDuration,
-    /// Timeout for connecting to a node. If it has several addresses, each gets an equal share.
+    /// Timeout for connecting to a node. Several addresses share it, but each gets at least 1.5 s.
     #[serde(default = "default_connect_timeout")]
     connect_timeout: ConfigDuration,
 }
@@ -240,9 +240,11 @@ impl TcpConfig {
 
     /// Connects to the first address that accepts, or returns every address's error.
     async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
-        // The daemon cancels the operation at its deadline, so a silent address mustn't use up all of the time.
+        // The daemon cancels the operation at its deadline, so a silent address mustn't use up all of the time. But
+        // each should get enough to survive a lost packet.
+        let total = self.connect_timeout.get();
         let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
-        let share = self.connect_timeout.get() / count.max(1);
+        let share = (total / count.max(1)).max(ATTEMPT_TIMEOUT).min(total);
 
         let mut reasons = Vec::new();
         for address in addresses {
