@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use cluster_core::{Health, Reason, Report, TopologyName, membership::ConnectorInput};
+use cluster_core::{Completeness, Health, Reason, Report, TopologyName, membership::ConnectorInput};
 use cluster_sdk::{LocalReport, ReportError};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -71,6 +71,18 @@ pub(crate) struct PendingReports {
     pub(crate) start: u64,
     pub(crate) reports: Vec<Report>,
     nodes: usize,
+}
+
+impl PendingReports {
+    /// Returns what these reports show about their strategy. Many begin with an empty partial list, before they have
+    /// done anything.
+    pub(crate) fn sign(&self) -> Sign {
+        let is_placeholder = |report: &Report| match report {
+            Report::Reset(view) => view.completeness == Completeness::Partial && view.nodes.is_empty(),
+            Report::Apply(_) => false,
+        };
+        if self.reports.iter().all(is_placeholder) { Sign::Life } else { Sign::Work }
+    }
 }
 
 impl Mailbox {
@@ -164,6 +176,13 @@ mod tests {
             mailbox.report(&topology, 1, report.clone()).unwrap();
         }
         assert_eq!(drained(&mailbox), reports);
+    }
+
+    #[test]
+    fn only_a_real_answer_shows_that_a_strategy_works() {
+        let sign = |report| PendingReports { start: 1, reports: vec![report], nodes: 0 }.sign();
+        assert_eq!(sign(Report::Reset(View::partial([]))), Sign::Life);
+        assert_eq!(sign(view(&[])), Sign::Work);
     }
 
     /// Reports of an earlier start of the strategy are dropped once the later start has reported.

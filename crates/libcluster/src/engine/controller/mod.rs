@@ -333,7 +333,7 @@ impl Controller {
         for (topology, pending) in drained.reports {
             let id = InstanceId::Strategy(topology.clone());
             if self.instances.get(&id).is_some_and(|instance| instance.is_current(pending.start)) {
-                self.on_sign(&id, Sign::Work);
+                self.on_sign(&id, pending.sign());
                 for report in pending.reports {
                     self.on_report(&topology, report);
                 }
