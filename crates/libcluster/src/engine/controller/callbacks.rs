@@ -88,6 +88,9 @@ impl HostCallbacks for InstanceCallbacks {
     }
 
     fn completed(&self, op: u64, outcome: OperationOutcome) {
+        // If this ends a request that got no list, the next list mustn't pass for its late answer.
+        let _unchanged = self.list_operation.compare_exchange(op, 0, Ordering::SeqCst, Ordering::SeqCst);
+
         let outcome = match outcome {
             // A connector that can't list its connections has still answered the operation.
             OperationOutcome::Done | OperationOutcome::Unsupported => Outcome::Done,
@@ -146,5 +149,32 @@ impl HostCallbacks for InstanceCallbacks {
             ExitKind::Failed => ExitReason::Failed(exit.into()),
             ExitKind::Panicked => ExitReason::BrokeDown(exit.into()),
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster_core::membership::ConnectorId;
+
+    use super::*;
+
+    /// The membership discards the answer to a request that has ended.
+    #[test]
+    fn a_list_that_follows_a_failed_request_is_not_its_answer() {
+        let callbacks = InstanceCallbacks {
+            id: InstanceId::Connector(ConnectorId(1)),
+            start: 1,
+            label: String::new(),
+            topologies: Mutex::default(),
+            mailbox: Arc::default(),
+            status: Arc::default(),
+            list_operation: AtomicU64::new(0),
+        };
+        callbacks.expect_list(OperationId(7));
+        callbacks.completed(7, OperationOutcome::Unsupported);
+        callbacks.connections(1, Vec::new());
+
+        let (_, event) = callbacks.mailbox.drain().events.pop().unwrap();
+        assert!(matches!(event, InstanceEvent::Connector(ConnectorInput::Listed { operation: None, .. })));
     }
 }
