@@ -26,7 +26,7 @@ use crate::{
 ///   outage, but a timeout does.
 /// - An outage of the whole store takes no member down, and afterwards every node gets time to renew its entry.
 /// - A node whose entry expires counts as silent. A node that leaves is removed when the others next read the list,
-///   provided that it's connected to the store, and that answers within a second.
+///   provided that it can [withdraw](Registry::withdraw) its entry within a second.
 /// - A lost node is usually reconnected only once it restarts, answers the failure detector, or its entry has outlasted
 ///   three intervals. That makes it less likely that a node from another cluster takes a crashed node's place.
 /// - Invalid entries are skipped, and the topology's status says why.
@@ -138,7 +138,8 @@ pub trait Registry: Sized + 'static {
     /// Marks a departing node's entry, so that [`list`](Registry::list) returns it [as left](Node::with_left) until
     /// `ttl` runs out.
     ///
-    /// The default implementation announces the node in that form.
+    /// The default implementation announces the node in that form. Override it if your entries end with their
+    /// connection, because this one has to outlive it.
     ///
     /// # Errors
     /// Return an error if the entry can't be marked.
