@@ -2,6 +2,7 @@
 
 /// The maximum number of bytes that variables may add to a configuration.
 const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
+const MALFORMED: &str = "a `${…}` is not a variable; write `${NAME}` or `${NAME:-default}`";
 
 /// Expands the variables in all of a configuration's strings.
 pub(super) struct Expander<'a> {
@@ -48,9 +49,8 @@ impl<'a> Expander<'a> {
         };
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
         if !is_name || name.bytes().next().is_none_or(|byte| byte.is_ascii_digit()) {
-            return Err(format!(
-                "`${{{reference}}}` is not a variable; write `${{NAME}}` or `${{NAME:-default}}`"
-            ));
+            // It isn't quoted, because it may be part of a secret.
+            return Err(MALFORMED.to_owned());
         }
         match ((self.env)(name), default) {
             // As in a shell, the default also applies if the variable is empty.
@@ -94,9 +94,9 @@ mod tests {
             ("${TRICKY}", Ok("${IP}$$")),
             ("${NO}", Err("environment variable NO is not set; set it, or write `${NO:-default}`")),
             ("${IP", Err("`${` without `}`; write `$$` for a plain `$`")),
-            ("${}", Err("`${}` is not a variable; write `${NAME}` or `${NAME:-default}`")),
-            ("${1A}", Err("`${1A}` is not a variable; write `${NAME}` or `${NAME:-default}`")),
-            ("${A-b}", Err("`${A-b}` is not a variable; write `${NAME}` or `${NAME:-default}`")),
+            ("${}", Err(MALFORMED)),
+            ("${1A}", Err(MALFORMED)),
+            ("${A-b}", Err(MALFORMED)),
         ] {
             let expanded = Expander::new(&env).expand(text);
             assert_eq!(expanded.as_deref().map_err(String::as_str), expected, "{text}");

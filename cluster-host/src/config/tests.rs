@@ -97,6 +97,8 @@ fn shows_no_secrets() {
     assert_eq!(loaded.config.topologies.values().next().unwrap().config.to_value()["secret"], "hunter2");
     let errors = parse(&format!("{text}opst = {{}}\n")).unwrap_err();
     assert!(!lines(&errors).contains("hunter2"));
+    let errors = parse(&text.replace("${SECRET}", "${SECRET-hunter2}")).unwrap_err();
+    assert!(!lines(&errors).contains("hunter2"));
 }
 
 #[test]
