@@ -26,7 +26,8 @@ use crate::{
 ///   outage, but a timeout does.
 /// - An outage of the whole store takes no member down, and afterwards every node gets time to renew its entry.
 /// - A node whose entry expires counts as silent. A node that leaves is removed when the others next read the list,
-///   provided that it can [withdraw](Registry::withdraw) its entry within a second.
+///   provided that its store works, and that the call in progress and the [withdrawal](Registry::withdraw) each take
+///   less than a second.
 /// - A lost node is usually reconnected only once it restarts, answers the failure detector, or its entry has outlasted
 ///   three intervals. That makes it less likely that a node from another cluster takes a crashed node's place.
 /// - Invalid entries are skipped, and the topology's status says why.
