@@ -59,7 +59,28 @@ impl<'de, T: Deserialize<'de>> de::Visitor<'de> for Visitor<T> {
         T::deserialize(number.into_deserializer()).map(|one| vec![one])
     }
 
+    fn visit_f64<E: de::Error>(self, number: f64) -> Result<Self::Value, E> {
+        T::deserialize(number.into_deserializer()).map(|one| vec![one])
+    }
+
     fn visit_bool<E: de::Error>(self, value: bool) -> Result<Self::Value, E> {
         T::deserialize(value.into_deserializer()).map(|one| vec![one])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_single_value_of_any_type_gets_the_error_of_a_list_item() {
+        let values = [json!("text"), json!(-1), json!(1), json!(8472.1937), json!(true), json!({ "a": 1 })];
+        for value in values {
+            let alone = one_or_many::<_, ()>(value.clone()).unwrap_err();
+            let listed = one_or_many::<_, ()>(json!([value])).unwrap_err();
+            assert_eq!(alone.to_string(), listed.to_string());
+        }
     }
 }
