@@ -2,7 +2,7 @@
 
 /// The maximum number of bytes that variables may add to a configuration.
 const EXPANDED_BYTES_MAX: usize = 4 * 1024 * 1024;
-const MALFORMED: &str = "a `${…}` is not a variable; write `${NAME}` or `${NAME:-default}`";
+const MALFORMED: &str = "invalid variable name in `${…}`; write `${NAME}` or `${NAME:-default}`";
 
 /// Expands the variables in all of a configuration's strings.
 pub(super) struct Expander<'a> {

@@ -62,7 +62,7 @@ pub struct TcpConfig {
     /// How long a node may stay silent before it's disconnected. A refusal counts at once.
     #[serde(default = "default_dead_after")]
     dead_after: ConfigDuration,
-    /// Timeout for connecting to a node. Several addresses share it, but each gets at least 1.5 s.
+    /// Timeout for connecting to a node. Several addresses share it, in turns of at least 1.5 s until it runs out.
     #[serde(default = "default_connect_timeout")]
     connect_timeout: ConfigDuration,
 }
