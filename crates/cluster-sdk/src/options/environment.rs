@@ -104,8 +104,13 @@ impl Environment<'_> {
             }
         }
 
-        // One value may be a part of another, which would then only be half hidden.
         values.retain(|value| value.len() >= HIDDEN_BYTES_MIN);
+
+        // An error that quotes a value with `{:?}` escapes its quotes and backslashes.
+        let escape = |value: &String| value.replace('\\', r"\\").replace('"', r#"\""#);
+        values.extend(Vec::from_iter(values.iter().map(escape)));
+
+        // One value may be a part of another, which would then only be half hidden.
         values.sort_by_key(|value| Reverse(value.len()));
         values.iter().fold(text.to_owned(), |text, value| text.replace(value, "***"))
     }
@@ -168,6 +173,14 @@ mod tests {
         let env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let hidden = Environment { env: &env, pass_env: &[] }.hide("a bad token: hunter2");
         assert_eq!(hidden, "a bad token: ***");
+    }
+
+    #[test]
+    fn a_value_is_hidden_although_quoting_has_escaped_it() {
+        let token = r#"hun"ter\2"#;
+        let env = [("TOKEN".to_owned(), token.to_owned())].into();
+        let hidden = Environment { env: &env, pass_env: &[] }.hide(&format!("{token} or {token:?}"));
+        assert_eq!(hidden, r#"*** or "***""#);
     }
 
     #[test]

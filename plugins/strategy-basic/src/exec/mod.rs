@@ -123,9 +123,12 @@ impl Exec {
             return Err(Reason::new(format!("{program:?} printed nothing"))
                 .with_help("if there are no nodes, the command must print []"));
         }
-        parser::parse(&output, &self.mapping).map_err(|error| {
-            let reason = error.reason().context(format_args!("output of {program:?}"));
-            reason.map_message(|message| environment.hide(message))
-        })
+
+        // The parser quotes what it can't read, and the command may have printed a secret there.
+        let hide = |reason: Reason| reason.map_message(|message| environment.hide(message));
+        match parser::parse(&output, &self.mapping) {
+            Ok(nodes) => Ok(nodes.map_item_reasons(hide)),
+            Err(error) => Err(hide(error.reason().context(format_args!("output of {program:?}")))),
+        }
     }
 }

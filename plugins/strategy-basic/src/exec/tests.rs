@@ -127,6 +127,17 @@ fn uses_the_valid_items_and_reports_the_others() {
 }
 
 #[test]
+fn hides_a_secret_in_output_that_it_cannot_read() {
+    let invalid_list = "echo using $TOKEN";
+    let skipped_line = "echo a@h; echo using $TOKEN";
+    let invalid_item = r#"echo '["a@h", { "name": "b@h", "'$TOKEN'": 1 }]'"#;
+    for text in [invalid_list, skipped_line, invalid_item] {
+        let reason = wait_reason(&script(text, json!({ "env": { "TOKEN": "hunter2" } })));
+        assert!(reason.contains("***") && !reason.contains("hunter2"), "{reason}");
+    }
+}
+
+#[test]
 fn does_not_report_an_empty_partial_list() {
     let host = script(r#"echo '{ "nodes": [], "partial": true }'"#, json!({}));
     check_failure(&host, "the list is marked as partial, so no node is removed", "");

@@ -186,6 +186,13 @@ impl ParsedNodes {
         }
     }
 
+    /// Changes the reasons why items were invalid or skipped, which can quote those items.
+    pub(crate) fn map_item_reasons(mut self, change: impl Fn(Reason) -> Reason) -> Self {
+        self.item_errors = self.item_errors.into_iter().map(&change).collect();
+        self.skipped = self.skipped.map(|(count, first)| (count, change(first)));
+        self
+    }
+
     /// Adds the node or the error of a JSON item. Items are numbered from 1.
     fn add_item(&mut self, number: usize, item: &Value, mapping: &Mapping) {
         self.note_fields(item, mapping);
