@@ -80,7 +80,7 @@ pub trait Connector: Sized + 'static {
     const TRACKS_LOCAL_NODE: bool = false;
     /// Whether the connector implements [`Connector::disconnect_if_dead`].
     const DISCONNECTS_DEAD_NODES: bool = false;
-    /// Whether a connection stays open when the failure detector can't reach its machine.
+    /// Whether a connection stays open when the failure detector loses contact with its machine.
     ///
     /// By default, the daemon calls [`Connector::disconnect`] as soon as that happens, and reconnects the node later. Set
     /// this if closing a connection costs more than waiting for it to time out, as between BEAM nodes.
@@ -349,8 +349,8 @@ impl ConnectorContext {
         new
     }
 
-    /// Reports that the connector can't connect to any node. The daemon holds off until you call
-    /// [`ConnectorContext::available`].
+    /// Reports that the connector can't connect to any node. The daemon stops asking it to connect or disconnect
+    /// until you call [`ConnectorContext::available`].
     pub fn unavailable(&self, reason: impl Into<Reason>) {
         self.host().availability(Err(&reason.into()));
     }
@@ -393,8 +393,8 @@ impl ConnectorContext {
 
     /// Returns why the connector is stopping, or `None` if it isn't. Useful in [`Connector::stop`].
     ///
-    /// For a connector, `Restart` means that the daemon keeps running, and replaces or removes it. When the daemon
-    /// exits, the reason is always `Leave`, even if the local node stays.
+    /// For a connector, `Restart` means that the daemon keeps running, and replaces or removes it. A connector
+    /// that stops because the daemon exits gets `Leave`, even if the local node stays.
     #[must_use]
     pub fn stop_reason(&self) -> Option<StopReason> {
         self.context.shared().stop.borrow().map(|stop| stop.reason)

@@ -33,7 +33,7 @@ use crate::{
 /// - Invalid entries are skipped, and the topology's status says why.
 /// - If two processes use the same name, the one with the higher incarnation becomes the member, and the other's
 ///   topology shows the conflict.
-/// - `cluster-host discover` and `doctor` never write to the store.
+/// - `cluster-host discover` and `doctor` never announce or withdraw a node.
 ///
 /// A config file for the example below needs a node, and no connector unless the nodes run Erlang:
 ///

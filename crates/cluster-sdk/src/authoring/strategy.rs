@@ -69,8 +69,8 @@ pub trait Strategy: Sized + 'static {
     /// Each strategy has its own thread and current-thread runtime, so neither this future nor tasks started with
     /// [`tokio::task::spawn_local`] need to be `Send`. Use [`tokio::task::spawn_blocking`] for blocking work.
     ///
-    /// **Give every request a timeout.** The daemon can't tell a quiet source from a request that never returns, so it
-    /// would go on showing the strategy as healthy.
+    /// **Give every request a timeout.** To the daemon, awaiting a request that never returns looks just like a quiet
+    /// source, so a strategy that was healthy would still be shown as healthy.
     ///
     /// # Errors
     /// Returning an error ends this instance, and by default the daemon restarts it with exponential backoff. Nodes

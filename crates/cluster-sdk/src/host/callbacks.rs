@@ -5,7 +5,7 @@ use cluster_core::{NodeName, Reason, Report};
 use super::{ConnectionChange, Exit, InstanceStatus, LogRecord, OperationOutcome};
 use crate::{LocalReport, ReportError};
 
-/// Receives an instance's events. The methods run on the instance's own threads, so they must return promptly and never
+/// Receives an instance's events. The methods can run on any thread, and must return promptly and never
 /// wait for the instance.
 ///
 /// Nothing is called after [`HostCallbacks::exited`], for unknown operations, or for connections from an older

@@ -45,8 +45,8 @@ pub trait Plugin: fmt::Debug + Send + Sync {
     /// Starts a strategy or connector. Its calls go to `host`.
     ///
     /// # Errors
-    /// [`PluginError`] if the instance cannot be started. An isolated plugin reports that later, with
-    /// [`HostCallbacks::exited`].
+    /// [`PluginError`] if the instance cannot be started. If an isolated plugin's process starts but the instance
+    /// doesn't, [`HostCallbacks::broke_down`] reports that instead.
     fn start(
         &self,
         start: &InstanceArgs,
@@ -59,7 +59,8 @@ pub trait Instance: fmt::Debug + Send + Sync {
     /// Tells the instance that the local node has changed.
     fn update(&self, local: &LocalNode);
 
-    /// Asks the instance to stop within the given time. [`HostCallbacks::exited`] follows.
+    /// Asks the instance to stop within the given time, which it may overrun. Once it has ended,
+    /// [`HostCallbacks::exited`] or [`HostCallbacks::broke_down`] is called.
     fn stop(&self, reason: StopReason, within: Duration);
 
     /// Hands an operation to a connector. [`HostCallbacks::completed`] follows with the same `op`.

@@ -12,6 +12,6 @@ pub trait Strategies {
     /// Opens the plugin that has a strategy.
     ///
     /// # Errors
-    /// Says why there is no such strategy, or why its plugin can't be used, and how to fix that.
+    /// Says why there is no such strategy, or why its plugin can't be used.
     fn open(&self, name: &str) -> Result<PluginHandle, Reason>;
 }
