@@ -56,6 +56,11 @@ impl Journal {
         let (cursor, snapshot, batches) = log.retained();
         let retained: usize = batches.iter().map(Batch::len).sum();
 
+        // Appending to a deleted file would succeed, and save nothing.
+        if !self.directory.journal().exists() {
+            self.open = None;
+        }
+
         if let Some(mut open) = self.open.take() {
             let unsaved =
                 usize::try_from(cursor.revision.saturating_sub(open.revision)).unwrap_or(usize::MAX);

@@ -30,6 +30,19 @@ fn a_failing_disk_costs_subscribers_nothing_and_catches_up_after_its_repair() {
 }
 
 #[test]
+fn a_deleted_journal_is_written_again_at_the_next_change() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut writer = writer(open(directory.path()));
+    publish(&mut writer, 1..=1);
+    block_on(writer.status.wait_saved(1)).unwrap();
+
+    fs::remove_file(directory.path().join("journal")).unwrap();
+    publish(&mut writer, 2..=2);
+    close(writer);
+    check_restored(&open(directory.path()), FRESH, 2);
+}
+
+#[test]
 fn a_disk_that_hangs_at_the_start_ends_the_epoch_and_delays_no_event() {
     let directory = tempfile::tempdir().unwrap();
     write_history(directory.path(), 10);
