@@ -253,7 +253,8 @@ impl Planner<'_> {
         }
 
         // Until the port answers, test it in each escalated round of the first timeout, because the kernel repeats a lost
-        // attempt only after a second. At 30 % loss, they all miss a paused daemon in about one of 10^4 probes.
+        // attempt only after a second. At 30 % loss, they all miss a paused daemon in about one of 10^4 probes,
+        // or far more often if ARP requests are lost too.
         let is_due = self.is_checkpoint() || (!probe.has_reached_machine() && self.number < ROUNDS);
         is_due && (self.escalates() || probe.purpose == Purpose::Machine)
     }
