@@ -22,13 +22,11 @@ pub struct Epoch(pub u64);
 /// A position in an event log, just after the event with this revision. It is written `EPOCH:REVISION`.
 ///
 /// ```
-/// use cluster_core::{Cursor, Epoch};
+/// use cluster_core::Cursor;
 ///
 /// let cursor: Cursor = "0192a5c7d1e8f402:17".parse()?;
 /// assert_eq!((cursor.revision, cursor.to_string().as_str()), (17, "0192a5c7d1e8f402:17"));
-/// // A number is a revision of the current epoch.
-/// assert_eq!(Cursor::parse("17", Epoch(1))?.epoch, Epoch(1));
-/// assert!(Cursor::parse("yesterday", Epoch(1)).is_err());
+/// assert!("17".parse::<Cursor>().is_err(), "a revision means nothing without its epoch");
 /// # Ok::<(), cluster_core::CursorError>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -41,7 +39,7 @@ pub struct Cursor {
 
 /// The string is not a valid cursor.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision")]
+#[error("{0:?} is not a valid cursor: use EPOCH:REVISION, as in an event")]
 pub struct CursorError(pub String);
 
 impl fmt::Display for Epoch {
@@ -62,19 +60,6 @@ impl FromStr for Epoch {
         match u64::from_str_radix(text, 16) {
             Ok(epoch) if text.len() == 16 => Ok(Self(epoch)),
             _ => Err(CursorError(text.to_owned())),
-        }
-    }
-}
-
-impl Cursor {
-    /// Parses `EPOCH:REVISION`, or a revision of the `current` epoch.
-    ///
-    /// # Errors
-    /// [`CursorError`] for any other string.
-    pub fn parse(text: &str, current: Epoch) -> Result<Self, CursorError> {
-        match text.parse() {
-            Ok(revision) => Ok(Self { epoch: current, revision }),
-            Err(_not_a_number) => text.parse(),
         }
     }
 }

@@ -222,7 +222,7 @@ impl Host {
     /// Creates clients that subscribe to new events.
     fn subscribe(&self, count: usize) -> Result<Vec<Socket>, Box<dyn Error>> {
         let request =
-            format!("GET /v1/events?since={} HTTP/1.1\r\nHost: localhost\r\n\r\n", self.log.revision());
+            format!("GET /v1/events?since={} HTTP/1.1\r\nHost: localhost\r\n\r\n", self.log.cursor());
         let subscribed = self.log.subscribers() + count;
         let mut clients = Vec::new();
         for _client in 0..count {

@@ -396,7 +396,10 @@ async fn events(
     let since = match since {
         // This client wants the history. One that follows may build its members from it, so a gap has to be a resync.
         Some("0") if !follow => Some(log.oldest()),
-        Some(text) => Some(Cursor::parse(text, log.epoch()).map_err(bad_request)?),
+        Some("0") => Some(Cursor { epoch: log.epoch(), revision: 0 }),
+        // Any other revision may belong to an earlier epoch, so only a resync is sure to be right.
+        Some(text) if text.parse::<u64>().is_ok() => None,
+        Some(text) => Some(text.parse::<Cursor>().map_err(bad_request)?),
         None => None,
     };
     let permit = subscriber_permit(&state)?;

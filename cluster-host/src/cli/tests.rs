@@ -452,7 +452,7 @@ async fn commands_print_responses_of_the_daemon() {
         ("hooks", Exit::Success),
         ("hooks --json", Exit::Success),
         ("events", Exit::Success),
-        ("events --json --since 7", Exit::Success),
+        ("events --json --since 0192a5c7d1e8f402:7", Exit::Success),
         ("events --since yesterday", Exit::Usage),
         ("explain n1@h", Exit::Success),
         ("explain n2@h", Exit::Negative),
@@ -475,7 +475,11 @@ async fn commands_print_responses_of_the_daemon() {
         };
         assert_eq!(answered.unwrap_or_else(|failure| failure.exit()), expected, "{line}");
         let lines = String::from_utf8(out).unwrap().lines().count();
-        assert_eq!(lines > 0, expected == Exit::Success && !line.ends_with("--since 7"), "{line}");
+        assert_eq!(
+            lines > 0,
+            expected == Exit::Success && !line.ends_with("--since 0192a5c7d1e8f402:7"),
+            "{line}"
+        );
         if line.contains("--json") {
             assert!(lines <= 1, "{line}");
         }
@@ -487,7 +491,7 @@ async fn commands_print_responses_of_the_daemon() {
 #[tokio::test]
 async fn events_follow_until_the_output_is_closed() {
     let server = Server::start(FakeHost::new(7, []), Limits::default());
-    let line = format!("events --json --follow --since 7 --api {}", server.address);
+    let line = format!("events --json --follow --since 0192a5c7d1e8f402:7 --api {}", server.address);
     let CliCommand::Events(args) = parse(&line).unwrap() else { panic!("{line}") };
     let (reader, mut out) = io::pipe().unwrap();
     let reading = async {

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Cursor, Epoch};
+use cluster_core::Cursor;
 use tokio::sync::watch;
 
 use crate::{clock, io::atomic_file::atomic_write};
@@ -166,8 +166,7 @@ fn cannot_write(file: &Path, error: &io::Error) -> String {
 fn read(file: &Path) -> io::Result<Cursor> {
     let mut text = String::new();
     File::open(file)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
-    // A revision without an epoch is a valid cursor elsewhere, but not here.
-    let line = text.strip_suffix('\n').filter(|line| line.contains(':'));
+    let line = text.strip_suffix('\n');
     let line = line.ok_or_else(|| io::Error::other(format!("{text:?} is not a line EPOCH:REVISION")))?;
-    Cursor::parse(line, Epoch(0)).map_err(io::Error::other)
+    line.parse().map_err(io::Error::other)
 }

@@ -154,8 +154,8 @@ fn a_client_that_reconnects_receives_missed_events() {
     if latest[0]["revision"] == *revisions.last().unwrap() {
         assert_eq!(latest[0]["members"], Value::from_iter(members.into_values()));
     }
-    // A cursor without an epoch is a revision of the current epoch.
-    assert_eq!(events(&alice, &format!("events --json --since {revision}"))[0], missed[0]);
+    // A revision alone may be from another epoch.
+    assert_eq!(events(&alice, &format!("events --json --since {revision}"))[0]["type"], "resync");
     let now = latest[0]["cursor"].as_str().unwrap();
     assert!(events(&alice, &format!("events --json --since {now}")).is_empty());
 

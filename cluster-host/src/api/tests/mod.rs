@@ -215,9 +215,9 @@ async fn invalid_requests_are_rejected_with_a_reason() {
         refusals.push(format!("{path}: {}: {error}\n", status(&error)));
     }
     expect![[r#"
-        /v1/events?since=yesterday: 400: "yesterday" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision
-        /v1/events?since=: 400: "" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision
-        /v1/events?since=0192a5c7d1e8f402:-1: 400: "0192a5c7d1e8f402:-1" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision
+        /v1/events?since=yesterday: 400: "yesterday" is not a valid cursor: use EPOCH:REVISION, as in an event
+        /v1/events?since=: 400: "" is not a valid cursor: use EPOCH:REVISION, as in an event
+        /v1/events?since=0192a5c7d1e8f402:-1: 400: "0192a5c7d1e8f402:-1" is not a valid cursor: use EPOCH:REVISION, as in an event
         /v1/events?follow=perhaps: 400: follow "perhaps" is not valid; write true or false
         /v1/members/n3@h: 404: node n3@h is unknown
         /v1/members/n3: 400: node name "n3" is not of the form name@host
@@ -326,9 +326,10 @@ async fn prometheus_targets_are_the_selected_members() {
 async fn counts_requests_and_subscribers() {
     let server = Server::start(fake(), Limits::default());
     let lag = || server.api_counters.lag_max(server.log.revision());
-    let mut stream = subscribe(&client(&server), Some("7")).await.unwrap();
+    let mut stream = subscribe(&client(&server), Some(&cursor(7).to_string())).await.unwrap();
     assert_eq!((server.api_counters.subscribers(), lag()), (1, 0));
-    let stalled = connected(&server, "GET /v1/events?since=7 HTTP/1.1\r\nhost: x\r\n\r\n").await;
+    let stalled =
+        connected(&server, "GET /v1/events?since=0192a5c7d1e8f402:7 HTTP/1.1\r\nhost: x\r\n\r\n").await;
     wait_until(|| server.api_counters.subscribers() == 2).await;
     let count = u64::try_from(RETENTION).unwrap();
     let events = (8..8 + count).map(|revision| event(revision, EventKind::NodeUp, Some(member("n1@h"))));
@@ -424,7 +425,7 @@ async fn stop_ends_all_connections_and_removes_the_socket() {
     assert_eq!(stopped.members().await.unwrap_err().kind, ErrorKind::NotRunning);
 
     let server = Server::start(fake(), Limits::default());
-    let mut stream = subscribe(&client(&server), Some("7")).await.unwrap();
+    let mut stream = subscribe(&client(&server), Some(&cursor(7).to_string())).await.unwrap();
     publish_up(&server);
     server.log.close();
     assert_eq!(ids(&rest(&mut stream).await), ["node_up 8"]);

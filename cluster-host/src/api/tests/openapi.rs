@@ -257,8 +257,8 @@ fn events(schemas: &mut Schemas) -> Value {
         query(
             "since",
             &json!({ "type": "string", "examples": ["0192a5c7d1e8f402:17"] }),
-            "Position: a cursor, or a revision of the current epoch. The stream continues after it, or begins with a resync if \
-             the events after it are no longer available. Without it the stream begins with a resync."
+            "A cursor, or 0 for the oldest event. The stream continues after it. It begins with a resync if those events are \
+             no longer available, if the cursor has no epoch, or if there is no cursor."
         ),
         query(
             "follow",

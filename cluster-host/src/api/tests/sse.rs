@@ -8,7 +8,7 @@ use super::*;
 async fn event_stream_has_cursors_as_ids() {
     let server = Server::start(FakeHost::new(7, [up("n1@h"), up("n2@h")]), Limits::default());
     publish_up(&server);
-    let answer = raw(&server, &["GET /v1/events?follow=false&since=7 HTTP/1.0"]).await;
+    let answer = raw(&server, &["GET /v1/events?follow=false&since=0192a5c7d1e8f402:7 HTTP/1.0"]).await;
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(
         head.starts_with("HTTP/1.0 200 OK\r\ncontent-type: text/event-stream\r\ncache-control: no-store\r\n")
@@ -39,7 +39,6 @@ async fn stream_without_a_cursor_begins_with_a_resync() {
     }
 }
 
-/// A number without an epoch is a revision of the current epoch.
 #[tokio::test]
 async fn stream_continues_after_the_cursor_or_begins_with_a_resync() {
     let server = Server::start(fake(), Limits::default());
@@ -50,7 +49,7 @@ async fn stream_continues_after_the_cursor_or_begins_with_a_resync() {
     for (since, expected, reason) in [
         (None, vec!["resync 10"], None),
         (Some(at(7)), vec!["node_up 8", "node_up 9", "node_up 10"], None),
-        (Some("8".to_owned()), vec!["node_up 9", "node_up 10"], None),
+        (Some("8".to_owned()), vec!["resync 10"], None),
         (Some("0".to_owned()), vec!["node_up 8", "node_up 9", "node_up 10"], None),
         (Some(at(10)), vec![], None),
         (Some(at(11)), vec!["resync 10"], Some("revision 11 is newer than the last event")),
@@ -74,7 +73,9 @@ async fn last_event_id_overrides_since() {
         publish_up(&server);
     }
     let header = format!("last-event-id: {}", cursor(9));
-    let answer = raw(&server, &["GET /v1/events?follow=false&since=7 HTTP/1.1", "host: x", &header]).await;
+    let answer =
+        raw(&server, &["GET /v1/events?follow=false&since=0192a5c7d1e8f402:7 HTTP/1.1", "host: x", &header])
+            .await;
     let ids: Vec<&str> = answer.lines().filter_map(|line| line.strip_prefix("id: ")).collect();
     assert_eq!(ids, [cursor(10).to_string()]);
     let answer = raw(&server, &["GET /v1/events?follow=false HTTP/1.1", "host: x", "last-event-id: x"]).await;
@@ -125,7 +126,7 @@ async fn a_hundred_subscribers_each_get_every_event() {
     let server = Server::start(fake(), Limits::default());
     let mut streams = Vec::new();
     for _ in 0..SUBSCRIBERS {
-        streams.push(subscribe(&client(&server), Some("7")).await.unwrap());
+        streams.push(subscribe(&client(&server), Some(&cursor(7).to_string())).await.unwrap());
     }
     for _ in 0..10 {
         publish_up(&server);
@@ -144,7 +145,8 @@ async fn a_hundred_subscribers_each_get_every_event() {
 async fn stream_without_events_sends_comments_without_blank_lines() {
     let limits = Limits { keep_alive_interval: Duration::from_millis(10), ..Limits::default() };
     let server = Server::start(fake(), limits);
-    let mut socket = connected(&server, "GET /v1/events?since=7 HTTP/1.1\r\nhost: x\r\n\r\n").await;
+    let mut socket =
+        connected(&server, "GET /v1/events?since=0192a5c7d1e8f402:7 HTTP/1.1\r\nhost: x\r\n\r\n").await;
     let mut answer = String::new();
     while answer.matches("\r\n:\n\r\n").count() < 2 {
         let mut buffer = [0; 1024];
@@ -159,7 +161,10 @@ async fn past_events_end_with_the_newest_event() {
     let server = Server::start(FakeHost::new(7, [up("n1@h")]), Limits::default());
     let events = (8..1_008).map(|revision| event(revision, EventKind::NodeUp, Some(member("n1@h"))));
     server.log.publish(events, snapshot(1_007, [member("n1@h")]));
-    let ids = ids(&client(&server).past_events(Some("7"), &MemberFilter::default()).await.unwrap());
+    let ids = ids(&client(&server)
+        .past_events(Some(&cursor(7).to_string()), &MemberFilter::default())
+        .await
+        .unwrap());
     assert_eq!(ids.len(), 1_000);
     assert_eq!(ids.last().unwrap(), "node_up 1007");
 }

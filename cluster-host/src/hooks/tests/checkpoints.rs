@@ -116,7 +116,7 @@ fn sends_a_resync_if_the_log_cannot_continue_at_the_saved_position() {
         ("", "cannot read DIR/state/hooks/lines.cursor: \"\" is not a line EPOCH:REVISION"),
         (
             "7:3\n",
-            "cannot read DIR/state/hooks/lines.cursor: \"7:3\" is not a valid cursor: use EPOCH:REVISION, as in an event, or a revision",
+            "cannot read DIR/state/hooks/lines.cursor: \"7:3\" is not a valid cursor: use EPOCH:REVISION, as in an event",
         ),
     ] {
         let mut rig = Rig::new();
