@@ -401,14 +401,14 @@ impl Protocol {
         }
     }
 
-    /// Whether our own request for members has come back from the very address that we `dialed`, on another machine.
+    /// Whether our own request for members or secrets has come back from the very address that we `dialed`, on another machine.
     ///
-    /// A request that comes back normally shows that we are our own seed, through NAT if need be. But any UDP echo service
-    /// returns it too. NAT usually gives it another source, and by TCP it always arrives on another connection.
+    /// A request that comes back normally shows that the address is our own, through NAT if need be. But any UDP echo
+    /// service returns it too. NAT usually gives it another source, and by TCP it always arrives on another connection.
     fn may_be_echo(&self, source: Endpoint, dialed: Endpoint, message: &Message) -> bool {
         let Some(detector) = &self.detector else { return false };
-        let is_own_request =
-            detector.is_own(message) && matches!(message.body, Some(Body::MembersRequest(_)));
+        let is_request = matches!(message.body, Some(Body::MembersRequest(_) | Body::SecretsRequest));
+        let is_own_request = is_request && detector.is_own(message);
 
         let host = source.address.ip().to_canonical();
         let is_reflected = host == dialed.address.ip() && source.address.port() == dialed.address.port();
@@ -714,5 +714,24 @@ mod tests {
             crate::Transport::Tcp => Endpoint::tcp((to.address.ip(), 40_000).into()),
         };
         assert!(joins_through(same_address), "one-to-one NAT, which keeps the port of UDP");
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "there is no other way to create an instant")]
+    fn an_echo_at_a_daemons_address_leaves_it_unanswered_in_the_survey_of_secrets() {
+        let now = Instant::now();
+        let options = Options { timeout: Duration::from_millis(800), port: 7950, seed: 1 };
+        let mut protocol = Protocol::new(options, Sessions::new("shop", 7950, 1), None, now);
+        protocol.set_secrets(&["secret"]);
+        protocol.set_local(Description::new(Node::try_new("a@h").unwrap(), false), now);
+
+        let daemon = "10.0.0.2:7950".parse().unwrap();
+        protocol.survey.reports.insert(daemon, None);
+        protocol.survey_secrets(false);
+        protocol.advance(now);
+        while let Some(Transmit { to, datagram, .. }) = protocol.poll_transmit(now) {
+            protocol.handle_datagram(to, &datagram, now);
+        }
+        assert_eq!(protocol.survey.reports, [(daemon, None)].into());
     }
 }
