@@ -30,13 +30,7 @@ impl QuerySubject {
         match (name, name.rsplit_once('.')) {
             ("", _) => Some(Self::Apex),
             ("service" | "_tcp" | "peers" | "node" | "addr", _) => Some(Self::Parent),
-            (_, Some((labels, "service"))) => {
-                Some(match labels.strip_prefix('_').map(|it| it.split_once("._")) {
-                    Some(Some((service, tag))) => Self::Service(format!("{tag}.{service}")),
-                    Some(None) => Self::Parent,
-                    None => Self::Service(labels.to_owned()),
-                })
-            }
+            (_, Some((labels, "service"))) => Some(Self::of_service(labels)),
             (_, Some((service, "peers"))) => Some(Self::Peers(service.to_owned())),
             (_, Some((node, "node"))) => Some(Self::Node(node.to_owned())),
             (_, Some((digits, "addr"))) if digits.bytes().all(|digit| digit.is_ascii_hexdigit()) => {
@@ -47,6 +41,16 @@ impl QuerySubject {
                 }
             }
             _ => None,
+        }
+    }
+
+    /// Parses the labels before `.service`. As in Consul, only exactly two of them can be `_NAME._TAG`, because a tag
+    /// such as `_sip._udp` has underscores too.
+    fn of_service(labels: &str) -> Self {
+        match Vec::from_iter(labels.split('.').map(|label| label.strip_prefix('_')))[..] {
+            [Some(_)] => Self::Parent,
+            [Some(service), Some(tag)] => Self::Service(format!("{tag}.{service}")),
+            _ => Self::Service(labels.to_owned()),
         }
     }
 }

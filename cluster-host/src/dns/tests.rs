@@ -151,7 +151,7 @@ fn answers_the_names_of_consul() {
     (draining.state, draining.reason) = (MemberState::Leaving, Some(ReasonCode::Draining.because("")));
     zone.add_down("web", "web-5@10.0.0.5", ReasonCode::Left);
     zone.add("db", "db@h", &["fd00::5", "[fd00::5]:5432"]).attributes =
-        [("tags", "primary")].into_iter().collect();
+        [("tags", "primary,_sip._udp,_sip._tcp,_new")].into_iter().collect();
     let web = "1 1 80 0a000001.addr.consul., 1 1 81 0a000001.addr.consul.";
     for (name, kind, expected) in [
         ("web.service.consul", A, "10.0.0.1"),
@@ -180,6 +180,9 @@ fn answers_the_names_of_consul() {
         ("service.consul", A, "NoError"),
         ("primary.db.service.consul", AAAA, "fd00::5"),
         ("_db._primary.service.consul", AAAA, "fd00::5"),
+        ("_sip._udp.db.service.consul", AAAA, "fd00::5"),
+        ("_sip._tcp.db.service.consul", AAAA, "fd00::5"),
+        ("_new.db.service.consul", AAAA, "fd00::5"),
         ("replica.db.service.consul", AAAA, "NXDomain"),
         ("_primary.service.consul", A, "NoError"),
         ("example.org", A, "Refused"),
