@@ -107,14 +107,10 @@ fn warn_about_overlap(
 }
 
 fn warn_about_hooks(config: &Config, warnings: &mut Problems) {
-    let Config { on_event: hooks, state, node, topologies, .. } = config;
-    if hooks.iter().any(|hook| hook.debounce.is_none()) {
+    let Config { on_event: hooks, state, topologies, .. } = config;
+    if !state.enabled && hooks.iter().any(|hook| hook.debounce.is_none()) {
         let message = "undelivered events are lost when the daemon restarts";
-        if !state.enabled {
-            warnings.add_with_help("on_event", message, "set `enabled = true` in [state]");
-        } else if state.directory.is_none() && node.is_none() {
-            warnings.add_with_help("on_event", message, "set `directory` in [state]");
-        }
+        warnings.add_with_help("on_event", message, "set `enabled = true` in [state]");
     }
     for (index, hook) in hooks.iter().enumerate() {
         for (position, name) in hook.topologies.iter().flatten().enumerate() {

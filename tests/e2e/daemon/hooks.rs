@@ -278,7 +278,6 @@ fn hooks_continue_after_a_restart() {
     check_documents(&host, &posted);
 }
 
-/// Without a state directory, `check` warns that hooks miss events after a restart.
 #[test]
 fn check_reports_errors_in_hooks() {
     let directory = private_directory();
@@ -287,8 +286,7 @@ fn check_reports_errors_in_hooks() {
     let check = || outcome(&cluster_host(&["check", "--config", &file.display().to_string()]));
     let (code, text, errors) = check();
     assert_eq!((code, text.as_str()), (Some(0), "ok: 0 topologies, hooks: x\n"));
-    let warning = "host.toml:1: warning: on_event: undelivered events are lost when the daemon restarts; set `directory` in [state]";
-    assert!(errors.contains(warning), "{errors}");
+    assert!(!errors.contains("on_event"), "{errors}");
     fs::write(&file, "[[on_event]]\nname = 'x'\n[[on_event]]\nname = 'x'\npost = 'x'\n").unwrap();
     let (code, text, _) = check();
     assert_eq!(code, Some(1));

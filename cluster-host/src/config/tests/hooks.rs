@@ -130,17 +130,18 @@ fn reports_a_table_instead_of_a_list_and_too_many_hooks() {
 }
 
 #[test]
-fn warns_about_a_missing_state_directory_and_unknown_topologies() {
+fn warns_about_disabled_state_and_unknown_topologies() {
     let topology = "[topologies.a]\nstrategy = 'gossip'\nconnect = 'none'\n";
     let hook = "[[on_event]]\nname = 'x'\ncommand = ['true']\ntopologies = ['a', 'b']\n";
     check_warnings(
-        &format!("{topology}{hook}"),
+        &format!("{topology}{hook}[state]\nenabled = false"),
         &expect![[r#"
-            host.toml:4: warning: on_event: undelivered events are lost when the daemon restarts; set `directory` in [state]
+            host.toml:4: warning: on_event: undelivered events are lost when the daemon restarts; set `enabled = true` in [state]
             host.toml:7: warning: on_event[0].topologies[1]: there is no topology "b"
         "#]],
     );
-    let fine = format!("state.directory = 'state'\n{topology}{}", hook.replace(", 'b'", ""));
+    // A watcher has a default state directory like any other daemon.
+    let fine = format!("{topology}{}", hook.replace(", 'b'", ""));
     check_warnings(&fine, &expect![[r#""#]]);
 }
 
