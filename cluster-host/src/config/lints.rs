@@ -123,20 +123,15 @@ fn warn_about_hooks(config: &Config, warnings: &mut Problems) {
 }
 
 fn warn_about_dns(config: &Config, warnings: &mut Problems) {
-    let Some(ip) = config.dns.as_ref().map(|dns| dns.listen.ip()).filter(|ip| !ip.is_loopback()) else {
+    if config.dns.as_ref().is_none_or(|dns| dns.listen.ip().is_loopback()) {
         return;
-    };
+    }
     let message = "any machine that reaches this address can read the addresses of the members";
     warnings.add_with_help(
         "dns.listen",
         message,
         "use a loopback address, or limit the port with a firewall",
     );
-    if ip.is_unspecified() {
-        let message =
-            "if the machine has several addresses, a client may reject responses that come from another one";
-        warnings.add_with_help("dns.listen", message, "write the address that the clients use");
-    }
 }
 
 /// An address may appear later, as Docker's bridge does at boot, or it may be a typo.

@@ -19,5 +19,6 @@ mod server;
 mod subject;
 #[cfg(test)]
 mod tests;
+mod udp;
 
 pub(crate) use self::server::DnsServer;

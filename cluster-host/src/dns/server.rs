@@ -6,7 +6,7 @@ use cluster_core::EventLog;
 use libcluster::engine::net::connection_limit;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream, UdpSocket},
+    net::{TcpListener, TcpStream},
     task::{JoinHandle, JoinSet, yield_now},
     time::{sleep, timeout},
 };
@@ -16,6 +16,7 @@ use super::{
     directory::Directory,
     hosts::Hosts,
     responder::{Responder, Transport},
+    udp::QuerySocket,
 };
 use crate::{
     clock,
@@ -52,6 +53,7 @@ struct ServerState {
 impl DnsServer {
     pub(crate) fn bind(config: &DnsConfig) -> io::Result<Self> {
         let (udp, tcp) = bind_udp_and_tcp(config.listen)?;
+        QuerySocket::prepare(&udp)?;
         let responder = Responder::new(&config.domain, config.udp_bytes_max).map_err(io::Error::other)?;
         info!(address = %config.listen, domain = config.domain, "DNS interface started");
         Ok(Self { udp, tcp, responder })
@@ -69,7 +71,7 @@ impl DnsServer {
 
         // Separate tasks each get their share of the thread, so a flood on one transport can't starve the rest.
         let mut tasks = JoinSet::new();
-        tasks.spawn(serve_udp(UdpSocket::from_std(udp)?, Arc::clone(&shared)));
+        tasks.spawn(serve_udp(QuerySocket::new(udp)?, Arc::clone(&shared)));
         tasks.spawn(serve_tcp(TcpListener::from_std(tcp)?, Arc::clone(&shared)));
         tokio::select! {
             () = stopped => {}
@@ -91,18 +93,18 @@ impl ServerState {
     }
 }
 
-async fn serve_udp(socket: UdpSocket, shared: Arc<ServerState>) {
+async fn serve_udp(mut socket: QuerySocket, shared: Arc<ServerState>) {
     let mut buffer = [0; QUERY_BYTES_MAX];
-    let own_ip = socket.local_addr().ok().map(|address| address.ip());
     loop {
-        let Ok((bytes, from)) = socket.recv_from(&mut buffer).await else {
+        let Ok((bytes, path)) = socket.receive(&mut buffer).await else {
             sleep(ERROR_PAUSE).await;
             continue;
         };
-        let is_local = from.ip().to_canonical().is_loopback() || Some(from.ip()) == own_ip;
+        let client = path.client.ip();
+        let is_local = client.to_canonical().is_loopback() || client == path.server;
         let transport = if is_local { Transport::LocalUdp } else { Transport::RemoteUdp };
         if let Some(response) = shared.respond(buffer.get(..bytes).unwrap_or_default(), transport)
-            && socket.send_to(&response, from).await.is_err()
+            && socket.send(&response, path).await.is_err()
         {
             shared.counters.query(QueryResult::Dropped);
         }

@@ -199,3 +199,32 @@ fn long_a_watcher_follows_the_members_from_a_seed_and_is_no_member() {
         assert!(watcher.view().members.keys().chain(second.view().members.keys()).all(is_member));
     });
 }
+
+/// Resolvers drop an answer from any other address (RFC 2181, section 4.1).
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
+fn smoke_network_a_wildcard_listener_answers_from_the_address_that_was_asked() {
+    lab::run(1, |lab| {
+        lab::tool("ip", &["address", "add", "fd00::53/128", "dev", "lo", "nodad"], "");
+        for (listen, client, server) in [
+            ("0.0.0.0:8601", "127.0.0.1:0", "127.0.0.53:8601"),
+            ("[::]:8602", "127.0.0.1:0", "127.0.0.53:8602"),
+            ("[::]:8603", "[::1]:0", "[fd00::53]:8603"),
+        ] {
+            let host = Host::start(Launch {
+                config: format!(
+                    "node = {{ name = 'web@h', service = 'web', addresses = ['10.0.0.1:80'] }}\ndns.listen = '{listen}'"
+                ),
+                plugins: lab.plugins().to_owned(),
+                ..Launch::default()
+            });
+            host.wait_up(&["web@h"]);
+
+            let socket = UdpSocket::bind(client).unwrap();
+            socket.set_read_timeout(Some(DEADLINE)).unwrap();
+            socket.send_to(&query("web", RecordType::A), server).unwrap();
+            let (_, source) = socket.recv_from(&mut [0; 512]).unwrap();
+            assert_eq!(source.to_string(), server);
+        }
+    });
+}
