@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use cluster_sdk::process::plain_line;
+
 use tokio::time::Instant;
 
 /// Longer lines are cut off.
@@ -45,8 +47,7 @@ impl OutputLines {
     }
 
     fn end_line(&mut self, now: Instant, log: &mut dyn FnMut(&str)) {
-        let line = String::from_utf8_lossy(&self.line);
-        let line: String = line.trim_end().chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+        let line = plain_line(&String::from_utf8_lossy(&self.line));
         self.line.clear();
         if line.is_empty() {
             return;
@@ -97,11 +98,8 @@ mod tests {
     }
 
     #[test]
-    fn joins_the_parts_of_a_line_and_replaces_control_characters() {
-        assert_eq!(
-            lines(&[b"one\ntw", b"o\r\n\n", b"\x1b[1mthree\xff"]),
-            ["one", "two", " [1mthree\u{fffd}"]
-        );
+    fn joins_the_parts_of_a_line_and_removes_escape_sequences() {
+        assert_eq!(lines(&[b"one\ntw", b"o\r\n\n", b"\x1b[1mthree\xff"]), ["one", "two", "three\u{fffd}"]);
     }
 
     #[test]

@@ -265,14 +265,22 @@ impl<'a> Command<'a> {
     fn last_lines(&self, output: &[u8]) -> String {
         // Redact before truncating, or a secret that was cut in half would slip through.
         let text = self.environment.hide(&String::from_utf8_lossy(output));
-        let lines = text.lines().rev().map(str::trim).filter(|line| !line.is_empty());
-        let printable = |line: &str| -> String {
-            line.chars().filter(|c| !c.is_control()).take(REASON_LINE_CHARS_MAX).collect()
-        };
-        let mut lines: Vec<String> = lines.take(REASON_LINES_MAX).map(printable).collect();
+        let lines = text.lines().rev().map(plain_line);
+        let lines = lines.filter(|line| !line.is_empty()).take(REASON_LINES_MAX);
+        let mut lines = Vec::from_iter(
+            lines.map(|line| String::from_iter(line.trim_start().chars().take(REASON_LINE_CHARS_MAX))),
+        );
         lines.reverse();
         lines.join(" | ")
     }
+}
+
+/// Turns a line that a program has written for a terminal into plain text. Escape sequences, such as colors, are removed,
+/// and tabs become spaces.
+#[must_use]
+pub fn plain_line(line: &str) -> String {
+    let text = anstream::adapter::strip_str(line).to_string();
+    text.replace(char::is_control, " ").trim_end().to_owned()
 }
 
 impl fmt::Debug for Command<'_> {

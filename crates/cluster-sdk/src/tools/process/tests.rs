@@ -35,7 +35,11 @@ fn a_failure_has_the_last_lines_of_the_output() {
             "exit status: 1: first | second",
         ),
         ("seq 7 >&2; exit 1", "exit status: 1: 3 | 4 | 5 | 6 | 7"),
-        ("printf 'a\\033[2Jb' >&2; exit 1", "exit status: 1: a[2Jb"),
+        ("printf 'a\\033[2Jb' >&2; exit 1", "exit status: 1: ab"),
+        (
+            "printf '\\033[1;31mFAIL\\033[0m\\tdisk\\t97\\n\\033[0m\\n' >&2; exit 1",
+            "exit status: 1: FAIL disk 97",
+        ),
         ("echo \"$1 unknown\"; exit 1", "exit status: 1: a@b unknown"),
     ] {
         assert_eq!(run(text), Err(format!("\"sh\" failed with {reason}")), "{text}");
