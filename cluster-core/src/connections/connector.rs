@@ -34,6 +34,8 @@ use crate::{
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Shortest interval between requests for the list of connections, whatever a plugin declares.
 const LIST_INTERVAL_MIN: Duration = Duration::from_secs(1);
+/// How many requests for that list must fail in a row to count as a problem. A busy Erlang node can miss one.
+const LIST_FAILURES_MIN: u32 = 2;
 
 #[derive(Debug)]
 pub(crate) struct Connector {
@@ -77,6 +79,8 @@ struct ListRequests {
     in_flight: Option<(OperationId, Instant)>,
     due: Option<Instant>,
     failures: u32,
+    /// Why the last request has failed, once [`LIST_FAILURES_MIN`] have.
+    error: Option<Reason>,
 }
 
 impl Connector {
@@ -107,6 +111,11 @@ impl Connector {
     /// Returns the nodes with a connection that no topology reports.
     pub(crate) fn unmanaged(&self) -> &BTreeSet<NodeName> {
         &self.index.unmanaged
+    }
+
+    /// Returns why the connector keeps failing to list its connections, so that lost ones may go unnoticed.
+    pub(crate) fn list_error(&self) -> Option<&Reason> {
+        self.lists.error.as_ref()
     }
 
     pub(crate) fn take_effects(&mut self) -> Vec<Effect> {
@@ -317,7 +326,7 @@ impl Connector {
     fn handle_outcome(&mut self, operation: OperationId, outcome: Outcome, now: Now) {
         // A list request only ends up here if it has brought no list.
         if self.lists.in_flight.take_if(|(id, _)| *id == operation).is_some() {
-            return self.handle_missing_list(&outcome, now);
+            return self.handle_missing_list(outcome, now);
         }
 
         // An operation that we've cancelled may still report its outcome.
@@ -362,6 +371,7 @@ impl Connector {
             (Some(_), Some(_)) => self.lists.failures = 0,
             (None, _) => {}
         }
+        self.lists.error = None;
 
         // Reduce the list to what differs from our own view.
         let mut lost = Vec::new();
@@ -383,21 +393,30 @@ impl Connector {
     }
 
     /// Handles a request that ended without a list. If it ended successfully, the connector doesn't support listing.
-    fn handle_missing_list(&mut self, outcome: &Outcome, now: Now) {
-        if *outcome == Outcome::Done {
-            self.spec.list_interval = None;
-            self.lists.due = None;
-            let reason =
-                "its connector cannot detect whether the connection survived the restart of the daemon";
-            self.update_all(now, |connection, context| {
-                if connection.is_restored() {
-                    connection.handle_down(&reason.into(), context);
+    fn handle_missing_list(&mut self, outcome: Outcome, now: Now) {
+        self.lists.error = None;
+        match outcome {
+            Outcome::Done => {
+                self.spec.list_interval = None;
+                self.lists.due = None;
+                let reason =
+                    "its connector cannot detect whether the connection survived the restart of the daemon";
+                self.update_all(now, |connection, context| {
+                    if connection.is_restored() {
+                        connection.handle_down(&reason.into(), context);
+                    }
+                });
+            }
+            Outcome::Failed(reason) | Outcome::Retained(reason) => {
+                self.lists.failures = self.lists.failures.saturating_add(1);
+                let retry = later(now.instant, self.spec.retry.wait(self.lists.failures, self.random.f64()));
+                self.lists.due = self.lists.due.map(|due| due.min(retry));
+
+                // An unavailable connector has given the cause already, and this error would outlast it.
+                if self.lists.failures >= LIST_FAILURES_MIN && self.unavailable.is_none() {
+                    self.lists.error = Some(reason);
                 }
-            });
-        } else {
-            self.lists.failures = self.lists.failures.saturating_add(1);
-            let retry = later(now.instant, self.spec.retry.wait(self.lists.failures, self.random.f64()));
-            self.lists.due = self.lists.due.map(|due| due.min(retry));
+            }
         }
     }
 

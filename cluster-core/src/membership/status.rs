@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{Membership, evidence::ProbeStatus};
 use crate::{
+    connections::Connector,
     discovery::Topology,
     event::{Event, EventKind},
     health::Health,
@@ -101,6 +102,9 @@ impl Membership {
             (Health::Degraded, Some(reason.into()))
         } else if let Some((health, problem)) = connector.and_then(|connector| connector.problem.as_ref()) {
             (*health, Some(problem.clone().context(format_args!("connector {name}"))))
+        } else if let Some(error) = connector.and_then(Connector::list_error) {
+            let reason = error.clone().context(format_args!("connector {name} cannot list its connections"));
+            (Health::Degraded, Some(reason))
         } else if topology.spec.expects_answers && self.has_only_unanswered_peers(topology) {
             let reason = Reason::new("none of the listed nodes has answered").with_help(
                 "check that they run, and that the list has the names that they give themselves; or use it as seeds",

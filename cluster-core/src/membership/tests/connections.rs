@@ -468,6 +468,7 @@ fn the_list_is_requested_at_the_start_and_at_intervals() {
             31.0 -> erl list
             37.0 -> erl cancel list
             38.0 -> erl list
+            44.0 topology_changed t: connector erl cannot list its connections: the connector did not answer within 5s
             44.0 -> erl cancel list
             45.6 -> erl list
             51.6 -> erl cancel list
@@ -480,6 +481,30 @@ fn the_list_is_requested_at_the_start_and_at_intervals() {
             70.5 -> erl cancel list
             76.3 -> erl list
             82.3 -> erl cancel list
+    "#]]);
+}
+
+#[test]
+fn a_list_that_fails_twice_degrades_the_topology_and_changes_no_member() {
+    check(expect![[r#"
+        topology t by erl
+            0.0 topology_changed t
+            0.0 -> erl list
+        t is [a]
+            0.0 node_discovered a discovered t=connecting
+            0.0 topology_changed t
+            0.0 -> erl connect a
+        erl answers a ok
+            0.0 node_up a up t=up
+        erl gives no list, failed: no socket
+        wait 1 s
+            1.0 -> erl list
+        erl gives no list, failed: no socket
+            1.0 topology_changed t: connector erl cannot list its connections: no socket
+        wait 2 s
+            3.0 -> erl list
+        erl lists [a]
+            3.0 topology_changed t
     "#]]);
 }
 
