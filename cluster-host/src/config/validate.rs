@@ -142,6 +142,11 @@ pub(super) fn plugin_warnings(loaded: &LoadedConfig, registry: &PluginRegistry) 
                     let help = format!("add [plugins.{name}] with the same `sha256`");
                     warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
                 }
+                (Ok(Source::Builtin(_)), Some(file)) => {
+                    let message = format!("the {kind} {name} is built in, so that of {file} isn't used");
+                    let help = format!("if you meant that file, pin it in [plugins.{name}]");
+                    warnings.push(loaded.plugin_error(&path, &Reason::new(message).with_help(help)));
+                }
                 (Ok(source), Some(replaced)) => {
                     let message = format!("{source} replaces the {kind} {name} of {replaced}");
                     let help = "if you meant the latter, remove the former, along with any pin for it";

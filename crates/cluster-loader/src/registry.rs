@@ -5,6 +5,7 @@ use std::{
     env::consts::DLL_SUFFIX,
     fmt,
     path::{Path, PathBuf},
+    ptr,
     sync::Arc,
 };
 
@@ -13,6 +14,7 @@ use parking_lot::Mutex;
 
 use crate::{
     config::{PluginPin, PluginsConfig},
+    connectors,
     inspect::{
         ExportId, PluginManifest, RejectReason, RejectedPlugin,
         error::{STATIC_PROGRAM, STATIC_PROGRAM_HELP},
@@ -36,8 +38,9 @@ const EC2_RECIPE: &str =
 /// The available plugins: those linked into this program, and the files of a plugin directory. None of their
 /// code has run.
 ///
-/// If several plugins have a strategy or connector of the same name, a pinned file comes first, then a third party's,
-/// then one of ours, and last a built-in plugin. A release that ships a new name therefore breaks no installed plugin.
+/// If several plugins have a strategy or connector of the same name, a pinned file comes first, then the
+/// [built-in connectors](crate::connectors), a third party's file, one of ours, and last any other built-in plugin. A
+/// release that ships a new name therefore breaks no installed plugin.
 /// A third party's file in a later directory overrides one in an earlier directory. For ours, the earlier one wins, so
 /// that a forgotten copy doesn't outlast an upgrade of the installation.
 ///
@@ -430,8 +433,10 @@ impl PluginRegistry {
         let earlier_first = self.directories.len().saturating_sub(position);
 
         match source {
+            Source::File(plugin) if plugin.is_pinned => (4, earlier_first),
+            // A config that names `tcp` means ours, so a file that is copied in for another purpose must not take over.
+            Source::Builtin(plugin) if ptr::eq(plugin.entry, connectors::plugin()) => (3, 0),
             Source::Builtin(_) => (0, 0),
-            Source::File(plugin) if plugin.is_pinned => (3, earlier_first),
             Source::File(plugin) if plugin.manifest.is_shipped => (1, earlier_first),
             Source::File(_) => (2, position),
         }

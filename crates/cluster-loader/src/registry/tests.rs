@@ -73,11 +73,18 @@ fn a_link_or_an_identical_copy_is_the_same_plugin() {
 }
 
 #[test]
-fn a_file_replaces_only_the_builtin_exports_of_the_same_kind_and_name() {
+fn only_a_pinned_file_replaces_a_builtin_connector() {
     let directory = scratch_directory();
     let path = directory.path().join("a.so");
-    write(&path, &with_exports(&plugin(), "s:exec c:tcp"));
-    let registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
+    let content = with_exports(&plugin(), "s:exec c:tcp");
+    write(&path, &content);
+    let mut registry = PluginRegistry::scan(directory.path()).with_builtin(connectors::plugin()).unwrap();
+    assert_eq!(registry.find(ExportKind::Connector, "tcp").unwrap().path(), None);
+    assert_eq!(registry.find(ExportKind::Strategy, "exec").unwrap().path(), Some(&*path));
+
+    let pins =
+        serde_json::json!({ "tcp": { "sha256": [crate::ContentHash::of_bytes(&content).to_string()] } });
+    registry.apply_config(&serde_json::from_value(pins).unwrap());
     assert_eq!(registry.find(ExportKind::Connector, "tcp").unwrap().path(), Some(&*path));
     assert_eq!(registry.find(ExportKind::Connector, "exec").unwrap().path(), None);
     assert_eq!(registry.replaced(ExportKind::Connector, "tcp").unwrap().path(), None);
