@@ -33,7 +33,9 @@ impl Strategy for NewcomerStrategy {
     async fn run(config: Config, ctx: Context) -> Result<()> {
         let registry = config.registry.as_str();
         let stream = TcpStream::connect(registry).await;
-        let stream = stream.with_context(|| format!("connecting to the registry {registry:?}"))?;
+        let stream = stream.with_context(|| format!("connecting to the registry {registry:?}"));
+        // A new node isn't ready until its strategy has said something, and an outage mustn't hold it up.
+        let stream = stream.inspect_err(|error| ctx.degraded(format!("{error:#}")))?;
         let mut lines = BufReader::new(stream).lines();
         // The first report is the complete list.
         let mut list = Some(Vec::new());

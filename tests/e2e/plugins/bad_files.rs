@@ -12,7 +12,7 @@ use test_support::{wait_until, write_file};
 
 use crate::harness::{
     c_plugin,
-    host::{EPMD, FAULTY, Host, Launch, Plugins, children, cluster_host, outcome, private_directory},
+    host::{BASIC, EPMD, FAULTY, Host, Launch, Plugins, children, cluster_host, outcome, private_directory},
 };
 
 const OURS: &str = "[topologies.ours]\nstrategy = 'epmd'\nconfig.hosts = ['ours@h']\n";
@@ -355,12 +355,29 @@ fn removing_a_connector_that_crashes_makes_a_new_node_ready() {
     host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
 }
 
-/// It may be waiting for its source, which only delays readiness.
 #[test]
 #[ignore = "waits for 10 s"]
-fn long_a_strategy_that_says_nothing_or_returns_errors_does_not_block_readiness() {
+fn long_a_strategy_that_hangs_or_exits_without_a_word_keeps_a_new_node_unready() {
     let plugins = Plugins::with(&[FAULTY]);
-    let config = "[topologies.quiet]\nstrategy = 'slow'\n[topologies.failing]\nstrategy = 'fails'".to_owned();
+    let mut hosts = Vec::new();
+    for strategy in ["slow", "stuck", "fails"] {
+        for isolation in ["process", "in-process"] {
+            let config = format!("[topologies.t]\nstrategy = '{strategy}'\nopts.isolation = '{isolation}'");
+            hosts.push(Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() }));
+        }
+    }
+
+    for host in hosts {
+        host.wait_line("topology t can't run its plugin");
+        assert_eq!(host.cli("ready").status.code(), Some(1));
+    }
+}
+
+#[test]
+#[ignore = "waits for 10 s"]
+fn long_a_strategy_that_reports_the_failure_of_its_source_only_delays_readiness() {
+    let plugins = Plugins::with(&[BASIC]);
+    let config = "[topologies.t]\nstrategy = 'file'\nconfig.path = '/nonexistent/nodes'".to_owned();
     let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
     host.wait_for("readiness", || host.cli("ready").status.success().then_some(()));
 }

@@ -250,13 +250,12 @@ pub(super) struct Dispatcher {
     /// Frames that wait to be written.
     outgoing: Vec<u8>,
     deadlines: Deadlines,
-    keep_alives: u64,
 }
 
 impl Dispatcher {
     pub(super) fn new(receiver: Arc<CallDecoder>, hang_after: Duration) -> Self {
         let deadlines = Deadlines::new(Instant::now(), hang_after);
-        Self { receiver, report: Code::OUT_OF_ORDER, outgoing: Vec::new(), deadlines, keep_alives: 0 }
+        Self { receiver, report: Code::OUT_OF_ORDER, outgoing: Vec::new(), deadlines }
     }
 
     fn dispatch(&mut self, message: ToHost<'_>) -> Result<(), ExitCause> {
@@ -274,7 +273,7 @@ impl Dispatcher {
         };
 
         match call {
-            Call::Heartbeat => self.on_keep_alive(),
+            Call::Heartbeat => self.deadlines.on_keep_alive(Instant::now()),
             Call::ReportBegin { .. } => self.report = self.receiver.call(call),
             Call::ReportChunk { .. } if self.report == Code::OK => self.report = self.receiver.call(call),
             // The report has been rejected, so its remaining chunks are ignored.
@@ -291,16 +290,6 @@ impl Dispatcher {
             call => _ = self.receiver.call(call),
         }
         Ok(())
-    }
-
-    fn on_keep_alive(&mut self) {
-        self.deadlines.on_keep_alive(Instant::now());
-        self.keep_alives += 1;
-
-        // The SDK sends the first one before any of the plugin's own code runs.
-        if self.keep_alives == 2 {
-            self.receiver.alive();
-        }
     }
 
     fn log(&self, line: &str) {

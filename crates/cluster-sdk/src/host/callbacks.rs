@@ -90,8 +90,6 @@ pub trait HostCallbacks: Send + Sync {
     fn local(&self, report: LocalReport) {
         drop(report);
     }
-    /// Handles the news that an instance in its own process has started, and that its thread isn't blocked.
-    fn alive(&self) {}
     /// Handles an exit that the instance didn't choose: its process has refused to start it, has died, or had to be
     /// killed. This is called instead of [`exited`](Self::exited), which it calls by default.
     fn broke_down(&self, exit: Exit) {

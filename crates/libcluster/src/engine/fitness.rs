@@ -21,7 +21,7 @@ pub(crate) enum Fitness {
 /// Something that an instance has done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sign {
-    /// A strategy is waiting for its source, or has reported an error. That may well be the source's fault.
+    /// A strategy has sent a status or an empty partial list. Even an error may well be the source's fault.
     Life,
     /// A strategy has reported nodes, or a connector has answered.
     Work,

@@ -97,7 +97,7 @@ impl EngineHandle {
     }
 
     /// Returns the topologies whose strategy or connector hasn't shown that it runs, because it's still starting, was
-    /// refused, crashes or hangs. A strategy that only reports errors does run.
+    /// refused, exits or hangs. A strategy runs once it has sent a report or a status, even an error.
     pub fn topologies_without_plugin(&self) -> BTreeSet<TopologyName> {
         self.status.without_plugin()
     }

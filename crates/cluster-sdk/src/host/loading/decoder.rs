@@ -123,11 +123,6 @@ impl CallDecoder {
         }
     }
 
-    /// Passes on that the instance is [alive](HostCallbacks::alive). The host concludes that, so there is no [`Call`] for it.
-    pub fn alive(&self) {
-        self.guarded((), |callbacks| callbacks.alive());
-    }
-
     /// Ends an instance that has [broken down](HostCallbacks::broke_down), which it can't say itself.
     pub fn broke_down(&self, kind: ExitCode, reason: ReasonBytes<'_>) {
         self.end(kind, reason, |callbacks, exit| callbacks.broke_down(exit));

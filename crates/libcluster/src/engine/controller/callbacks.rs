@@ -131,10 +131,6 @@ impl HostCallbacks for InstanceCallbacks {
         self.push(InstanceEvent::Local(report));
     }
 
-    fn alive(&self) {
-        self.push(InstanceEvent::Alive);
-    }
-
     fn broke_down(&self, exit: Exit) {
         self.push(InstanceEvent::Exited(match exit.kind {
             // It had to be killed after we asked it to stop.

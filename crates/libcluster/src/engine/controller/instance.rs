@@ -8,10 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Health, Isolation, Reason, TopologyName};
+use cluster_core::{Health, Reason, TopologyName};
 use cluster_sdk::{
     StopReason,
-    host::{HostCallbacks as _, InstanceArgs, InstanceHandle},
+    host::{InstanceArgs, InstanceHandle},
 };
 use tracing::{level_filters::LevelFilter, warn};
 
@@ -121,10 +121,6 @@ impl SupervisedInstance {
         let plugin =
             plugin.map_err(|error| ExitReason::Failed(format!("cannot start the plugin: {error}").into()))?;
 
-        // Only a plugin process sends keep-alives, so a start is all the life that the others have to show.
-        if self.spec.plugin.isolation() == Isolation::InProcess {
-            callbacks.alive();
-        }
         self.state = InstanceState::Running { plugin, callbacks };
         Ok(())
     }

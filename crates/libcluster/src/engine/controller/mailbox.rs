@@ -27,8 +27,6 @@ pub(crate) enum InstanceEvent {
     Connector(ConnectorInput),
     /// The local node's state.
     Local(LocalReport),
-    /// The instance has started, and hasn't blocked its thread.
-    Alive,
     Exited(ExitReason),
 }
 
@@ -40,10 +38,13 @@ impl InstanceEvent {
             (_, Self::Exited(ExitReason::BrokeDown(_))) | (InstanceId::Connector(_), Self::Exited(_)) => {
                 Some(Sign::Breakdown)
             }
-            (InstanceId::Strategy(_), _) => Some(Sign::Life),
+            // A plugin that will never work can say that it's starting, too.
+            (InstanceId::Strategy(_), Self::Health(health, _)) if *health != Health::Starting => {
+                Some(Sign::Life)
+            }
             // Each connector is asked for its connections when it starts, so there's no need to wait for a node.
             (InstanceId::Connector(_), Self::Connector(_) | Self::Local(_)) => Some(Sign::Work),
-            (InstanceId::Connector(_), Self::Health(..) | Self::Alive) => None,
+            _ => None,
         }
     }
 }
@@ -183,6 +184,14 @@ mod tests {
         let sign = |report| PendingReports { start: 1, reports: vec![report], nodes: 0 }.sign();
         assert_eq!(sign(Report::Reset(View::partial([]))), Sign::Life);
         assert_eq!(sign(view(&[])), Sign::Work);
+    }
+
+    #[test]
+    fn a_strategy_shows_no_life_by_starting_or_by_exiting() {
+        let sign = |event: InstanceEvent| event.sign(&InstanceId::Strategy("t".parse().unwrap()));
+        assert_eq!(sign(InstanceEvent::Health(Health::Starting, None)), None);
+        assert_eq!(sign(InstanceEvent::Exited(ExitReason::Failed("bad".into()))), None);
+        assert_eq!(sign(InstanceEvent::Health(Health::Degraded, Some("no answer".into()))), Some(Sign::Life));
     }
 
     /// Reports of an earlier start of the strategy are dropped once the later start has reported.

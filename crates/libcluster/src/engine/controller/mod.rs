@@ -385,15 +385,13 @@ impl Controller {
         let now = clock::now();
         match (id, event) {
             // Counters travel with the health, so `Starting` only means that a strategy has counted something before
-            // it had a health to report. The next two events only make sense for connectors, and the last one is
-            // nothing but a sign.
+            // it had a health to report. The other two events only make sense for connectors.
             (
                 InstanceId::Strategy(_),
                 InstanceEvent::Health(Health::Starting, _)
                 | InstanceEvent::Connector(_)
                 | InstanceEvent::Local(_),
-            )
-            | (_, InstanceEvent::Alive) => {}
+            ) => {}
             (InstanceId::Strategy(topology), InstanceEvent::Health(health, reason)) => {
                 self.ctx.status.record_health(topology, health, reason.as_ref());
                 // The reason still shows, as a note.
