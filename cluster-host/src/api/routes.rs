@@ -33,7 +33,7 @@ use super::{
 use crate::{
     clock,
     reload::ReloadError,
-    state::MachineHold,
+    state::HoldFile,
     status::{holds, plugin_list},
     text::joined,
 };
@@ -272,7 +272,7 @@ async fn hold_machine(
 ) -> Result<Response, Problem> {
     let request: HoldRequest = read_json(body, r#"send JSON such as {"reason": "replacing a disk"}"#).await?;
     let reason = request.reason.trim();
-    let limit = MachineHold::REASON_BYTES_MAX;
+    let limit = HoldFile::REASON_BYTES_MAX;
     if reason.is_empty() || reason.len() > limit {
         return Err(bad_request(format!(
             "the reason has {} bytes; give one with 1 to {limit}",

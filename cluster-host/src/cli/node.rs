@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     config::{ROLE_HELP, role_like_tag},
-    state::MachineHold,
+    state::HoldFile,
     status::holds,
     text::prefixed,
 };
@@ -96,7 +96,7 @@ pub(super) async fn drain(args: DrainArgs, out: &mut dyn Write) -> Result<Exit, 
 }
 
 pub(super) async fn hold(args: HoldArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
-    let text = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or(MachineHold::NO_REASON);
+    let text = args.reason.as_deref().filter(|it| !it.is_empty()).unwrap_or(HoldFile::NO_REASON);
     let reason = (!args.cancel).then_some(text);
     let is_saved = match args.api.instance {
         Some(_) => hold_service(&args.api, reason, out).await?,

@@ -42,7 +42,7 @@ use crate::{
     net::{InterfaceAddress, ListenAddress, ListenError, Listener, every_address},
     platform,
     reload::Fingerprint,
-    state::MachineHold,
+    state::HoldFile,
 };
 
 /// How often to look for the machine's address while waiting for one.
@@ -203,7 +203,7 @@ fn prepare(
     builder = match resumed {
         Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
         None => {
-            let hold = MachineHold::open(machine_directory(&platform::variable));
+            let hold = HoldFile::open(machine_directory(&platform::variable));
             builder.sidecar(hold.context("cannot start a thread")?)
         }
     };

@@ -25,7 +25,7 @@ use crate::{
     platform,
     reload::{ConfigReloader, Fingerprint, ReloadTargets},
     resolved::{PluginError, ResolvedConfig},
-    state::{History, MachineHold, PeersFile, RestoredState, StateError, StoreKey},
+    state::{History, HoldFile, PeersFile, RestoredState, StateError, StoreKey},
 };
 
 /// How long a stopping daemon gives the disk to record a clean stop.
@@ -72,7 +72,7 @@ pub(crate) struct HostBuilder {
     members: Vec<Member>,
     update: NodeUpdate,
     is_sidecar: bool,
-    machine_hold: Option<MachineHold>,
+    machine_hold: Option<HoldFile>,
     default_state_directory: Option<PathBuf>,
 }
 
@@ -130,7 +130,7 @@ impl HostBuilder {
     /// Marks the application as independent of this process. If it passes its health check, it stays a member when the
     /// host stops. Only such a host follows the machine's hold.
     #[must_use]
-    pub(crate) fn sidecar(mut self, machine_hold: MachineHold) -> Self {
+    pub(crate) fn sidecar(mut self, machine_hold: HoldFile) -> Self {
         self.machine_hold = Some(machine_hold);
         self.is_sidecar = true;
         self
@@ -166,7 +166,7 @@ impl HostBuilder {
             .with_incarnation(self.incarnation)
             .with_update(self.update)
             .with_sidecar(self.is_sidecar)
-            .with_machine_hold(self.machine_hold.as_ref().and_then(MachineHold::reason))
+            .with_machine_hold(self.machine_hold.as_ref().and_then(HoldFile::reason))
             .start(events);
 
         let api_address = servers.api.first().map(Listener::client_address);

@@ -25,7 +25,7 @@ use crate::{
     clock,
     reload::{ConfigReloader, ReloadError, Reloaded},
     shared_call::SharedCall,
-    state::{MachineHold, SaveStatus, wait_resync_due},
+    state::{HoldFile, SaveStatus, wait_resync_due},
     status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -52,7 +52,7 @@ pub(crate) struct HostHandle {
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
     /// `None` in a child process and in the library, which ignore it.
-    pub(super) machine_hold: Option<MachineHold>,
+    pub(super) machine_hold: Option<HoldFile>,
     /// Held while that is passed on to the engine.
     pub(super) hold_turn: Arc<Mutex<()>>,
     pub(super) started_at: Instant,

@@ -5,7 +5,7 @@ use libcluster::UpdateError;
 use tracing::info;
 
 use super::HostHandle;
-use crate::state::MachineHold;
+use crate::state::HoldFile;
 
 /// Applies the changes that the machine's other daemons make.
 pub(crate) async fn follow_machine(host: HostHandle) {
@@ -43,7 +43,7 @@ pub(super) async fn set_machine(
     Ok(hold.wait_saved().await.err())
 }
 
-async fn apply(host: &HostHandle, hold: &MachineHold) {
+async fn apply(host: &HostHandle, hold: &HoldFile) {
     // The reason is read during the turn, so the last one to reach the controller is the newest.
     let _turn = host.hold_turn.lock().await;
     host.engine.set_machine_hold(hold.reason()).await;

@@ -13,7 +13,7 @@ use crate::{
     config::{self, Config, ConfigErrors, address::DerivedAddress},
     platform,
     reload::ConfigReloader,
-    state::{MachineHold, StateHealth},
+    state::{HoldFile, StateHealth},
 };
 
 const CHECK_HELP: &str = "run 'cluster-host reload', which either applies the files or says why it can't";
@@ -56,7 +56,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
 }
 
 /// Finds a change to the machine's hold that a restart would undo.
-pub(super) fn of_machine_hold(hold: &MachineHold) -> Option<Check> {
+pub(super) fn of_machine_hold(hold: &HoldFile) -> Option<Check> {
     let error = hold.save_error()?;
     Some(risk(
         format!("a restart would undo the last change to the machine's hold: {error}"),

@@ -20,9 +20,9 @@ mod error;
 pub(crate) mod fuzz;
 mod health;
 mod history;
+mod hold_file;
 mod journal;
 mod load;
-mod machine_hold;
 mod peers;
 mod record;
 mod restore;
@@ -36,8 +36,8 @@ pub(crate) use libcluster::engine::Sources;
 pub(crate) use self::{
     crashes::{Crashes, is_resync_due, wait_resync_due},
     history::History,
+    hold_file::HoldFile,
     load::RestoredState,
-    machine_hold::MachineHold,
     peers::PeersFile,
     record::StoreKey,
     saver::SaveStatus,

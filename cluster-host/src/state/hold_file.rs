@@ -31,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One daemon's view of the machine's hold. Its thread ends when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(crate) struct MachineHold {
+pub(crate) struct HoldFile {
     state: watch::Sender<State>,
     wake: mpsc::SyncSender<()>,
 }
@@ -66,7 +66,7 @@ enum Progress {
     Failed(String),
 }
 
-impl MachineHold {
+impl HoldFile {
     /// The reason has to fit in each node's 700 bytes, next to its other attributes.
     pub(crate) const REASON_BYTES_MAX: usize = 200;
     pub(crate) const NO_REASON: &str = "no reason given";
@@ -186,9 +186,9 @@ fn read(file: &Path) -> io::Result<Entry> {
     }
 
     let mut bytes = Vec::new();
-    opened.take(MachineHold::REASON_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    opened.take(HoldFile::REASON_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     if bytes.trim_ascii().is_empty() {
-        return Ok(Entry::Hold(MachineHold::NO_REASON.to_owned()));
+        return Ok(Entry::Hold(HoldFile::NO_REASON.to_owned()));
     }
     Ok(Entry::Hold(String::from_utf8_lossy(bytes.trim_ascii()).into_owned()))
 }
@@ -243,7 +243,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let directory = home.path().join("machine");
         fs::write(&directory, "a file is in the way").unwrap();
-        let [one, other] = [(); 2].map(|()| MachineHold::open(Some(directory.clone())).unwrap());
+        let [one, other] = [(); 2].map(|()| HoldFile::open(Some(directory.clone())).unwrap());
 
         one.set(Some("disk".to_owned()));
         one.wait_saved().await.unwrap_err();
@@ -259,7 +259,7 @@ mod tests {
     fn a_link_or_a_directory_is_no_hold() {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join(FILE);
-        let reason = || MachineHold::open(Some(home.path().to_owned())).unwrap().reason();
+        let reason = || HoldFile::open(Some(home.path().to_owned())).unwrap().reason();
         fs::write(home.path().join("private"), "marker").unwrap();
 
         std::os::unix::fs::symlink("private", &file).unwrap();
