@@ -32,8 +32,18 @@ pub(super) struct HttpCheck {
     headers: BTreeMap<String, Secret>,
     /// Present for `https`.
     tls: Option<TlsClient>,
+    question: Question,
     /// Whether the last check ended at a redirect to another server, so that we warn only once.
     is_redirected: bool,
+}
+
+/// What a check asks, which decides about a redirect that it doesn't follow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Question {
+    /// Whether the application is healthy. The redirect passes, as in Kubernetes, because many applications force HTTPS.
+    Health,
+    /// Whether this very instance has a role. The redirect fails, because that's how a standby points to its leader.
+    Role,
 }
 
 /// An idle connection to the application. Dropping it closes it.
@@ -49,11 +59,11 @@ pub(super) struct StatusError(pub(super) StatusCode);
 
 impl HttpCheck {
     /// Returns `None` if this isn't an HTTP check.
-    pub(super) fn new(config: &CheckConfig) -> Option<Self> {
+    pub(super) fn new(config: &CheckConfig, question: Question) -> Option<Self> {
         let url = config.url()?;
         let tls =
             (url.scheme() == "https").then(|| TlsClient::new(config.ca_file.clone(), config.tls_skip_verify));
-        Some(Self { url, headers: config.headers.clone(), tls, is_redirected: false })
+        Some(Self { url, headers: config.headers.clone(), tls, question, is_redirected: false })
     }
 
     /// Sends the request on a new connection. Returns that connection if it's asked to keep it and the server
@@ -82,7 +92,8 @@ impl HttpCheck {
             let target = location.map(|it| url.join(&String::from_utf8_lossy(it.as_bytes()))).transpose();
             match target.map_err(|error| anyhow!("HTTP status {status} with an invalid location: {error}"))? {
                 Some(target) if origins.contains(&target.origin()) => url = target,
-                // Either the final response, or a redirect to another server. Both pass.
+                _ if self.question == Question::Role && !status.is_success() => bail!(StatusError(status)),
+                // Either the final response, or a redirect to another server.
                 other => {
                     self.note_redirect(other.as_ref());
                     return Ok(connection);

@@ -27,7 +27,7 @@ use tokio::{
 
 pub(crate) use self::roles::Role;
 use self::{
-    http::{HttpCheck, StatusError},
+    http::{HttpCheck, Question, StatusError},
     keep_alive::KeepAlive,
     once::check_once,
 };
@@ -100,7 +100,7 @@ impl HealthCheck for ApplicationCheck {
 /// Checks one last time while the daemon shuts down, and returns whether the application passes.
 async fn passes_last_check(config: &CheckConfig) -> bool {
     sleep(LAST_CHECK_DELAY).await;
-    let mut http = HttpCheck::new(config);
+    let mut http = HttpCheck::new(config, Question::Health);
     let check = check_once(config, http.as_mut());
     matches!(timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await, Ok(Ok(())))
 }
@@ -118,8 +118,8 @@ async fn repeat(
     // A refused connection fails the check at once, unless the user explicitly asked for several failures.
     let threshold = config.failure_threshold.map_or(THRESHOLD_DEFAULT, Into::into);
     let is_refusal_final = config.failure_threshold.is_none() || threshold == 1;
-    let mut keep_alive =
-        HttpCheck::new(&config).map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
+    let mut keep_alive = HttpCheck::new(&config, Question::Health)
+        .map(|http| KeepAlive::new(http, config.timeout.get(), is_refusal_final));
 
     let Application { has_passed, draining: mut current, mut sockets } =
         application.borrow_and_update().clone();

@@ -15,7 +15,10 @@ use tokio::{
 };
 use tracing::info;
 
-use super::{http::HttpCheck, once::check_once};
+use super::{
+    http::{HttpCheck, Question},
+    once::check_once,
+};
 use crate::config::CheckConfig;
 
 /// How many checks in a row must pass before the node gains a role.
@@ -46,7 +49,7 @@ async fn repeat(
 ) -> Option<()> {
     let mut ticks = interval(config.interval.get());
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut http = HttpCheck::new(&config);
+    let mut http = HttpCheck::new(&config, Question::Role);
     let mut passes = if has_held { PASSES_MIN } else { 0 };
     let mut failures = 0_u32;
     let mut reported = None;
@@ -87,7 +90,30 @@ async fn repeat(
 
 #[cfg(test)]
 mod tests {
+    use test_support::server::{Reply, Server};
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_role_needs_a_success_from_the_instance_itself() {
+        let leader = Server::http(|_| Reply::ok(""));
+        let leader_url = leader.url("/primary");
+        let instance = Server::http(move |request| match request.line.as_str() {
+            "GET /standby" => Reply::new(307, "").header("location", &leader_url),
+            "GET /cached" => Reply::new(304, ""),
+            "GET /moved" => Reply::new(301, "").header("location", "/primary"),
+            _ => Reply::ok(""),
+        });
+
+        for (path, expected) in
+            [("/primary", true), ("/moved", true), ("/standby", false), ("/cached", false)]
+        {
+            let config = toml::from_str(&format!("http = {:?}\ntimeout = '1m'", instance.url(path))).unwrap();
+            let (sender, mut results) = mpsc::channel(1);
+            tokio::spawn(repeat("primary".to_owned(), config, true, sender));
+            assert_eq!(results.recv().await.unwrap().is_held, expected, "{path}");
+        }
+    }
 
     #[tokio::test]
     async fn one_failure_loses_a_role_and_two_passes_gain_it() {
