@@ -10,6 +10,8 @@ pub const SERVICE_ATTRIBUTE: &str = "service";
 pub const TAGS_ATTRIBUTE: &str = "tags";
 /// The roles whose checks an instance passes, separated by commas. Its daemon sets this.
 pub const ROLES_ATTRIBUTE: &str = "roles";
+/// The roles that an instance has configured, but doesn't hold at the moment, separated by commas. Its daemon sets this.
+pub const INACTIVE_ROLES_ATTRIBUTE: &str = "inactive_roles";
 /// Why an operator is holding the node out of service. Its daemon sets this.
 pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
 

@@ -17,7 +17,7 @@ use std::{
 
 use crate::{
     address::host_and_port,
-    attributes::{ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
+    attributes::{INACTIVE_ROLES_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
     member::Member,
     member_map::differences,
     name::TopologyName,
@@ -311,7 +311,7 @@ fn is_dropped(snapshot: &Snapshot, member: &Member) -> bool {
 
 /// Whether a name must be treated as a role among the instances of a service.
 ///
-/// If a role and a tag share the name, the role wins, or an instance with a leftover tag would act as a second primary.
+/// It is one if any instance has it configured, even if none holds it. Otherwise, a leftover tag would act as a primary.
 ///
 /// A name that no instance has also counts as a role, once any of them has been up. Its holder may have just given it
 /// up, as a primary does when it's cut off. Treating it as a tag could yield an error, and proxies would then keep the
@@ -319,12 +319,15 @@ fn is_dropped(snapshot: &Snapshot, member: &Member) -> bool {
 fn is_role(instances: &[&Member], name: &str) -> bool {
     let is_listed_in = |key| instances.iter().any(|member| member.attributes.lists(key, name));
     is_listed_in(ROLES_ATTRIBUTE)
+        || is_listed_in(INACTIVE_ROLES_ATTRIBUTE)
         || (!is_listed_in(TAGS_ATTRIBUTE) && instances.iter().any(|member| member.has_been_up()))
 }
 
 /// Whether a member has a role, and the daemon has no reason to doubt that it still does.
 fn holds_role(snapshot: &Snapshot, member: &Member, role: &str) -> bool {
+    // A list can supply `roles` too, but the node's own word counts.
     member.attributes.lists(ROLES_ATTRIBUTE, role)
+        && !member.attributes.lists(INACTIVE_ROLES_ATTRIBUTE, role)
         && !snapshot.unconfirmed.contains(&member.name)
         && !snapshot.reach.contested.contains(&member.name)
 }

@@ -128,7 +128,10 @@ pub use self::{
 };
 pub use self::{
     allow::{Allow, NetworkError},
-    attributes::{Attributes, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
+    attributes::{
+        Attributes, INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE,
+        TAGS_ATTRIBUTE,
+    },
     backoff::Backoff,
     health::Health,
     name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName},

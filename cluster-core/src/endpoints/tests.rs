@@ -386,6 +386,24 @@ fn a_role_hides_a_tag_of_the_same_name() {
 }
 
 #[test]
+fn nothing_in_a_list_stands_in_for_a_role_that_nobody_holds() {
+    for key in ["tags", "roles"] {
+        let mut daemon = Daemon::formed(None);
+        let listed = ALL
+            .split(' ')
+            .map(|it| Node::new(name(it)).attribute(key, if "d1 w3".contains(it) { "primary" } else { "" }));
+        daemon
+            .membership
+            .handle_report(&topology(), Report::Reset(View::complete(listed)), daemon.now)
+            .unwrap();
+        daemon.check("primary.d", "1");
+
+        daemon.describe(node("d1").attribute("inactive_roles", "Primary"));
+        daemon.check("primary.d", "").check("primary.w", "3");
+    }
+}
+
+#[test]
 fn a_member_keeps_its_role_after_a_rival_claim_only_if_it_answers() {
     let mut daemon = Daemon::formed(None);
     daemon.describe(with_role("d1", "replica")).describe(with_role("w3", "replica")).check("replica.d", "1");

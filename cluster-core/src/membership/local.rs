@@ -18,7 +18,7 @@ use super::{
     origins,
 };
 use crate::{
-    attributes::{MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE},
+    attributes::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE},
     discovery::{ReportedNode, Topology},
     member::{Member, MemberState},
     name::NodeName,
@@ -149,7 +149,9 @@ impl Membership {
         let mut listed = Vec::from_iter(nodes.flat_map(Node::attributes));
         // After a restart, the daemon reads its maintenance hold and its roles back from the saved member. If a list
         // could add these attributes, they would be mistaken for the node's own.
-        listed.retain(|(key, _)| ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE].contains(key));
+        listed.retain(|(key, _)| {
+            ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE].contains(key)
+        });
         if !listed.is_empty() {
             member.attributes = listed.into_iter().chain(local.attributes()).collect();
             member.evidence.origins = Some(Arc::new(origins::own(Some(local))));

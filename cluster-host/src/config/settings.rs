@@ -6,14 +6,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_core::{ROLES_ATTRIBUTE, TopologyName};
+use cluster_core::TopologyName;
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},
 };
-use libcluster::engine::limits::{ADDRESSES_MAX, description_bytes, is_service_name};
+use libcluster::engine::limits::{ADDRESSES_MAX, is_service_name, largest_description_bytes};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -169,7 +169,6 @@ impl Config {
         let Some(own) = &self.node else { return };
         own.validate(errors);
 
-        let mut largest = self.local_node(0);
         for (role, check) in &own.roles {
             let path = key_path("node.roles", role);
             errors.within(&path, |errors| check.validate(errors));
@@ -178,10 +177,9 @@ impl Config {
             } else if self.failure_detector.is_none() {
                 errors.add_with_help(path, "needs the failure detector", "set `secret`");
             }
-            largest.attributes.entry(ROLES_ATTRIBUTE.to_owned()).or_default().extend([role, ","]);
         }
 
-        let bytes = description_bytes(&largest);
+        let bytes = largest_description_bytes(&self.local_node(0), own.roles.keys());
         // Too many addresses have been reported already.
         if self.failure_detector.is_some()
             && bytes > DESCRIPTION_BYTES_MAX

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use cluster_core::{
-    Endpoints, Event, Explanation, MAINTENANCE_ATTRIBUTE, Node, NodeName, NodeUpdate, ROLES_ATTRIBUTE,
-    SERVICE_ATTRIBUTE, ServiceQuery, Snapshot, Start, Subscription, Unknown,
+    Endpoints, Event, Explanation, INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, Node, NodeName,
+    NodeUpdate, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, ServiceQuery, Snapshot, Start, Subscription, Unknown,
 };
 use cluster_detector::ADVERTISE_ATTRIBUTE;
 use futures_util::{StreamExt as _, stream};
@@ -160,7 +160,9 @@ pub(crate) fn reserved_attribute(key: &str) -> Option<&'static str> {
     match key {
         SERVICE_ATTRIBUTE => Some("it's reserved; call `.service(…)` on the builder instead"),
         ADVERTISE_ATTRIBUTE => Some("it's reserved; call `.advertise(…)` on the builder instead"),
-        ROLES_ATTRIBUTE => Some("it's reserved for the roles that a daemon checks; use another key"),
+        ROLES_ATTRIBUTE | INACTIVE_ROLES_ATTRIBUTE => {
+            Some("it's reserved for the roles that a daemon checks; use another key")
+        }
         MAINTENANCE_ATTRIBUTE => Some("it's reserved; to take the node out of service, call `set_draining`"),
         _ => None,
     }

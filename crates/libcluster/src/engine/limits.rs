@@ -4,7 +4,7 @@
 
 use std::{net::IpAddr, num::NonZeroU16, time::Duration};
 
-use cluster_core::{MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, host_and_port};
+use cluster_core::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, host_and_port};
 use cluster_sdk::LocalNode;
 
 /// Suggested fix for a [`role_like_tag`].
@@ -74,7 +74,7 @@ fn is_host_name(host: &str) -> bool {
 pub fn attribute_error(key: &str, value: &str) -> Option<String> {
     if key.is_empty() || key.starts_with('.') || key.len() > ATTRIBUTE_BYTES_MAX {
         Some("an attribute key must not be empty, start with a dot, or exceed 1024 bytes".to_owned())
-    } else if key == ROLES_ATTRIBUTE {
+    } else if key == ROLES_ATTRIBUTE || key == INACTIVE_ROLES_ATTRIBUTE {
         Some("the daemon sets this attribute from `roles` in [node]; use `tags` for fixed ones".to_owned())
     } else if key == MAINTENANCE_ATTRIBUTE {
         Some("the daemon sets this attribute; use 'cluster-host hold'".to_owned())
@@ -95,4 +95,20 @@ pub fn role_like_tag(tags: &str) -> Option<&str> {
 pub fn description_bytes(local: &LocalNode) -> usize {
     let node = local.clone().with_leaving(false).with_failure(None).description();
     node.map_or(0, |node| node.name().as_str().len() + node.entry_bytes().len())
+}
+
+/// Returns the most that [`description_bytes`] can be for a node with these roles, whichever of them it holds.
+pub fn largest_description_bytes<'a>(local: &LocalNode, roles: impl Iterator<Item = &'a String>) -> usize {
+    let roles = Vec::from_iter(roles.map(String::as_str));
+    let mut local = local.clone();
+
+    // Holding only some of several roles takes both attributes.
+    if !roles.is_empty() {
+        local.attributes.insert(INACTIVE_ROLES_ATTRIBUTE.to_owned(), roles.join(","));
+        local.attributes.remove(ROLES_ATTRIBUTE);
+    }
+    if roles.len() > 1 {
+        local.attributes.insert(ROLES_ATTRIBUTE.to_owned(), String::new());
+    }
+    description_bytes(&local)
 }

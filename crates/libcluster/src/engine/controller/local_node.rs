@@ -15,8 +15,8 @@ use std::{
 };
 
 use cluster_core::{
-    MAINTENANCE_ATTRIBUTE, Member, MemberState, Node, NodeUpdate, ROLES_ATTRIBUTE, Reason, ReasonCode,
-    SERVICE_ATTRIBUTE, SavedDrain, TAGS_ATTRIBUTE,
+    INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, Member, MemberState, Node, NodeUpdate, ROLES_ATTRIBUTE,
+    Reason, ReasonCode, SERVICE_ATTRIBUTE, SavedDrain, TAGS_ATTRIBUTE,
     membership::{ConnectorId, LocalState},
 };
 use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
@@ -25,7 +25,7 @@ use tracing::{info, warn};
 
 use crate::engine::{
     check::{Application, CheckEvent, CheckResult, Draining},
-    limits::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, description_bytes, role_like_tag},
+    limits::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, largest_description_bytes, role_like_tag},
 };
 
 const UNREADY: &str = "its application is not ready";
@@ -335,11 +335,8 @@ impl LocalNodeTracker {
         Ok(())
     }
 
-    /// Returns the size of the description once the node has all its roles.
     fn largest_description_bytes(&self) -> usize {
-        let mut local = self.local.clone();
-        local.attributes.extend(roles_attribute(self.roles.keys()));
-        description_bytes(&local)
+        largest_description_bytes(&self.local, self.roles.keys())
     }
 
     /// Adds a connector that attaches to the node. The node counts as down until the connector reports it.
@@ -374,7 +371,7 @@ impl LocalNodeTracker {
         self.refresh();
 
         let configured = self.local.clone().with_attributes(attributes.clone());
-        let bytes_max = DESCRIPTION_BYTES_MAX.max(description_bytes(&configured));
+        let bytes_max = DESCRIPTION_BYTES_MAX.max(largest_description_bytes(&configured, self.roles.keys()));
         if self.largest_description_bytes() > bytes_max {
             // If the description doesn't fit in a datagram, the other nodes wouldn't hear about the check
             // either.
@@ -539,15 +536,15 @@ impl LocalNodeTracker {
             };
         }
 
-        // Hide tags that are named like a role. Clients look both up by the same name, so during a failover
-        // they would get the tagged node, although nobody holds the role.
-        if let Some(tags) = self.local.attributes.get_mut(TAGS_ATTRIBUTE) {
-            let is_role = |tag: &str| self.roles.keys().any(|role| role.eq_ignore_ascii_case(tag.trim()));
-            *tags = Vec::from_iter(tags.split(',').filter(|tag| !is_role(tag))).join(",");
+        // Clients look tags and roles up by the same name, so they have to know of a role even while nobody holds it.
+        for (role, state) in &self.roles {
+            let key = if *state == RoleState::Held { ROLES_ATTRIBUTE } else { INACTIVE_ROLES_ATTRIBUTE };
+            let list = self.local.attributes.entry(key.to_owned()).or_default();
+            if !list.is_empty() {
+                list.push(',');
+            }
+            list.push_str(role);
         }
-
-        let held = self.roles.iter().filter(|(_, state)| **state == RoleState::Held);
-        self.local.attributes.extend(roles_attribute(held.map(|(role, _)| role)));
 
         match (self.hold.clone(), self.machine_hold.clone()) {
             (Some(reason), _) => {
@@ -593,11 +590,6 @@ impl LocalNodeTracker {
     }
 }
 
-fn roles_attribute<'a>(roles: impl Iterator<Item = &'a String>) -> Option<(String, String)> {
-    let list = Vec::from_iter(roles.map(String::as_str)).join(",");
-    (!list.is_empty()).then(|| (ROLES_ATTRIBUTE.to_owned(), list))
-}
-
 /// Returns the incarnation for a node that starts at this time. It grows with each start, provided that the
 /// clock is right.
 pub(crate) fn incarnation_at(wall: SystemTime) -> u64 {
@@ -610,6 +602,7 @@ mod tests {
     use cluster_core::NodeName;
 
     use super::*;
+    use crate::engine::limits::description_bytes;
 
     const A: ConnectorId = ConnectorId(1);
     const B: ConnectorId = ConnectorId(2);
@@ -770,11 +763,19 @@ mod tests {
     }
 
     #[test]
-    fn a_node_never_announces_a_tag_with_the_name_of_one_of_its_roles() {
+    fn a_node_announces_all_of_its_roles_and_has_room_for_any_that_it_holds() {
         let mut tracker = tracker();
-        tracker.update(NodeUpdate::attributes([("tags", Some("eu-1, Primary"))])).unwrap();
-        tracker.set_roles(["primary".to_owned()].iter());
-        assert_eq!(tracker.local().attributes["tags"], "eu-1");
+        tracker.set_roles(["backup", "primary", "replica"].map(str::to_owned).iter());
+        assert_eq!(tracker.local().attributes["inactive_roles"], "backup,primary,replica");
+        let room = tracker.largest_description_bytes();
+
+        tracker.handle_role("primary".to_owned(), true);
+        let local = tracker.local();
+        assert_eq!(
+            (&*local.attributes["roles"], &*local.attributes["inactive_roles"]),
+            ("primary", "backup,replica")
+        );
+        assert!(description_bytes(local) <= room);
     }
 
     #[test]
