@@ -134,7 +134,7 @@ impl Membership {
         member.evidence.runtime_attributes = self.local_state.runtime_attributes.clone();
         member.evidence.drain = self.local_state.drain.clone();
         member.evidence.held = self.local_state.is_held;
-        member.evidence.failure = None;
+        member.evidence.failure = self.announced_failure.clone();
         member.evidence.unlisted = self.local_evidence(local).sources.iter().all(is_unready);
 
         // The daemon can tell better than any other why its node isn't up.

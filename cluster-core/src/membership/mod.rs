@@ -143,6 +143,8 @@ pub struct Membership {
     local: Option<Node>,
     /// Why the local node is not up, such as a failed check.
     absence: Option<Reason>,
+    /// See [`Membership::set_absent`].
+    announced_failure: Option<Arc<str>>,
     /// What the sources said about the local node before a restart or a reload. It counts until they have answered.
     saved_listing: Option<Node>,
     local_state: LocalState,
@@ -177,6 +179,7 @@ impl Membership {
         let mut membership = Self {
             local: None,
             absence: None,
+            announced_failure: None,
             saved_listing: None,
             local_state: LocalState::default(),
             local_hosts: BTreeSet::new(),
@@ -250,14 +253,22 @@ impl Membership {
         });
     }
 
-    /// Sets whether the local node is up, or why it isn't. It is up by default. A reason without a code gets
-    /// [`ReasonCode::NotReady`].
-    pub fn set_presence(&mut self, presence: Result<(), Reason>, now: Now) {
-        let absence = presence.err().map(|reason| {
-            let code = reason.code().unwrap_or(ReasonCode::NotReady);
-            reason.with_code(code)
+    /// Sets that the local node is up, as it is by default.
+    pub fn set_present(&mut self, now: Now) {
+        self.handle_input(now, |this| {
+            this.absence = None;
+            this.announced_failure = None;
         });
-        self.handle_input(now, |this| this.absence = absence);
+    }
+
+    /// Sets why the local node isn't up. A reason without a code gets [`ReasonCode::NotReady`]. If the node fails its check,
+    /// `announced_failure` is as much of that as other machines may know.
+    pub fn set_absent(&mut self, reason: Reason, announced_failure: Option<&str>, now: Now) {
+        let code = reason.code().unwrap_or(ReasonCode::NotReady);
+        self.handle_input(now, |this| {
+            this.absence = Some(reason.with_code(code));
+            this.announced_failure = announced_failure.map(Into::into);
+        });
     }
 
     /// Adds a connector, whose id must be new. Add its topologies afterwards, and report its start with

@@ -4,19 +4,14 @@
 //! should get traffic again once the application has restarted. See "How a restart is detected" in
 //! `docs/reference/node.md`.
 
+mod failure;
 mod http;
 mod keep_alive;
 mod once;
 mod roles;
 
-use std::{
-    collections::BTreeSet,
-    io::{self, ErrorKind},
-    time::Duration,
-};
+use std::{collections::BTreeSet, time::Duration};
 
-use anyhow::anyhow;
-use cluster_core::{Reason, ReasonCode};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use libcluster::engine::{Application, CheckEvent, CheckResult, HealthCheck, Identity};
 use tokio::{
@@ -27,7 +22,8 @@ use tokio::{
 
 pub(crate) use self::roles::Role;
 use self::{
-    http::{HttpCheck, Question, StatusError},
+    failure::Failure,
+    http::{HttpCheck, Question},
     keep_alive::KeepAlive,
     once::check_once,
 };
@@ -54,12 +50,6 @@ pub(crate) struct ApplicationCheck {
     config: CheckConfig,
     /// While the node drains, the check also watches the sockets that listen on this port.
     port: Option<u16>,
-}
-
-/// Why a single attempt failed.
-struct Failure {
-    reason: Reason,
-    is_refused: bool,
 }
 
 impl ApplicationCheck {
@@ -161,7 +151,7 @@ async fn repeat(
         }
 
         let result = attempt(&config, keep_alive.as_mut()).await;
-        let is_refused = result.as_ref().is_err_and(|failure| failure.is_refused);
+        let is_refused = result.as_ref().is_err_and(Failure::is_refused);
         failures = match &result {
             Ok(()) => 0,
             Err(_) if is_refused && is_refusal_final => threshold,
@@ -178,7 +168,7 @@ async fn repeat(
             events.send(event).await.ok()?;
         }
 
-        let result = result.map_err(|failure| failure.reason);
+        let result = result.map_err(|failure| failure.explain(&config));
 
         // A flip between passing and failing is reported at once. A new reason for the same failure is
         // rate-limited.
@@ -198,33 +188,14 @@ async fn repeat(
     }
 }
 
-/// Runs the check once, and adds a suggested fix to a failure.
+/// Runs the check once.
 async fn attempt(config: &CheckConfig, keep_alive: Option<&mut KeepAlive>) -> Result<(), Failure> {
     let result = match keep_alive {
         Some(keep_alive) => keep_alive.check().await,
         None => timeout(config.timeout.get(), check_once(config, None)).await,
     };
-    let result = result.unwrap_or_else(|_elapsed| Err(anyhow!("no answer within {}", config.timeout)));
-
-    result.map_err(|error| {
-        let is_refused =
-            error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == ErrorKind::ConnectionRefused);
-        let help = match error.downcast_ref::<StatusError>().map(|it| it.0.as_u16()) {
-            Some(404 | 405 | 410) => "set `check.http` to a path that the application serves",
-            Some(400..500) => {
-                "set the `check.headers` that the application requires, such as host or authorization"
-            }
-            None if is_refused => {
-                "start the application; it must listen at the address of the check, or on all interfaces"
-            }
-            // systemd sets this variable for its services.
-            None if config.exec.is_some() && platform::variable("STATE_DIRECTORY").is_some() => {
-                "if the command works by hand, the unit's sandbox hides other processes, /tmp or ping from it; \
-                 `systemctl is-active UNIT` works there"
-            }
-            _ => "check the application's log, or fix [node.check]",
-        };
-        let reason = ReasonCode::CheckFailed.because(format!("its check fails: {error}")).with_help(help);
-        Failure { reason, is_refused }
-    })
+    match result {
+        Ok(result) => result.map_err(Failure::Error),
+        Err(_elapsed) => Err(Failure::Timeout(config.timeout)),
+    }
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use axum::body::Bytes;
 use cluster_client::{EventMessage, Resync, encode};
-use cluster_core::{Cursor, Event, NodeName, Reason, ReasonCode, Rfc3339, Snapshot};
+use cluster_core::{Cursor, Event, Member, NodeName, Reason, ReasonCode, Rfc3339, Snapshot};
 use serde::Serialize;
 
 /// The event type that replaces events which the log no longer has.
@@ -64,6 +64,12 @@ impl CloudEvent {
         event: &Event,
         origin: EventOrigin<'_>,
     ) -> Result<Self, serde_json::Error> {
+        let mut event = event.clone();
+        if let Some(member) = event.member.take() {
+            event.reason = event.reason.map(|reason| without_check_output(reason, &member));
+            event.member = Some(published(&member).into());
+        }
+
         let node = event.node.as_ref().map(NodeName::as_str);
         let topology = event.topology.as_ref().map(|topology| topology.as_str());
         let (kind, time) = (event.kind.as_str(), event.at);
@@ -75,7 +81,7 @@ impl CloudEvent {
             ("CLUSTER_REASON", event.reason.as_ref().map(Reason::message)),
             ("CLUSTER_REASON_CODE", event.reason.as_ref().and_then(Reason::code).map(ReasonCode::as_str)),
         ];
-        attributes.into_event(EventMessage::new(cursor.epoch, &event.published()), &variables)
+        attributes.into_event(EventMessage::new(cursor.epoch, &event), &variables)
     }
 
     /// Creates the document that replaces missed events. It lists all members.
@@ -86,7 +92,7 @@ impl CloudEvent {
         origin: EventOrigin<'_>,
         time: SystemTime,
     ) -> Result<Self, serde_json::Error> {
-        let members = snapshot.members.values().map(|member| member.published().into()).collect();
+        let members = snapshot.members.values().map(|member| published(member).into()).collect();
         let data = Resync::new(cursor, members, Some(reason.to_owned()), time).with_status(snapshot);
         let attributes = EventAttributes { cursor, kind: RESYNC, origin, subject: None, time };
         attributes.into_event(data, &[("CLUSTER_REASON", Some(reason))])
@@ -121,6 +127,23 @@ impl EventAttributes<'_> {
             data,
         };
         Ok(CloudEvent { cursor, kind, body: serde_json::to_vec(&envelope)?.into(), variables })
+    }
+}
+
+/// Returns a member as a hook may pass it on to another machine.
+fn published(member: &Member) -> Member {
+    let mut published = member.published();
+    published.reason = published.reason.map(|reason| without_check_output(reason, member));
+    published
+}
+
+/// Replaces the reason of the local node's failing check, which may quote a command's output, with the announced one.
+fn without_check_output(reason: Reason, member: &Member) -> Reason {
+    match &member.evidence.failure {
+        Some(announced) if member.is_self && reason.code() == Some(ReasonCode::CheckFailed) => {
+            reason.map_message(|_| announced.to_string())
+        }
+        _ => reason,
     }
 }
 

@@ -125,6 +125,38 @@ fn filtered_events_include_the_one_with_which_a_member_leaves_the_filter() {
 }
 
 #[test]
+fn the_output_of_a_check_reaches_neither_other_members_nor_hooks() {
+    let (plugins, directory) = (Plugins::with(&[GOSSIP]), private_directory());
+    let [broken, paged] = ["broken", "paged"].map(|name| directory.path().join(name));
+    let script = format!("test ! -e {broken:?} || {{ echo hunter2; exit 3; }}");
+    let hook = format!("{{ cat; env; }} >> {paged:?}");
+    let [other, own] = start(
+        &plugins,
+        &format!(
+            "check = {{ exec = ['sh', '-c', '{script}'], interval = '50ms', timeout = '30s' }}\n\
+             [[on_event]]\nname = 'pager'\ncommand = ['sh', '-c', '{hook}']"
+        ),
+    );
+    other.wait_up(&[A, B]);
+
+    fs::write(&broken, "").unwrap();
+    other.wait("the failure", |view| view.state(B) == Some("down"));
+    let announced = r#"its check fails: "sh" failed with exit status: 3"#;
+    assert_eq!(other.view().members[B]["reason"], announced);
+    assert_eq!(own.view().members[B]["reason"], format!("{announced}: hunter2"));
+
+    assert!(own.cli("drain").status.success());
+    fs::remove_file(&broken).unwrap();
+    assert!(own.cli("drain --cancel").status.success());
+    other.wait_up(&[A, B]);
+    assert!(own.cli("attributes step=last").status.success());
+    let read = || fs::read_to_string(&paged).ok().filter(|text| text.contains("attributes.step"));
+    let documents = own.wait_for("the hook", read);
+    assert!(documents.contains(announced) && !documents.contains("hunter2"), "{documents}");
+    assert!(!format!("{:?}{}", other.view().events, other.log()).contains("hunter2"));
+}
+
+#[test]
 fn invalid_requests_are_errors_and_change_nothing() {
     let plugins = Plugins::with(&[GOSSIP]);
     let [host, _] = start(&plugins, "");

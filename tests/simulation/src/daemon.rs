@@ -225,7 +225,10 @@ impl Daemon {
         if let Some(registry) = &mut self.registry {
             registry.handle_local(Some(node.clone()), now.instant);
         }
-        self.membership.set_presence(node.failure().map_or(Ok(()), |failure| Err(failure.into())), now);
+        match node.failure() {
+            Some(failure) => self.membership.set_absent(failure.into(), Some(failure), now),
+            None => self.membership.set_present(now),
+        }
         self.membership.set_local(node.clone(), now);
         if let Some(detector) = &mut self.detector {
             let local =

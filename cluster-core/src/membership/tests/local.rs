@@ -163,7 +163,7 @@ fn a_terminating_local_node_is_leaving_until_it_has_left() {
     let mut cluster = Scenario::with(Connect::None, "a");
     cluster.list("a me!");
     for (code, state) in [(ReasonCode::CheckFailed, "leaving"), (ReasonCode::Left, "down")] {
-        cluster.membership.set_presence(Err(code.because("it has ended")), cluster.now());
+        cluster.membership.set_absent(code.because("it has ended"), None, cluster.now());
         assert_eq!(cluster.local_state(), state);
         assert!(cluster.membership.is_terminating());
     }

@@ -936,7 +936,7 @@ fn any_input_can_be_the_first_after_a_freeze() {
         ("new topology", |it| it.add_service("other", "")),
         ("forget", |it| it.forget("z")),
         ("local node", |it| it.set_local("me~eu")),
-        ("presence", |it| it.membership.set_presence(Ok(()), it.now())),
+        ("presence", |it| it.membership.set_present(it.now())),
         ("local hosts", |it| it.membership.set_local_hosts(["h".to_owned()].into(), it.now())),
         ("unreachable hosts", |it| {
             let tested = TestedHosts { unreachable: [[10, 0, 0, 1].into()].into(), ..TestedHosts::default() };

@@ -197,7 +197,8 @@ impl World {
             Op::Unmanaged(name) => self.write_unmanaged(name),
             Op::RemoveConnector(id) => self.membership.remove_connector(*id, now),
             Op::Local(text) => self.membership.set_local(node(text), now),
-            Op::Presence(presence) => self.membership.set_presence(presence.map_err(Into::into), now),
+            Op::Presence(Ok(())) => self.membership.set_present(now),
+            Op::Presence(Err(reason)) => self.membership.set_absent((*reason).into(), None, now),
             Op::Wait(time) => self.advance(*time),
             Op::AnswerAll(id, answer) => self.answer_all(*id, *answer),
             other => self.run_connector_op(other),
@@ -221,7 +222,9 @@ impl World {
         for name in &names {
             membership.add_topology(before.topologies[name].spec.clone(), now);
         }
-        membership.set_presence(before.absence.clone().map_or(Ok(()), Err), now);
+        if let Some(reason) = &before.absence {
+            membership.set_absent(reason.clone(), None, now);
+        }
         membership.set_local(before.local.clone().unwrap(), now);
         membership.restore(before.topologies.keys(), false, now);
         self.membership = membership;

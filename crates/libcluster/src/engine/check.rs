@@ -36,7 +36,16 @@ pub trait HealthCheck: fmt::Debug + Send + Sync {
 }
 
 /// Whether the application passes its check, or why it does not.
-pub type CheckResult = Result<(), Reason>;
+pub type CheckResult = Result<(), CheckFailure>;
+
+/// Why the application fails its check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CheckFailure {
+    /// The whole reason, which stays on this machine because a command's output may contain secrets.
+    pub reason: Reason,
+    /// What other machines are told.
+    pub announced: String,
+}
 
 /// What a running check reports.
 #[derive(Debug)]

@@ -42,7 +42,7 @@ pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
 pub use self::{
     address_problem::AddressProblem,
     builder::{EngineBuilder, Restored},
-    check::{Application, CheckEvent, CheckResult, Draining, HealthCheck},
+    check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
         ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP, UNWATCHED_HELP,
         seed_addresses, test_paths,

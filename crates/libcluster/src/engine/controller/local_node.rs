@@ -24,7 +24,7 @@ use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::{info, warn};
 
 use crate::engine::{
-    check::{Application, CheckEvent, CheckResult, Draining},
+    check::{Application, CheckEvent, CheckFailure, CheckResult, Draining},
     limits::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, largest_description_bytes, role_like_tag},
 };
 
@@ -186,8 +186,10 @@ impl LocalNodeTracker {
             CheckEvent::Result(_) if !is_configured => {}
             CheckEvent::Result(result) => {
                 // The node isn't up, so there is no `node down` that would explain this.
-                if let (Err(reason), CheckState::Pending { was_up: false } | CheckState::Done(Err(_))) =
-                    (&result, &self.check)
+                if let (
+                    Err(CheckFailure { reason, .. }),
+                    CheckState::Pending { was_up: false } | CheckState::Done(Err(_)),
+                ) = (&result, &self.check)
                 {
                     warn!(reason = reason.message(), help = reason.help(), "node is not up");
                 }
@@ -468,7 +470,7 @@ impl LocalNodeTracker {
 
         match &self.check {
             CheckState::Pending { was_up: false } => Some("its check has no result yet".into()),
-            CheckState::Done(result) => result.clone().err(),
+            CheckState::Done(result) => result.clone().err().map(|failure| failure.reason),
             CheckState::Unconfigured | CheckState::Pending { was_up: true } => None,
         }
     }
@@ -520,8 +522,8 @@ impl LocalNodeTracker {
         self.local.present = (self.reports.is_empty() || self.is_up()) && !self.is_pending();
         self.local.failure = if self.is_unready {
             Some(UNREADY.to_owned())
-        } else if let CheckState::Done(Err(reason)) = &self.check {
-            Some(reason.message().to_owned())
+        } else if let CheckState::Done(Err(failure)) = &self.check {
+            Some(failure.announced.clone())
         } else {
             None
         };

@@ -479,11 +479,11 @@ impl Controller {
             checker.set_draining(tracker.application());
         }
 
-        let presence = tracker.absence().map_or(Ok(()), Err);
+        let absence = tracker.absence();
         // A node goes down before its description changes, and comes up only afterwards. That way, the
         // description always matches the state that is shown.
-        if presence.is_err() {
-            self.membership.set_presence(presence.clone(), now);
+        if let Some(reason) = &absence {
+            self.membership.set_absent(reason.clone(), tracker.local().failure.as_deref(), now);
         }
         if self.published_local != *tracker.local() {
             let local = tracker.local();
@@ -496,8 +496,8 @@ impl Controller {
                 self.membership.set_local(node, now);
             }
         }
-        if presence.is_ok() {
-            self.membership.set_presence(presence, now);
+        if absence.is_none() {
+            self.membership.set_present(now);
         }
 
         match (&mut self.detector, tracker.description()) {

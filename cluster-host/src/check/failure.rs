@@ -1,0 +1,69 @@
+//! Tells what a failed attempt of the health check means, and how to fix it.
+
+use std::io::{self, ErrorKind};
+
+use cluster_core::ReasonCode;
+use cluster_sdk::{
+    ConfigDuration,
+    process::{CommandError, CommandFailure},
+};
+use libcluster::engine::CheckFailure;
+
+use super::http::StatusError;
+use crate::{config::CheckConfig, platform};
+
+/// Why a single attempt failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("no answer within {0}")]
+    Timeout(ConfigDuration),
+    #[error("{0}")]
+    Error(anyhow::Error),
+}
+
+impl Failure {
+    pub(super) fn is_refused(&self) -> bool {
+        self.cause::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+    }
+
+    /// Returns the reason with a suggested fix, and what the other nodes are told.
+    pub(super) fn explain(&self, config: &CheckConfig) -> CheckFailure {
+        let message = format!("its check fails: {self}");
+        // A script may print anything, such as the password in a command that `set -x` shows.
+        let announced = match self.cause() {
+            Some(CommandError { program, cause: CommandFailure::Failed { status, .. }, .. }) => {
+                format!("its check fails: {program:?} failed with {status}")
+            }
+            _ => message.clone(),
+        };
+        CheckFailure {
+            reason: ReasonCode::CheckFailed.because(message).with_help(self.help(config)),
+            announced,
+        }
+    }
+
+    fn help(&self, config: &CheckConfig) -> &'static str {
+        match self.cause::<StatusError>().map(|it| it.0.as_u16()) {
+            Some(404 | 405 | 410) => "set `check.http` to a path that the application serves",
+            Some(400..500) => {
+                "set the `check.headers` that the application requires, such as host or authorization"
+            }
+            None if self.is_refused() => {
+                "start the application; it must listen at the address of the check, or on all interfaces"
+            }
+            // systemd sets this variable for its services.
+            None if config.exec.is_some() && platform::variable("STATE_DIRECTORY").is_some() => {
+                "if the command works by hand, the unit's sandbox hides other processes, /tmp or ping from it; \
+                 `systemctl is-active UNIT` works there"
+            }
+            _ => "check the application's log, or fix [node.check]",
+        }
+    }
+
+    fn cause<E: std::error::Error + Send + Sync + 'static>(&self) -> Option<&E> {
+        match self {
+            Self::Timeout(_) => None,
+            Self::Error(error) => error.downcast_ref(),
+        }
+    }
+}
