@@ -152,6 +152,15 @@ pub(crate) enum ReloadError {
     Check(String),
 }
 
+impl From<libcluster::StartError> for ReloadError {
+    fn from(error: libcluster::StartError) -> Self {
+        match error {
+            libcluster::StartError::Stopped => Self::Stopping,
+            error => Self::Engine(error),
+        }
+    }
+}
+
 /// A configuration without errors.
 struct ValidatedConfig {
     resolved: ResolvedConfig,
@@ -308,6 +317,7 @@ impl ConfigReloader {
         let changes = self.compare(&active, &resolved)?;
 
         let engine = &self.targets.engine;
+        engine.check_change(resolved.desired.clone()).await?;
         let previews = dry_run(&resolved, &changes, engine.log(), engine.node().as_ref()).await;
         Ok(Reloaded { changes, plugin_files: file_changes(&registry, &scanned), warnings, previews })
     }
@@ -347,11 +357,7 @@ impl ReloadTargets {
         ResolvedConfig { config, desired, .. }: &ResolvedConfig,
     ) -> Result<(), ReloadError> {
         // The hooks go first, so that a new one sees the events that this reload causes.
-        self.hooks.apply(config, self.engine.log());
-        match self.engine.apply(desired.clone()).await {
-            Err(libcluster::StartError::Stopped) => return Err(ReloadError::Stopping),
-            applied => applied.map_err(ReloadError::Engine)?,
-        }
+        self.engine.apply(desired.clone(), || self.hooks.apply(config, self.engine.log())).await?;
         self.readiness.configure(config, desired.attaches());
         Ok(())
     }

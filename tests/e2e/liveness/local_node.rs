@@ -157,6 +157,33 @@ fn the_output_of_a_check_reaches_neither_other_members_nor_hooks() {
 }
 
 #[test]
+fn a_reload_that_would_drop_runtime_attributes_is_refused_as_a_whole() {
+    let plugins = Plugins::with(&[]);
+    let config = format!("reload.watch = false\n[node]\nname = '{A}'\n");
+    let host =
+        Host::start(Launch { config: config.clone(), plugins: plugins.path().into(), ..Launch::default() });
+    host.wait_up(&[A]);
+    assert!(host.cli(&format!("attributes tags=canary notes={}", "x".repeat(400))).status.success());
+
+    let hook = "[[on_event]]\nname = 'pager'\ncommand = ['true']";
+    fs::write(host.config_file(), format!("{config}attributes.zone = '{}'\n{hook}", "x".repeat(400)))
+        .unwrap();
+    for command in ["reload --dry-run", "reload"] {
+        let (code, out, errors) = outcome(&host.cli(command));
+        assert!(
+            code == Some(2) && errors.contains("attributes --remove notes' and"),
+            "{code:?} {out}{errors}"
+        );
+    }
+    assert_eq!(host.get("/v1/hooks")["hooks"], json!([]));
+
+    assert!(host.cli("attributes --remove notes").status.success());
+    assert!(host.cli("reload").status.success());
+    let attributes = &host.view().members[A]["attributes"];
+    assert!(attributes["tags"] == "canary" && attributes["zone"].is_string(), "{attributes}");
+}
+
+#[test]
 fn invalid_requests_are_errors_and_change_nothing() {
     let plugins = Plugins::with(&[GOSSIP]);
     let [host, _] = start(&plugins, "");

@@ -181,11 +181,26 @@ impl EngineHandle {
         let _stopped = self.commands.send(Command::SetVisibleNodes(names)).await;
     }
 
-    /// Switches to a new state. Whatever hasn't changed keeps running.
+    /// Checks whether [`Self::apply`] would accept a state.
     ///
     /// # Errors
-    /// Fails if the state is invalid or needs a restart, in which case nothing has changed.
-    pub async fn apply(&self, desired: DesiredState) -> Result<(), StartError> {
+    /// Fails if the state is invalid, needs a restart, or leaves no room for the attributes that were set at run time.
+    pub async fn check_change(&self, desired: DesiredState) -> Result<(), StartError> {
+        let checked = self.request(|answer| Command::CheckChange(Box::new(desired), answer)).await;
+        checked.unwrap_or(Err(StartError::Stopped))
+    }
+
+    /// Switches to a new state. Whatever hasn't changed keeps running. `prepare` is called once the state is accepted, and
+    /// before it causes any event.
+    ///
+    /// # Errors
+    /// Fails as [`Self::check_change`] does, in which case nothing has changed.
+    pub async fn apply(&self, desired: DesiredState, prepare: impl FnOnce()) -> Result<(), StartError> {
+        // No update of the node can use up the room in between.
+        let _turn = self.change_turn.lock().await;
+        self.check_change(desired.clone()).await?;
+        prepare();
+
         let applied = self.request(|answer| Command::Apply(Box::new(desired), answer)).await;
         self.wait_published().await;
         applied.unwrap_or(Err(StartError::Stopped))

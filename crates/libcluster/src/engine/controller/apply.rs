@@ -17,18 +17,30 @@ use super::{
     instance::SupervisedInstance,
     spec::{InstanceId, InstanceSpec},
 };
-use crate::engine::{
-    check::Checker,
-    clock,
-    desired::{DesiredConnector, DesiredNode, DesiredState, DesiredTopology, TopologyChange},
-    restart::RestartPolicy,
-    roles::RoleChecker,
+use crate::{
+    engine::{
+        check::Checker,
+        clock,
+        desired::{DesiredConnector, DesiredNode, DesiredState, DesiredTopology, TopologyChange},
+        restart::RestartPolicy,
+        roles::RoleChecker,
+    },
+    error::StartError,
 };
 
 /// How long a removed topology keeps its members while it waits for the added ones to report.
 const REPORT_AWAITED_MAX: Duration = Duration::from_mins(1);
 
 impl Controller {
+    /// Checks that a new state can be applied, without a restart and without losing anything.
+    pub(super) fn check_change(&self, desired: &DesiredState) -> Result<(), StartError> {
+        self.active.desired.can_become(desired)?;
+        match &desired.node {
+            Some(node) => self.ctx.local_node.check_room(&desired.local_node(), &node.roles),
+            None => Ok(()),
+        }
+    }
+
     /// Applies a state that has been validated.
     pub(crate) fn apply(&mut self, desired: &DesiredState) {
         let now = clock::now();
@@ -38,7 +50,7 @@ impl Controller {
             self.apply_checks(node);
             let node = desired.local_node();
             self.ctx.local_node.local.interface = node.interface;
-            self.ctx.local_node.set_attributes(&node.addresses, &node.attributes);
+            self.ctx.local_node.set_attributes(&node);
         }
         if let (Some(detector), Some(config)) = (&mut self.detector, &desired.detector) {
             detector.configure(config, &desired.topologies);

@@ -41,6 +41,8 @@ pub(crate) enum Command {
     SetFrozen(bool),
     /// Reports the visible Erlang connections of the parent process.
     SetVisibleNodes(BTreeSet<NodeName>),
+    /// Asks whether `Apply` would succeed.
+    CheckChange(Box<DesiredState>, oneshot::Sender<Result<(), StartError>>),
     Apply(Box<DesiredState>, oneshot::Sender<Result<(), StartError>>),
 }
 
@@ -84,8 +86,11 @@ impl Controller {
                     detector.set_visible_nodes(names);
                 }
             }
+            Command::CheckChange(desired, answer) => {
+                let _gone = answer.send(self.check_change(&desired));
+            }
             Command::Apply(desired, answer) => {
-                let possible = self.active.desired.can_become(&desired);
+                let possible = self.check_change(&desired);
                 if possible.is_ok() {
                     self.apply(&desired);
                 }

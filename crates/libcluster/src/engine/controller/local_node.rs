@@ -23,9 +23,13 @@ use cluster_detector::{DESCRIPTION_BYTES_MAX, Description};
 use cluster_sdk::{LocalIdentity, LocalNode, LocalReport, StopReason};
 use tracing::{info, warn};
 
-use crate::engine::{
-    check::{Application, CheckEvent, CheckFailure, CheckResult, Draining},
-    limits::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, largest_description_bytes, role_like_tag},
+use crate::{
+    engine::{
+        check::{Application, CheckEvent, CheckFailure, CheckResult, Draining},
+        limits::{ATTRIBUTES_MAX, ROLE_HELP, attribute_error, largest_description_bytes, role_like_tag},
+        roles::RoleChecks,
+    },
+    error::StartError,
 };
 
 const UNREADY: &str = "its application is not ready";
@@ -324,9 +328,10 @@ impl LocalNodeTracker {
 
         // A configured node may already exceed the limit, if nothing sends it in a datagram. It just can't
         // grow.
-        let bytes = next.largest_description_bytes();
+        let bytes = next.bytes_with_reason(next.hold.as_deref());
+        let bytes_max = DESCRIPTION_BYTES_MAX.max(self.bytes_with_reason(self.hold.as_deref()));
         let count = next.local.attributes.len();
-        if bytes > DESCRIPTION_BYTES_MAX.max(self.largest_description_bytes()) || count > ATTRIBUTES_MAX {
+        if bytes > bytes_max || count > ATTRIBUTES_MAX {
             return Err(UpdateError::Invalid(format!(
                 "the node would have {count} attributes and {bytes} bytes with its name and addresses, but the limits are \
                  {ATTRIBUTES_MAX} and {DESCRIPTION_BYTES_MAX}; remove or shorten attributes"
@@ -337,8 +342,12 @@ impl LocalNodeTracker {
         Ok(())
     }
 
-    fn largest_description_bytes(&self) -> usize {
-        largest_description_bytes(&self.local, self.roles.keys())
+    /// Returns how large the description can become, if it has this reason for a hold.
+    fn bytes_with_reason(&self, reason: Option<&str>) -> usize {
+        let mut local = self.local.clone();
+        local.attributes.remove(MAINTENANCE_ATTRIBUTE);
+        local.attributes.extend(reason.map(|reason| (MAINTENANCE_ATTRIBUTE.to_owned(), reason.to_owned())));
+        largest_description_bytes(&local, self.roles.keys())
     }
 
     /// Adds a connector that attaches to the node. The node counts as down until the connector reports it.
@@ -366,33 +375,61 @@ impl LocalNodeTracker {
         self.refresh();
     }
 
-    /// Sets the node's configured addresses and attributes.
-    pub(crate) fn set_attributes(&mut self, addresses: &[String], attributes: &BTreeMap<String, String>) {
-        addresses.clone_into(&mut self.local.addresses);
-        self.configured.clone_from(attributes);
-        self.refresh();
+    /// Checks that the attributes that were set at run time fit beside a new configuration.
+    pub(super) fn check_room(&self, configured: &LocalNode, roles: &RoleChecks) -> Result<(), StartError> {
+        let mut next = self.clone();
+        next.set_roles(roles.keys());
+        let dropped = next.configure(configured);
+        if dropped.is_empty() {
+            return Ok(());
+        }
 
-        let configured = self.local.clone().with_attributes(attributes.clone());
-        let bytes_max = DESCRIPTION_BYTES_MAX.max(largest_description_bytes(&configured, self.roles.keys()));
-        if self.largest_description_bytes() > bytes_max {
-            // If the description doesn't fit in a datagram, the other nodes wouldn't hear about the check
-            // either.
-            let keys: Vec<_> = std::mem::take(&mut self.overrides).into_keys().collect();
+        let problem = format!(
+            "with the attributes that were set at run time, it would need more than {DESCRIPTION_BYTES_MAX} bytes; \
+             shorten its configuration, or run 'cluster-host attributes --remove {}' and reload again",
+            dropped.join(" --remove ")
+        );
+        Err(StartError::invalid("node", problem))
+    }
+
+    /// Sets the node's configured addresses and attributes.
+    pub(super) fn set_attributes(&mut self, configured: &LocalNode) {
+        // Only a start gets here without room. Refusing it would leave no API to remove anything with.
+        let keys = self.configure(configured);
+        if !keys.is_empty() {
             warn!(
                 ?keys,
                 bytes_max = DESCRIPTION_BYTES_MAX,
-                "node is too large; dropping the attributes that were set at run time"
+                "node is too large; dropping attributes that were set at run time"
             );
-            self.refresh();
         }
+    }
 
-        // The hold itself has to stay, but its reason can be cut short.
-        while self.largest_description_bytes() > bytes_max
-            && let Some(reason) = self.hold.as_mut().filter(|reason| reason.chars().count() > 1)
+    /// Applies a configuration, and returns the runtime attributes that had to go, the largest first. If the description
+    /// didn't fit in a datagram, the other nodes wouldn't hear about the check either.
+    fn configure(&mut self, configured: &LocalNode) -> Vec<String> {
+        self.local.addresses.clone_from(&configured.addresses);
+        self.configured.clone_from(&configured.attributes);
+        self.refresh();
+
+        let without_overrides = self.local.clone().with_attributes(self.configured.clone());
+        let bytes_max =
+            DESCRIPTION_BYTES_MAX.max(largest_description_bytes(&without_overrides, self.roles.keys()));
+        let mut dropped = Vec::new();
+        while self.bytes_with_reason(None) > bytes_max
+            && let Some(key) = self.largest_override()
         {
-            reason.pop();
+            self.overrides.remove(&key);
             self.refresh();
+            dropped.push(key);
         }
+        dropped
+    }
+
+    fn largest_override(&self) -> Option<String> {
+        let sizes =
+            self.overrides.iter().filter_map(|(key, value)| Some((key.len() + value.as_ref()?.len(), key)));
+        sizes.max().map(|(_, key)| key.clone())
     }
 
     /// Handles a connector's report. Connectors that don't attach to the node are ignored.
@@ -548,27 +585,17 @@ impl LocalNodeTracker {
             list.push_str(role);
         }
 
-        match (self.hold.clone(), self.machine_hold.clone()) {
-            (Some(reason), _) => {
-                self.local.attributes.insert(MAINTENANCE_ATTRIBUTE.to_owned(), reason);
-            }
-            (None, Some(reason)) => self.add_machine_reason(reason),
-            (None, None) => {}
+        if let Some(reason) = self.announced_reason() {
+            self.local.attributes.insert(MAINTENANCE_ATTRIBUTE.to_owned(), reason);
         }
     }
 
-    /// Announces as much of the machine's reason as fits. A node can't refuse that hold for being too large.
-    fn add_machine_reason(&mut self, mut reason: String) {
-        while !reason.is_empty() {
-            self.local.attributes.insert(MAINTENANCE_ATTRIBUTE.to_owned(), reason.clone());
-            if self.local.attributes.len() <= ATTRIBUTES_MAX
-                && self.largest_description_bytes() <= DESCRIPTION_BYTES_MAX
-            {
-                return;
-            }
-            reason.pop();
-        }
-        self.local.attributes.remove(MAINTENANCE_ATTRIBUTE);
+    /// Returns as much of the hold's reason as fits. The hold itself applies in any case.
+    fn announced_reason(&self) -> Option<String> {
+        let mut reason = self.hold.clone().or_else(|| self.machine_hold.clone())?;
+        let room = DESCRIPTION_BYTES_MAX.saturating_sub(self.bytes_with_reason(Some("")));
+        reason.truncate(reason.floor_char_boundary(room));
+        (!reason.is_empty() && self.local.attributes.len() < ATTRIBUTES_MAX).then_some(reason)
     }
 
     fn is_held(&self) -> bool {
@@ -618,6 +645,11 @@ mod tests {
         let mut tracker = tracker();
         tracker.await_connector(A, "erlang");
         tracker
+    }
+
+    /// Returns a configuration whose one attribute has this size.
+    fn with_attribute(bytes: usize) -> LocalNode {
+        LocalNode::default().with_attributes([("configured".to_owned(), "x".repeat(bytes))].into())
     }
 
     fn up(name: &str, incarnation: u64, outlives_host: bool) -> LocalReport {
@@ -769,7 +801,7 @@ mod tests {
         let mut tracker = tracker();
         tracker.set_roles(["backup", "primary", "replica"].map(str::to_owned).iter());
         assert_eq!(tracker.local().attributes["inactive_roles"], "backup,primary,replica");
-        let room = tracker.largest_description_bytes();
+        let room = tracker.bytes_with_reason(None);
 
         tracker.handle_role("primary".to_owned(), true);
         let local = tracker.local();
@@ -781,12 +813,14 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_cannot_make_the_node_too_large() {
+    fn a_start_drops_only_the_runtime_attributes_that_do_not_fit() {
         let mut tracker = tracker();
-        tracker.update(NodeUpdate::attributes([("a".to_owned(), Some("x".repeat(600)))])).unwrap();
-        let configured = BTreeMap::from([("b".to_owned(), "x".repeat(600))]);
-        tracker.set_attributes(&[], &configured);
-        assert_eq!(tracker.local().attributes, configured);
+        let changes =
+            [("large".to_owned(), Some("x".repeat(600))), ("tags".to_owned(), Some("canary".to_owned()))];
+        tracker.update(NodeUpdate::attributes(changes)).unwrap();
+
+        tracker.set_attributes(&with_attribute(600));
+        assert_eq!(Vec::from_iter(tracker.local().attributes.keys()), ["configured", "tags"]);
     }
 
     #[test]
@@ -794,7 +828,8 @@ mod tests {
         let mut tracker = tracker();
         tracker.set_sidecar();
         tracker.update(NodeUpdate::hold(&"x".repeat(550))).unwrap();
-        tracker.set_attributes(&[], &BTreeMap::from([("b".to_owned(), "x".repeat(300))]));
+        tracker.check_room(&with_attribute(300), &RoleChecks::new()).unwrap();
+        tracker.set_attributes(&with_attribute(300));
 
         let local = tracker.local();
         assert!(local.leaving && description_bytes(local) <= DESCRIPTION_BYTES_MAX);
