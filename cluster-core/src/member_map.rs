@@ -122,7 +122,7 @@ impl MemberMap {
     }
 
     /// Returns the names of the members that differ between two maps.
-    pub(crate) fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a NodeName> {
+    pub fn differences<'a>(&'a self, other: &'a Self) -> impl Iterator<Item = &'a NodeName> {
         differences(&self.by_name, &other.by_name)
     }
 }

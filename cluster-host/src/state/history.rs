@@ -11,7 +11,7 @@ use tracing::{info, warn};
 use super::{
     StateError,
     crashes::Crashes,
-    journal::{Journal, OpenJournal},
+    journal::{HeaderState, Journal, Saved},
     load::{Content, RestoredState},
     saver::{Assignment, SaveStatus, Saver},
 };
@@ -54,23 +54,22 @@ impl History {
         close_max: Duration,
     ) -> Result<Self, StateError> {
         let RestoredState { directory, key, content } = restored;
-        let Content { snapshot, sources, events, mut crashes, retention, mark_offset, .. } = content;
-        let revision = snapshot.revision;
         let path = directory.path().to_owned();
 
         // The mark has to be gone before the epoch gets another event, or the next crash would look like a clean stop.
         let journal = Journal { directory, key, crashes: Crashes::default(), open: None };
-        let (saver, cleared) = Saver::start(journal, revision, mark_offset).map_err(StateError::Thread)?;
+        let (saver, is_cleared) = Saver::start(journal, &content).map_err(StateError::Thread)?;
 
+        let Content { snapshot, sources, events, mut crashes, retention, has_stopped, .. } = content;
+        let revision = snapshot.revision;
         let members = snapshot.members.len();
         let epoch = match content.epoch {
-            Some(epoch) if cleared.is_some() => {
+            Some(epoch) if is_cleared => {
                 info!(members, revision, %epoch, "state restored");
                 epoch
             }
             Some(epoch) => {
-                let reason =
-                    if mark_offset.is_some() { "the disk is slow or failing" } else { "no clean stop" };
+                let reason = if has_stopped { "the disk is slow or failing" } else { "no clean stop" };
                 info!(members, revision, epoch = %new_epoch, reason, "state restored in a new epoch");
                 crashes.push(Cursor { epoch, revision });
                 new_epoch
@@ -78,24 +77,26 @@ impl History {
             None => new_epoch,
         };
 
+        // After a reboot, new events need a header with the new boot ID.
+        let is_current = is_cleared && content.is_same_boot;
+        let saved = Saved {
+            length: content.length,
+            revision,
+            members: snapshot.members.clone(),
+            events: content.file_events,
+            sources: sources.clone(),
+            header: if is_current { HeaderState::Current } else { HeaderState::Outdated },
+        };
+
         let oldest = revision.saturating_sub(events.len() as u64);
         let options = LogOptions { epoch, revision: oldest, retention_events_max: retention.events_max() };
         let log = EventLog::new(options, Snapshot::default());
         log.publish(events, snapshot);
-
-        // After a reboot, new events need a header with the new boot ID.
-        let file = if content.is_same_boot { cleared } else { None };
-        let open = file.map(|file| OpenJournal {
-            file,
-            revision,
-            events: content.file_events,
-            sources: sources.clone(),
-        });
-        saver.assign(Assignment { log: log.clone(), crashes: crashes.clone(), open });
+        saver.assign(Assignment { log: log.clone(), crashes: crashes.clone(), saved });
 
         Ok(Self {
             crashes,
-            crashed_after: (content.epoch.is_some() && mark_offset.is_none()).then_some(revision),
+            crashed_after: (content.epoch.is_some() && !has_stopped).then_some(revision),
             directory: Some(path),
             status: saver.status(),
             events: EventWriter::new(log)

@@ -1,12 +1,17 @@
 //! Writes the journal. Everything here waits for the disk.
+//!
+//! New events are normally appended, and the file is replaced now and then. Both need room for the events, and replacing
+//! needs it for a second copy of the members too. On a disk without that room, the events give way to the members.
 
 use std::{
-    fs::{File, OpenOptions},
-    io::{self, BufWriter, Write as _},
+    fs::{self, File, OpenOptions},
+    io::{self, BufWriter, ErrorKind, Seek as _, SeekFrom, Write},
+    os::unix::fs::MetadataExt as _,
+    path::Path,
     sync::Arc,
 };
 
-use cluster_core::{Batch, Cursor, Event, EventLog, Snapshot};
+use cluster_core::{Batch, Cursor, Event, EventLog, MemberMap, Snapshot};
 use libcluster::engine::LogSettings;
 
 use super::{
@@ -23,30 +28,62 @@ pub(super) struct Journal {
     pub(super) directory: StateDirectory,
     pub(super) key: StoreKey,
     pub(super) crashes: Crashes,
-    /// `None` if the next save has to replace the file: after a crash, a reboot or an error.
+    /// `None` if there is no file that can be continued.
     pub(super) open: Option<OpenJournal>,
 }
 
-/// A file that can be appended to, and what it holds.
+/// A file that can be appended to.
 #[derive(Debug)]
 pub(super) struct OpenJournal {
     pub(super) file: File,
-    /// The revision of its last event.
+    pub(super) saved: Saved,
+}
+
+/// What a file holds.
+#[derive(Debug)]
+pub(super) struct Saved {
+    /// Where its last complete write ends.
+    pub(super) length: u64,
     pub(super) revision: u64,
+    pub(super) members: MemberMap,
+    /// The number of its events, or of those since its last patch.
     pub(super) events: usize,
     pub(super) sources: Sources,
+    pub(super) header: HeaderState,
+}
+
+/// Whether a file's header describes this run of the daemon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum HeaderState {
+    /// Its first line does.
+    Current,
+    /// It's from before a crash or a reboot, so no event may follow it.
+    Outdated,
+    /// That of a patch does. The previous release skips such a line, and would continue the wrong epoch after a clean
+    /// stop. So only a file that replaces this one can get the mark.
+    Patched,
+}
+
+/// What is to be saved.
+struct Update {
+    header: Header,
+    members: MemberMap,
+    /// The events that the log retains.
+    batches: Vec<Batch<Event>>,
+    has_stopped: bool,
 }
 
 impl Journal {
-    /// Removes the mark of a clean stop, and returns the file once that would survive a power cut.
-    pub(super) fn clear_mark(&self, offset: u64) -> io::Result<File> {
-        let file = OpenOptions::new().append(true).open(self.directory.journal())?;
-        file.set_len(offset)?;
+    /// Opens the file and cuts it off at `length`, which removes the mark of a clean stop or an incomplete line. Returns
+    /// once that would survive a power cut.
+    pub(super) fn reopen(&self, length: u64) -> io::Result<File> {
+        let file = OpenOptions::new().write(true).open(self.directory.journal())?;
+        file.set_len(length)?;
         file.sync_all()?;
         Ok(file)
     }
 
-    /// Saves all of the log's events, and returns the last one's revision. If the daemon `has_stopped`, the mark follows.
+    /// Saves the log, and returns its revision. If the daemon `has_stopped`, the mark follows.
     pub(super) fn save(
         &mut self,
         log: &EventLog,
@@ -54,44 +91,48 @@ impl Journal {
         has_stopped: bool,
     ) -> io::Result<u64> {
         let (cursor, snapshot, batches) = log.retained();
-        let retained: usize = batches.iter().map(Batch::len).sum();
-
-        // Appending to a deleted file would succeed, and save nothing.
-        if !self.directory.journal().exists() {
-            self.open = None;
-        }
-
-        if let Some(mut open) = self.open.take() {
-            let unsaved =
-                usize::try_from(cursor.revision.saturating_sub(open.revision)).unwrap_or(usize::MAX);
-            open.events = open.events.saturating_add(unsaved);
-
-            // A restart has to parse the expired events too, so there must not be many of them.
-            let has_room = open.events <= settings.retention.events_max().saturating_mul(3) / 2;
-            if unsaved <= retained && has_room && open.sources == settings.sources {
-                let events = batches.iter().flat_map(Batch::events).skip(retained - unsaved);
-                write_events(BufWriter::new(&open.file), events, has_stopped)?;
-                open.file.sync_data()?;
-
-                self.open = Some(OpenJournal { revision: cursor.revision, ..open });
-                return Ok(cursor.revision);
-            }
-        }
-
         let header = self.header(cursor, &snapshot, settings);
+        let update = Update { header, members: snapshot.members, batches, has_stopped };
+
+        let path = self.directory.journal();
+        if let Some(open) = &mut self.open
+            && open.saved.can_continue(&update)
+            && open.append_events(&path, &update).is_ok()
+        {
+            return Ok(cursor.revision);
+        }
+
+        let mut result = self.replace(&update, &update.batches);
+        if lacks_room(&result) {
+            result = self.replace(&update, &[]);
+        }
+        if lacks_room(&result)
+            && let Some(open) = &mut self.open
+        {
+            result = open.patch(&path, &update).or(result);
+        }
+        result.map(|()| cursor.revision)
+    }
+
+    /// Writes a new file, with the members and these events.
+    fn replace(&mut self, update: &Update, batches: &[Batch<Event>]) -> io::Result<()> {
+        let mut length = 0;
         let fill = |file: &mut File| {
-            let mut out = BufWriter::new(&*file);
-            record::write(&mut out, &header)?;
-            for member in snapshot.members.values() {
+            let mut out = BufWriter::new(file);
+            record::write(&mut out, &update.header)?;
+            for member in update.members.values() {
                 record::write(&mut out, &Entry { member: Some(Arc::clone(member)), ..Entry::default() })?;
             }
-            write_events(out, batches.iter().flat_map(Batch::events), has_stopped)
+            write_events(&mut out, batches.iter().flat_map(Batch::events), update.has_stopped)?;
+            out.flush()?;
+            length = out.stream_position()?;
+            Ok(())
         };
         let file = atomic_write_with(fill, &self.directory.journal(), FILE_MODE)?;
 
-        self.open =
-            Some(OpenJournal { file, revision: cursor.revision, events: retained, sources: header.sources });
-        Ok(cursor.revision)
+        let saved = update.saved(length, event_count(batches), HeaderState::Current);
+        self.open = Some(OpenJournal { file, saved });
+        Ok(())
     }
 
     fn header(&self, cursor: Cursor, snapshot: &Snapshot, settings: LogSettings) -> Header {
@@ -111,16 +152,119 @@ impl Journal {
     }
 }
 
+impl OpenJournal {
+    fn append_events(&mut self, path: &Path, update: &Update) -> io::Result<()> {
+        let unsaved = self.saved.unsaved(update);
+        let events = update.batches.iter().flat_map(Batch::events);
+        let events = events.skip(event_count(&update.batches) - unsaved);
+        let length = self.append(path, |out| write_events(out, events, update.has_stopped))?;
+
+        self.saved = update.saved(length, self.saved.events + unsaved, self.saved.header);
+        Ok(())
+    }
+
+    /// Appends the members that have changed, without the events that led there.
+    fn patch(&mut self, path: &Path, update: &Update) -> io::Result<()> {
+        let length = self.append(path, |out| {
+            for name in self.saved.members.differences(&update.members) {
+                let entry = match update.members.get(name) {
+                    Some(member) => Entry { member: Some(Arc::clone(member)), ..Entry::default() },
+                    None => Entry { removed: Some(name.clone()), ..Entry::default() },
+                };
+                record::write(out, &entry)?;
+            }
+            // This comes last, or a crash could leave the local node of an earlier boot under the new boot ID.
+            record::write(out, &Entry { header: Some(Box::new(update.header.clone())), ..Entry::default() })
+        })?;
+
+        self.saved = update.saved(length, 0, HeaderState::Patched);
+        Ok(())
+    }
+
+    /// Writes after the last complete write, and returns the new length once that is on disk.
+    fn append(
+        &self,
+        path: &Path,
+        write: impl FnOnce(&mut BufWriter<&File>) -> io::Result<()>,
+    ) -> io::Result<u64> {
+        // Appending to a file that was deleted or replaced would succeed, and save nothing.
+        let opened = self.file.metadata()?;
+        if fs::metadata(path)?.ino() != opened.ino() {
+            return Err(ErrorKind::NotFound.into());
+        }
+        // A failed write may have left a part of a line behind.
+        if opened.len() != self.saved.length {
+            self.file.set_len(self.saved.length)?;
+        }
+
+        let mut out = BufWriter::new(&self.file);
+        out.seek(SeekFrom::Start(self.saved.length))?;
+        write(&mut out)?;
+        out.flush()?;
+        self.file.sync_data()?;
+        out.stream_position()
+    }
+}
+
+impl Saved {
+    /// Whether it's enough to append the new events.
+    fn can_continue(&self, update: &Update) -> bool {
+        let has_header = match self.header {
+            HeaderState::Current => true,
+            HeaderState::Outdated => false,
+            HeaderState::Patched => !update.has_stopped,
+        };
+        let unsaved = self.unsaved(update);
+
+        // A restart has to parse the expired events too, so there must not be many of them.
+        let events_max = update.header.retention.events_max().saturating_mul(3) / 2;
+        let is_short = self.events.saturating_add(unsaved) <= events_max;
+        has_header
+            && is_short
+            && unsaved <= event_count(&update.batches)
+            && self.sources == update.header.sources
+    }
+
+    /// Returns how many events the file is behind.
+    fn unsaved(&self, update: &Update) -> usize {
+        usize::try_from(update.header.revision.saturating_sub(self.revision)).unwrap_or(usize::MAX)
+    }
+}
+
+impl Update {
+    /// Describes a file that has this update.
+    fn saved(&self, length: u64, events: usize, header: HeaderState) -> Saved {
+        Saved {
+            length,
+            revision: self.header.revision,
+            members: self.members.clone(),
+            events,
+            sources: self.header.sources.clone(),
+            header,
+        }
+    }
+}
+
+fn lacks_room(result: &io::Result<()>) -> bool {
+    result
+        .as_ref()
+        .is_err_and(|error| matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+}
+
+fn event_count(batches: &[Batch<Event>]) -> usize {
+    batches.iter().map(Batch::len).sum()
+}
+
 fn write_events<'a>(
-    mut out: BufWriter<&File>,
+    out: &mut impl Write,
     events: impl Iterator<Item = &'a Event>,
     has_stopped: bool,
 ) -> io::Result<()> {
     for event in events {
-        record::write(&mut out, &Entry { event: Some(event.clone()), ..Entry::default() })?;
+        record::write(out, &Entry { event: Some(event.clone()), ..Entry::default() })?;
     }
     if has_stopped {
-        record::write(&mut out, &Entry { stopped: true, ..Entry::default() })?;
+        record::write(out, &Entry { stopped: true, ..Entry::default() })?;
     }
-    out.flush()
+    Ok(())
 }

@@ -51,8 +51,10 @@ pub(crate) struct Content {
     pub(super) file_events: usize,
     pub(super) crashes: Crashes,
     pub(super) retention: Retention,
-    /// Where the mark of a clean stop begins, if the file is intact and ends with one.
-    pub(super) mark_offset: Option<u64>,
+    /// Whether the file is intact, and ends with the mark of a clean stop.
+    pub(super) has_stopped: bool,
+    /// Where its last complete line ends, not counting that mark.
+    pub(super) length: u64,
     /// The first problem with the file.
     damage: Option<String>,
 }
@@ -97,21 +99,14 @@ fn read(mut file: impl BufRead, directory: &StateDirectory, key: &StoreKey) -> R
     };
     check_key(&header, key, directory.path())?;
 
-    let mut content = Content {
-        snapshot: Snapshot::builder().revision(header.revision).is_isolated(header.isolated).build(),
-        sources: header.sources,
-        is_same_boot: header.boot_id.is_some() && header.boot_id == key.boot_id,
-        epoch: Some(header.epoch),
-        crashes: header.crashes,
-        retention: header.retention,
-        ..Content::default()
-    };
-    if let Err(error) = content.read_entries(file, line.len() as u64) {
+    let mut content = Content { length: line.len() as u64, ..Content::default() };
+    content.apply_header(header, key);
+    if let Err(error) = content.read_entries(file, key) {
         content.damage = Some(error.to_string());
     }
 
     if content.damage.is_some() {
-        content.mark_offset = None;
+        content.has_stopped = false;
     }
     if content.events.back().is_some_and(|last| last.revision != content.snapshot.revision) {
         content.events.clear();
@@ -145,8 +140,19 @@ impl Content {
         Self { damage: Some(reason), ..Self::default() }
     }
 
-    /// Reads the lines after the header, which ends at `offset`.
-    fn read_entries(&mut self, mut file: impl BufRead, mut offset: u64) -> io::Result<()> {
+    fn apply_header(&mut self, header: Header, key: &StoreKey) {
+        self.snapshot.revision = header.revision;
+        self.snapshot.is_isolated = header.isolated;
+        self.sources = header.sources;
+        self.is_same_boot = header.boot_id.is_some() && header.boot_id == key.boot_id;
+        self.epoch = Some(header.epoch);
+        self.crashes = header.crashes;
+        self.retention = header.retention;
+    }
+
+    /// Reads the lines after the first.
+    fn read_entries(&mut self, mut file: impl BufRead, key: &StoreKey) -> io::Result<()> {
+        let mut offset = self.length;
         let mut interner = Interner::default();
         let mut line = Vec::new();
 
@@ -157,16 +163,25 @@ impl Content {
                 self.damage.get_or_insert_with(|| format!("the line at byte {offset} is not valid"));
             }
 
-            let Entry { member, event, stopped } = entry.unwrap_or_default();
+            let Entry { member, event, removed, header, stopped } = entry.unwrap_or_default();
             if let Some(member) = member {
                 self.snapshot.members.insert(interner.member(Arc::unwrap_or_clone(member)));
             }
             if let Some(event) = event {
                 self.add_event(interner.event(event));
             }
-            self.mark_offset = stopped.then_some(offset);
+            if let Some(name) = removed {
+                self.snapshot.members.remove(&name);
+            }
+            if let Some(header) = header {
+                self.apply_header(*header, key);
+            }
+            self.has_stopped = stopped;
 
             offset += line.len() as u64;
+            if line.ends_with(b"\n") && !stopped {
+                self.length = offset;
+            }
             line.clear();
         }
         Ok(())

@@ -6,6 +6,14 @@
 //! 1c291ca3 {"event":{"revision":9,…}}     the events that the log still had then, followed by all later ones
 //! 8b1a9953 {"stopped":true}               only after a clean stop
 //! ```
+//!
+//! If the disk has no room for the events, a *patch* takes their place:
+//!
+//! ```text
+//! 7e3f09bc {"member":{"name":"a@h",…}}    each member that has changed
+//! 0a4d55a8 {"removed":"b@h"}              each one that is gone
+//! 9e107d9d {"header":{"format":1,…}}      overrides the first line
+//! ```
 
 use std::{
     io::{self, Write},
@@ -38,13 +46,13 @@ pub(crate) struct StoreKey {
 }
 
 /// The first line.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Header {
     pub(super) format: u32,
     pub(super) cluster: String,
     /// The configured node name.
     pub(super) node: Option<NodeName>,
-    /// The machine's boot ID when the file was created. It's only appended to during that boot.
+    /// The machine's boot ID when this was written. Events only follow it during that boot.
     pub(super) boot_id: Option<String>,
     pub(super) epoch: Epoch,
     /// The last event that the `member` lines include.
@@ -63,6 +71,10 @@ pub(super) struct Entry {
     pub(super) member: Option<Arc<Member>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) event: Option<Event>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) removed: Option<NodeName>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) header: Option<Box<Header>>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) stopped: bool,
 }

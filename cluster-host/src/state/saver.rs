@@ -17,7 +17,8 @@ use tracing::{info, warn};
 use super::{
     StateHealth,
     crashes::Crashes,
-    journal::{Journal, OpenJournal},
+    journal::{Journal, OpenJournal, Saved},
+    load::Content,
 };
 use crate::clock;
 
@@ -43,7 +44,8 @@ pub(super) struct Saver {
 pub(super) struct Assignment {
     pub(super) log: EventLog,
     pub(super) crashes: Crashes,
-    pub(super) open: Option<OpenJournal>,
+    /// What the file holds.
+    pub(super) saved: Saved,
 }
 
 /// Tells how far the state is saved, even after the [`Saver`] is gone. The default is for a host that saves nothing.
@@ -90,26 +92,24 @@ struct Worker {
 }
 
 impl Saver {
-    /// Starts the thread for a journal that ends at `revision`. Also returns the file, if it had the mark of a clean stop
-    /// and that was cleared promptly.
-    pub(super) fn start(
-        journal: Journal,
-        revision: u64,
-        mark_offset: Option<u64>,
-    ) -> io::Result<(Self, Option<File>)> {
+    /// Starts the thread for a journal with this content. Also returns whether it had the mark of a clean stop, and that
+    /// was cleared promptly.
+    pub(super) fn start(journal: Journal, content: &Content) -> io::Result<(Self, bool)> {
+        let revision = content.snapshot.revision;
         let (sender, progress) = watch::channel(Progress { revision, ..Progress::default() });
         let orders = Arc::<SharedOrders>::default();
         let mut worker = Worker { journal, orders: Arc::clone(&orders), progress: sender };
 
-        let (clearing, cleared) = mpsc::channel();
+        let length = content.epoch.map(|_| content.length);
+        let (reopening, reopened) = mpsc::channel();
         thread::Builder::new().name("state".to_owned()).stack_size(STACK_BYTES).spawn(move || {
-            let file = mark_offset.and_then(|offset| worker.write(|journal| journal.clear_mark(offset)));
-            let _too_late = clearing.send(file);
-            worker.run();
+            let file = length.and_then(|length| worker.write(|journal| journal.reopen(length)));
+            let _too_late = reopening.send(file.is_some());
+            worker.run(file);
         })?;
 
-        let file = cleared.recv_timeout(SLOW_WRITE).ok().flatten();
-        Ok((Self { orders, progress }, file))
+        let is_cleared = content.has_stopped && reopened.recv_timeout(SLOW_WRITE) == Ok(true);
+        Ok((Self { orders, progress }, is_cleared))
     }
 
     /// Tells the thread what to save. It writes nothing before the first [`Saver::save`].
@@ -226,10 +226,10 @@ impl Progress {
 }
 
 impl Worker {
-    fn run(mut self) {
-        let Some(Assignment { log, crashes, open }) = self.orders.assignment() else { return };
+    fn run(mut self, file: Option<File>) {
+        let Some(Assignment { log, crashes, saved }) = self.orders.assignment() else { return };
         self.journal.crashes = crashes;
-        self.journal.open = open;
+        self.journal.open = file.map(|file| OpenJournal { file, saved });
 
         while let Some((settings, has_stopped)) = self.orders.next() {
             match self.write(|journal| journal.save(&log, settings.clone(), has_stopped)) {

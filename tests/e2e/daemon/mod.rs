@@ -1,5 +1,6 @@
 //! The life of a daemon: reloads, saved state, hooks and its end.
 
+mod full_disk;
 mod hooks;
 mod reload;
 mod restarts;

@@ -19,7 +19,7 @@ fn an_incomplete_journal_restores_its_complete_lines_but_is_no_clean_stop() {
 
         let lines = text.get(appended..length).unwrap().matches('\n').count();
         check_restored(&restored, FIRST, 3 + lines as u64);
-        assert_eq!(restored.content.mark_offset, None);
+        assert!(!restored.content.has_stopped);
     }
     assert!(!file.with_extension("damaged").exists());
 }
@@ -37,7 +37,7 @@ fn a_changed_bit_ends_the_epoch_and_restores_no_wrong_event() {
         fs::write(&file, changed).unwrap();
 
         let restored = open(directory.path());
-        assert_eq!(restored.content.mark_offset, None, "{place}");
+        assert!(!restored.content.has_stopped, "{place}");
         check_events(&restored);
     }
 }
