@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 
 use cluster_core::ReasonCode;
+use cluster_loader::connectors::is_shortage;
 use cluster_sdk::{
     ConfigDuration,
     process::{CommandError, CommandFailure},
@@ -24,6 +25,17 @@ pub(super) enum Failure {
 impl Failure {
     pub(super) fn is_refused(&self) -> bool {
         self.cause::<io::Error>().is_some_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+    }
+
+    /// Whether the daemon lacked the resources to run the check, so that the application isn't to blame.
+    pub(super) fn is_shortage(&self) -> bool {
+        let Self::Error(error) = self else { return false };
+        match self.cause() {
+            Some(CommandError {
+                cause: CommandFailure::Start(cause) | CommandFailure::Io(cause), ..
+            }) => is_shortage(cause),
+            _ => error.chain().find_map(|cause| cause.downcast_ref()).is_some_and(is_shortage),
+        }
     }
 
     /// Returns the reason with a suggested fix, and what the other nodes are told.

@@ -12,6 +12,7 @@ mod roles;
 
 use std::{collections::BTreeSet, time::Duration};
 
+use cluster_loader::connectors::SHORTAGE_HELP;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use libcluster::engine::{Application, CheckEvent, CheckResult, HealthCheck, Identity};
 use tokio::{
@@ -19,6 +20,7 @@ use tokio::{
     task::spawn_blocking,
     time::{Instant, MissedTickBehavior, interval, sleep, timeout},
 };
+use tracing::{info, warn};
 
 pub(crate) use self::roles::Role;
 use self::{
@@ -87,12 +89,16 @@ impl HealthCheck for ApplicationCheck {
     }
 }
 
-/// Checks one last time while the daemon shuts down, and returns whether the application passes.
+/// Checks one last time while the daemon shuts down, and returns whether the node may stay.
 async fn passes_last_check(config: &CheckConfig) -> bool {
     sleep(LAST_CHECK_DELAY).await;
     let mut http = HttpCheck::new(config, Question::Health);
     let check = check_once(config, http.as_mut());
-    matches!(timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await, Ok(Ok(())))
+    match timeout(config.timeout.get().min(LAST_CHECK_MAX), check).await {
+        Ok(Ok(())) => true,
+        Ok(Err(error)) => Failure::Error(error).is_shortage(),
+        Err(_elapsed) => false,
+    }
 }
 
 /// Checks at every interval until the receiver of `events` is dropped.
@@ -117,6 +123,7 @@ async fn repeat(
     let mut reported: Option<(CheckResult, Instant)> = None;
     let mut is_running = None;
     let mut is_extra = false;
+    let mut is_skipped = false;
 
     loop {
         // Losing the idle connection triggers an extra check, but at most one between two regular ones.
@@ -151,6 +158,19 @@ async fn repeat(
         }
 
         let result = attempt(&config, keep_alive.as_mut()).await;
+        let was_skipped =
+            std::mem::replace(&mut is_skipped, result.as_ref().is_err_and(Failure::is_shortage));
+        match &result {
+            Err(error) if is_skipped => {
+                if !was_skipped {
+                    warn!(err = %error, help = SHORTAGE_HELP, "cannot run the check; its last result stands");
+                }
+                continue;
+            }
+            _ if was_skipped => info!("check runs again"),
+            _ => {}
+        }
+
         let is_refused = result.as_ref().is_err_and(Failure::is_refused);
         failures = match &result {
             Ok(()) => 0,

@@ -6,4 +6,6 @@ mod reload;
 mod restarts;
 mod saved_state;
 mod sd_notify;
+#[cfg(target_os = "linux")]
+mod shortage;
 mod shutdown;

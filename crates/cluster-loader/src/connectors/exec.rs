@@ -3,12 +3,13 @@
 use anyhow::Context as _;
 use cluster_sdk::{
     ConfigError, Connector, ConnectorContext, Environment, LocalNode, Node, NodeName, Outcome, Result,
-    process::Command,
+    process::{Command, CommandFailure},
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
+use super::shortage::{Shortage, is_shortage};
 use crate::isolation::Variables;
 
 /// The most that the `list` command may print.
@@ -62,6 +63,7 @@ pub struct ExecConfig {
 #[derive(Debug)]
 pub struct Exec {
     config: ExecConfig,
+    shortage: Shortage,
 }
 
 impl Connector for Exec {
@@ -89,8 +91,8 @@ impl Connector for Exec {
         errors
     }
 
-    async fn start(config: ExecConfig, _ctx: ConnectorContext) -> Result<Self> {
-        Ok(Self { config })
+    async fn start(config: ExecConfig, ctx: ConnectorContext) -> Result<Self> {
+        Ok(Self { config, shortage: Shortage::new(ctx) })
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
@@ -129,10 +131,15 @@ impl Exec {
         }
 
         let command = Command::new(command, self.config.environment());
-        match command.arg(node.as_str()).input(input.as_bytes()).run().await {
-            Ok(()) => Outcome::Done,
-            Err(error) => Outcome::Unreachable(error.into()),
+        let Err(error) = command.arg(node.as_str()).input(input.as_bytes()).run().await else {
+            return Outcome::Done;
+        };
+        if let CommandFailure::Start(cause) | CommandFailure::Io(cause) = &error.cause
+            && is_shortage(cause)
+        {
+            self.shortage.report(cause);
         }
+        Outcome::Unreachable(error.into())
     }
 }
 

@@ -28,6 +28,7 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 
+use super::shortage::{Shortage, is_shortage};
 use crate::platform;
 
 /// How many of a node's addresses are tried.
@@ -92,6 +93,7 @@ pub struct TcpConfig {
 pub struct Tcp {
     config: TcpConfig,
     ctx: ConnectorContext,
+    shortage: Shortage,
     connections: Rc<RefCell<BTreeMap<NodeName, Connection>>>,
 }
 
@@ -100,6 +102,17 @@ pub struct Tcp {
 struct Connection {
     remote: SocketAddr,
     task: JoinHandle<()>,
+}
+
+/// Why a node wasn't connected.
+#[derive(Debug, thiserror::Error)]
+enum Failure {
+    /// It can't be resolved or reached.
+    #[error("{0}")]
+    Node(String),
+    /// The daemon couldn't even try.
+    #[error(transparent)]
+    Shortage(io::Error),
 }
 
 fn default_dead_after() -> ConfigDuration {
@@ -142,13 +155,13 @@ impl Connector for Tcp {
     }
 
     async fn start(config: TcpConfig, ctx: ConnectorContext) -> Result<Self> {
-        Ok(Self { config, ctx, connections: Rc::default() })
+        Ok(Self { config, shortage: Shortage::new(ctx.clone()), ctx, connections: Rc::default() })
     }
 
     async fn connect(&self, node: &Node) -> Outcome {
         let addresses = match self.config.resolve(node).await {
             Ok(addresses) => addresses,
-            Err(reason) => return Outcome::Unreachable(reason.into()),
+            Err(failure) => return self.outcome(&failure),
         };
 
         let connected = self.connections.borrow().get(node.name()).map(|connection| connection.remote);
@@ -163,7 +176,7 @@ impl Connector for Tcp {
                 self.keep(node.name().clone(), stream, remote);
                 Outcome::Done
             }
-            Err(reason) => Outcome::Unreachable(reason.into()),
+            Err(failure) => self.outcome(&failure),
         }
     }
 
@@ -185,7 +198,7 @@ impl Connector for Tcp {
             Err(reason) => {
                 let fix =
                     format!("add the host to DNS or /etc/hosts, or set [node].addresses on {}", node.name());
-                return vec![Check::fail("resolution", reason, fix)];
+                return vec![Check::fail("resolution", reason.to_string(), fix)];
             }
         };
 
@@ -198,7 +211,7 @@ impl Connector for Tcp {
                     node.name(),
                     config.port
                 );
-                vec![Check::fail("tcp", reason, fix)]
+                vec![Check::fail("tcp", reason.to_string(), fix)]
             }
         }
     }
@@ -210,7 +223,7 @@ impl Connector for Tcp {
 
 impl TcpConfig {
     /// Returns a node's addresses in order of preference.
-    async fn resolve(&self, node: &Node) -> Result<Vec<SocketAddr>, String> {
+    async fn resolve(&self, node: &Node) -> Result<Vec<SocketAddr>, Failure> {
         let mut candidates: Vec<&str> = node.addresses().collect();
         if candidates.is_empty() {
             candidates.push(node.name().host());
@@ -227,19 +240,20 @@ impl TcpConfig {
                         }
                     }
                 }
+                Err(cause) if is_shortage(&cause) => return Err(Failure::Shortage(cause)),
                 Err(cause) => error = Some(format!("{host} cannot be resolved: {cause}")),
             }
         }
 
         // A failed lookup only matters if it leaves nothing to try.
         if distinct.is_empty() {
-            return Err(error.unwrap_or_else(|| format!("{} has no address", node.name())));
+            return Err(Failure::Node(error.unwrap_or_else(|| format!("{} has no address", node.name()))));
         }
         Ok(distinct)
     }
 
     /// Connects to the first address that accepts, or returns every address's error.
-    async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), String> {
+    async fn dial(&self, addresses: &[SocketAddr]) -> Result<(TcpStream, SocketAddr), Failure> {
         // The daemon cancels the operation at its deadline, so a silent address mustn't use up all of the time. But
         // each should get enough to survive a lost packet.
         let total = self.connect_timeout.get();
@@ -254,20 +268,29 @@ impl TcpConfig {
             };
             let reason = match timeout(share, attempt).await {
                 Ok(Ok(stream)) => return Ok((stream, *address)),
+                Ok(Err(error)) if is_shortage(&error) => return Err(Failure::Shortage(error)),
                 Ok(Err(error)) => error.to_string(),
                 Err(_elapsed) => format!("no answer within {}", ConfigDuration::from(share)),
             };
             reasons.push(format!("{address}: {reason}"));
         }
-        Err(reasons.join("; "))
+        Err(Failure::Node(reasons.join("; ")))
     }
 }
 
 impl Tcp {
+    fn outcome(&self, failure: &Failure) -> Outcome {
+        if let Failure::Shortage(error) = failure {
+            self.shortage.report(error);
+        }
+        Outcome::Unreachable(failure.to_string().into())
+    }
+
     /// Watches a freshly connected node, and reports when its connection is lost.
     fn keep(&self, name: NodeName, mut stream: TcpStream, remote: SocketAddr) {
         let connections = Rc::clone(&self.connections);
         let ctx = self.ctx.clone();
+        let shortage = self.shortage.clone();
         let TcpConfig { hold, interval, dead_after, .. } = self.config;
         let task = spawn_local({
             let name = name.clone();
@@ -276,8 +299,8 @@ impl Tcp {
                     read_to_end(&mut stream).await
                 } else {
                     drop(stream);
-                    reconnect(remote, interval.map_or(INTERVAL_DEFAULT, ConfigDuration::get), dead_after)
-                        .await
+                    let interval = interval.map_or(INTERVAL_DEFAULT, ConfigDuration::get);
+                    reconnect(remote, interval, dead_after, &shortage).await
                 };
 
                 // Removing a connection aborts this task, so the entry must still be ours.
@@ -316,7 +339,12 @@ fn set_keepalive(stream: &TcpStream, dead_after: Duration) -> io::Result<()> {
 }
 
 /// Keeps making short connections until the node refuses one or stops answering, and returns the reason.
-async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDuration) -> String {
+async fn reconnect(
+    remote: SocketAddr,
+    interval: Duration,
+    dead_after: ConfigDuration,
+    shortage: &Shortage,
+) -> String {
     loop {
         let deadline = Instant::now() + dead_after.get();
         // The jitter keeps nodes that started together from connecting in lockstep.
@@ -332,6 +360,7 @@ async fn reconnect(remote: SocketAddr, interval: Duration, dead_after: ConfigDur
         // Allow one full attempt, even if `interval` is longer than `dead_after`.
         match timeout_at(deadline.max(Instant::now() + ATTEMPT_TIMEOUT), attempts).await {
             Ok(Ok(_closed_here)) => {}
+            Ok(Err(error)) if is_shortage(&error) => shortage.report(&error),
             Ok(Err(error)) => return error.to_string(),
             Err(_elapsed) => return format!("no answer within {dead_after}"),
         }

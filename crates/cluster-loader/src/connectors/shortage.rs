@@ -1,0 +1,59 @@
+//! Tells the daemon's own lack of file descriptors, buffers or processes from the failure of another node.
+
+use std::{cell::Cell, fmt, io, os::unix::net::UnixDatagram, rc::Rc, time::Duration};
+
+use cluster_sdk::{ConnectorContext, Reason};
+use rustix::io::Errno;
+use tokio::{task::spawn_local, time::sleep};
+
+/// What to do about a shortage.
+pub const SHORTAGE_HELP: &str =
+    "raise the daemon's limits on open files, tasks and memory, or find out what uses them up";
+/// How often a connector looks whether the shortage is over.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Makes a connector unavailable while the shortage lasts. That degrades its topologies, and changes no member.
+#[derive(Debug, Clone)]
+pub(super) struct Shortage {
+    ctx: ConnectorContext,
+    is_reported: Rc<Cell<bool>>,
+}
+
+impl Shortage {
+    pub(super) fn new(ctx: ConnectorContext) -> Self {
+        Self { ctx, is_reported: Rc::default() }
+    }
+
+    /// Reports an error that [is a shortage](is_shortage). Call it before the failed operation returns.
+    pub(super) fn report(&self, error: &dyn fmt::Display) {
+        if self.is_reported.replace(true) {
+            return;
+        }
+        let reason = Reason::new(format!("the daemon is out of resources: {error}"));
+        self.ctx.unavailable(reason.with_help(SHORTAGE_HELP));
+
+        let Self { ctx, is_reported } = self.clone();
+        spawn_local(async move {
+            sleep(RETRY_INTERVAL).await;
+            while lacks_sockets() {
+                sleep(RETRY_INTERVAL).await;
+            }
+            is_reported.set(false);
+            ctx.available();
+        });
+    }
+}
+
+/// Whether an error comes from this process's own shortage of resources, and so says nothing about anybody else.
+#[must_use]
+pub fn is_shortage(error: &io::Error) -> bool {
+    match Errno::from_io_error(error) {
+        Some(code) => [Errno::MFILE, Errno::NFILE, Errno::NOBUFS, Errno::NOMEM, Errno::AGAIN].contains(&code),
+        // A resolver that can't open its files just says that the name is unknown.
+        None => lacks_sockets(),
+    }
+}
+
+fn lacks_sockets() -> bool {
+    UnixDatagram::unbound().is_err_and(|error| error.raw_os_error().is_some() && is_shortage(&error))
+}
