@@ -94,6 +94,9 @@ pub struct SavedEvidence {
     /// Whether the local node has a hold of its own. If not, its `maintenance` attribute is about the machine's.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub held: bool,
+    /// Whether the daemon stores that hold elsewhere. If not, this is its only record, as it is in release 0.1.
+    #[serde(skip_serializing_if = "crate::json::is_default")]
+    pub hold_is_stored: bool,
     /// IP addresses of the member that the daemon cannot reach, while another path to its machine works.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub unreachable_hosts: Arc<[IpAddr]>,

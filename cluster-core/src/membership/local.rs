@@ -134,6 +134,7 @@ impl Membership {
         member.evidence.runtime_attributes = self.local_state.runtime_attributes.clone();
         member.evidence.drain = self.local_state.drain.clone();
         member.evidence.held = self.local_state.is_held;
+        member.evidence.hold_is_stored = self.local_state.is_held;
         member.evidence.failure = self.announced_failure.clone();
         member.evidence.unlisted = self.local_evidence(local).sources.iter().all(is_unready);
 
@@ -147,8 +148,8 @@ impl Membership {
         let lists = self.listings().rev().filter(|(_, reported)| !reported.is_heartbeat);
         let nodes = self.saved_listing(local).into_iter().chain(lists.map(|(_, reported)| &reported.node));
         let mut listed = Vec::from_iter(nodes.flat_map(Node::attributes));
-        // After a restart, the daemon reads its maintenance hold and its roles back from the saved member. If a list
-        // could add these attributes, they would be mistaken for the node's own.
+        // The daemon reads its hold's reason and its roles back from the member. If a list could add these attributes,
+        // they would be mistaken for the node's own.
         listed.retain(|(key, _)| {
             ![MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, INACTIVE_ROLES_ATTRIBUTE].contains(key)
         });

@@ -12,6 +12,7 @@ use std::{
 
 use anyhow::Context as _;
 use cluster_client::default_socket;
+use cluster_core::SERVICE_ATTRIBUTE;
 use cluster_loader::PluginRegistry;
 use futures_util::FutureExt as _;
 use nix::unistd::Group;
@@ -32,17 +33,21 @@ use super::{
 use crate::{
     clock,
     config::{
-        self, ApiConfig, Diagnostic, DiagnosticOrigin, LoadedConfig,
+        self, ApiConfig, Config, Diagnostic, DiagnosticOrigin, LoadedConfig,
         address::DerivedAddress,
         installation::{COPY_HELP, Copied, copied},
         machine_directory, state_home,
     },
-    host::{Host, HostBuilder, HostHandle, holds, readiness, systemd::SystemdNotifier},
+    host::{
+        Host, HostBuilder, HostHandle,
+        holds::{self, HoldPaths},
+        readiness,
+        systemd::SystemdNotifier,
+    },
     io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener, every_address},
     platform,
     reload::Fingerprint,
-    state::HoldFile,
 };
 
 /// How often to look for the machine's address while waiting for one.
@@ -189,6 +194,7 @@ fn prepare(
         let node = config.node.as_ref().map_or_else(|| watcher_name(file), |node| node.name.to_string());
         default_state_directory(&platform::variable, &config.cluster, &node)
     });
+    let hold_paths = hold_paths(args, &config);
     let mut builder = Host::builder(config, registry);
     if let Some(state) = state {
         builder = builder.default_state_directory(&state);
@@ -202,10 +208,7 @@ fn prepare(
     }
     builder = match resumed {
         Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
-        None => {
-            let hold = HoldFile::open(machine_directory(&platform::variable));
-            builder.sidecar(hold.context("cannot start a thread")?)
-        }
+        None => builder.sidecar(hold_paths),
     };
     Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address, service })
 }
@@ -454,6 +457,26 @@ async fn reload_on_other_addresses(handle: HostHandle, in_name: Option<IpAddr>) 
             drop(handle.reload().await);
         }
     }
+}
+
+/// Returns where the holds are stored. The service's file has the name that `hold --instance` selects the daemon by, so
+/// that it doesn't depend on the node's name or address.
+fn hold_paths(args: &RunArgs, config: &Config) -> HoldPaths {
+    let name = match (&args.instance, &config.node) {
+        (Some(instance), _) => instance.to_string(),
+        (None, Some(node)) => {
+            let basename = node.name.as_str().split('@').next().unwrap_or_default();
+            node.attributes.get(SERVICE_ATTRIBUTE).map_or(basename, String::as_str).to_owned()
+        }
+        // A connector may find the node later.
+        (None, None) => args.config.as_deref().map(watcher_name).unwrap_or_default(),
+    };
+    let file = format!("{name}@{}.hold", config.cluster).replace('/', "_");
+
+    // A configured directory may be the only one that is writable, or that outlasts a container.
+    let machine = machine_directory(&platform::variable);
+    let service = config.state.directory.as_ref().or(machine.as_ref()).map(|directory| directory.join(file));
+    HoldPaths { machine: machine.map(|directory| directory.join("hold")), service }
 }
 
 /// Names a watcher's state. Watchers have no node, so only their config files tell those on one machine apart.

@@ -98,7 +98,7 @@ impl Backend for HostHandle {
     }
 
     fn machine_hold(&self) -> Option<String> {
-        self.machine_hold.as_ref()?.reason()
+        self.holds.as_ref()?.machine.reason()
     }
 
     fn set_machine_hold(&self, reason: Option<String>) -> BoxFuture<'_, Result<Option<String>, UpdateError>> {

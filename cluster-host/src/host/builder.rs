@@ -16,7 +16,11 @@ use libcluster::engine::{EngineBuilder, Restored, RuntimeThread};
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, warn};
 
-use super::{Host, HostHandle, parts::Parts};
+use super::{
+    Host, HostHandle,
+    holds::{HoldFiles, HoldPaths},
+    parts::Parts,
+};
 use crate::{
     api::{self, Limits},
     config::Config,
@@ -25,7 +29,7 @@ use crate::{
     platform,
     reload::{ConfigReloader, Fingerprint, ReloadTargets},
     resolved::{PluginError, ResolvedConfig},
-    state::{History, HoldFile, PeersFile, RestoredState, StateError, StoreKey},
+    state::{History, PeersFile, RestoredState, StateError, StoreKey},
 };
 
 /// How long a stopping daemon gives the disk to record a clean stop.
@@ -71,8 +75,8 @@ pub(crate) struct HostBuilder {
     incarnation: Option<u64>,
     members: Vec<Member>,
     update: NodeUpdate,
-    is_sidecar: bool,
-    machine_hold: Option<HoldFile>,
+    /// Only a sidecar has them.
+    hold_paths: Option<HoldPaths>,
     default_state_directory: Option<PathBuf>,
 }
 
@@ -128,11 +132,10 @@ impl HostBuilder {
     }
 
     /// Marks the application as independent of this process. If it passes its health check, it stays a member when the
-    /// host stops. Only such a host follows the machine's hold.
+    /// host stops. Only such a host can be held.
     #[must_use]
-    pub(crate) fn sidecar(mut self, machine_hold: HoldFile) -> Self {
-        self.machine_hold = Some(machine_hold);
-        self.is_sidecar = true;
+    pub(crate) fn sidecar(mut self, hold_paths: HoldPaths) -> Self {
+        self.hold_paths = Some(hold_paths);
         self
     }
 
@@ -155,6 +158,9 @@ impl HostBuilder {
         let resolved = ResolvedConfig::new(config, &mut registry)?;
         let state = open_state(&resolved.config, self.default_state_directory.as_deref())?;
         let engine = bind_engine(&resolved)?;
+        let saved = state.as_ref().and_then(|state| state.content.snapshot.local());
+        let holds = self.hold_paths.map(|paths| HoldFiles::open(paths, saved.map(AsRef::as_ref)));
+        let holds = holds.transpose().map_err(StartError::Thread)?;
 
         // Continuing the journal uses up its mark of a clean stop, so that comes after the likely errors.
         let (history, restored) = restore(state, members, &resolved)?;
@@ -165,8 +171,9 @@ impl HostBuilder {
             .with_restored(restored)
             .with_incarnation(self.incarnation)
             .with_update(self.update)
-            .with_sidecar(self.is_sidecar)
-            .with_machine_hold(self.machine_hold.as_ref().and_then(HoldFile::reason))
+            .with_sidecar(holds.is_some())
+            .with_hold(holds.as_ref().and_then(|holds| holds.service.reason()))
+            .with_machine_hold(holds.as_ref().and_then(|holds| holds.machine.reason()))
             .start(events);
 
         let api_address = servers.api.first().map(Listener::client_address);
@@ -176,7 +183,7 @@ impl HostBuilder {
 
         let mut handle = HostHandle {
             hooks: Arc::clone(&hooks.statuses),
-            machine_hold: self.machine_hold,
+            holds,
             state: status,
             crashed_after,
             state_directory: directory.map(Arc::from),

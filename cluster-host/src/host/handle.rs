@@ -19,13 +19,16 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use super::restart_risks::{self, Findings};
+use super::{
+    holds::HoldFiles,
+    restart_risks::{self, Findings},
+};
 use crate::{
     api::ApiCounters,
     clock,
     reload::{ConfigReloader, ReloadError, Reloaded},
     shared_call::SharedCall,
-    state::{HoldFile, SaveStatus, wait_resync_due},
+    state::{SaveStatus, wait_resync_due},
     status::{Counters, HookStatuses, NotReady, ReadinessCheck, ReadinessInputs, Ready},
 };
 
@@ -51,9 +54,9 @@ pub(crate) struct HostHandle {
     pub(super) crashed_after: Option<u64>,
     pub(super) state_directory: Option<Arc<Path>>,
     pub(super) readiness: Arc<ReadinessCheck>,
-    /// `None` in a child process and in the library, which ignore it.
-    pub(super) machine_hold: Option<HoldFile>,
-    /// Held while that is passed on to the engine.
+    /// `None` in a child process and in the library, which can't be held.
+    pub(super) holds: Option<HoldFiles>,
+    /// Taken while a hold is passed between its file and the engine.
     pub(super) hold_turn: Arc<Mutex<()>>,
     pub(super) started_at: Instant,
     pub(super) counters: Arc<Counters>,
@@ -81,7 +84,7 @@ impl HostHandle {
             state: SaveStatus::default(),
             crashed_after: None,
             state_directory: None,
-            machine_hold: None,
+            holds: None,
             hold_turn: Arc::default(),
             readiness: Arc::default(),
             started_at: now.instant,
@@ -208,10 +211,15 @@ impl HostHandle {
         let mut updated = self.engine.update_node(update).await?;
 
         // A client that only reads the node must not wait for the disk.
-        if is_change && let Err(reason) = self.state.wait_saved(self.engine.log().revision()).await {
-            updated.save_error = Some(reason.to_string());
+        if is_change {
+            updated.save_error = self.wait_saved().await.err();
         }
         Ok(updated)
+    }
+
+    /// Waits up to five seconds for the journal to have the latest event, and returns why it doesn't.
+    pub(super) async fn wait_saved(&self) -> Result<(), String> {
+        self.state.wait_saved(self.engine.log().revision()).await.map_err(|reason| reason.to_string())
     }
 
     /// Rereads the config file and the plugins, and applies them. The reload finishes even if you drop the future.
@@ -263,7 +271,7 @@ impl HostHandle {
         if !self.is_embedded {
             risks.extend(restart_risks::of_state(&health, self.state_directory.as_deref(), &self.members()));
         }
-        risks.extend(self.machine_hold.as_ref().and_then(restart_risks::of_machine_hold));
+        risks.extend(self.holds.iter().flat_map(restart_risks::of_holds));
 
         // A survey involves every daemon, so it only runs during a rotation.
         if findings.is_rotating {

@@ -1,15 +1,46 @@
-//! Passes the machine's hold on to the controller, and makes sure that no hold is taken for saved when it isn't.
+//! Keeps the holds' files and the controller in step, and makes sure that no hold is taken for saved when it isn't.
+
+use std::{io, path::PathBuf};
 
 use cluster_client::{NodeUpdate, UpdatedNode};
+use cluster_core::{MAINTENANCE_ATTRIBUTE, Member};
 use libcluster::UpdateError;
 use tracing::info;
 
 use super::HostHandle;
 use crate::state::HoldFile;
 
+/// Where a daemon's holds are stored. Without a path, a hold can't be saved.
+#[derive(Debug, Clone)]
+pub(crate) struct HoldPaths {
+    pub(crate) machine: Option<PathBuf>,
+    pub(crate) service: Option<PathBuf>,
+}
+
+/// The two holds that apply to a daemon's node.
+#[derive(Debug, Clone)]
+pub(super) struct HoldFiles {
+    pub(super) machine: HoldFile,
+    pub(super) service: HoldFile,
+}
+
+impl HoldFiles {
+    /// Reads the holds. `saved` is the local node in the journal, which is where release 0.1 stores a service's hold.
+    pub(super) fn open(paths: HoldPaths, saved: Option<&Member>) -> io::Result<Self> {
+        let held = saved.filter(|member| member.evidence.held && !member.evidence.hold_is_stored);
+        let reason = held.and_then(|member| member.attributes.get(MAINTENANCE_ATTRIBUTE));
+
+        let service = HoldFile::of_service(paths.service, reason.map(str::to_owned))?;
+        if let Some(reason) = service.reason() {
+            info!(reason, "service held");
+        }
+        Ok(Self { machine: HoldFile::of_machine(paths.machine)?, service })
+    }
+}
+
 /// Applies the changes that the machine's other daemons make.
 pub(crate) async fn follow_machine(host: HostHandle) {
-    let Some(hold) = &host.machine_hold else { return };
+    let Some(HoldFiles { machine: hold, .. }) = &host.holds else { return };
     let mut logged = None;
     loop {
         let changed = hold.changed();
@@ -32,7 +63,7 @@ pub(super) async fn set_machine(
     host: &HostHandle,
     reason: Option<String>,
 ) -> Result<Option<String>, UpdateError> {
-    let Some(hold) = &host.machine_hold else {
+    let Some(HoldFiles { machine: hold, .. }) = &host.holds else {
         let message =
             "this daemon belongs to an application, so it ignores the machine's hold; drain it instead";
         return if reason.is_some() { Err(UpdateError::Invalid(message.to_owned())) } else { Ok(None) };
@@ -49,17 +80,28 @@ async fn apply(host: &HostHandle, hold: &HoldFile) {
     host.engine.set_machine_hold(hold.reason()).await;
 }
 
-/// Updates the local node. Other changes can do without a state directory, but a hold is meant to outlast a reboot.
+/// Updates the local node, and saves a change of its hold.
 pub(super) async fn update_node(host: &HostHandle, update: NodeUpdate) -> Result<UpdatedNode, UpdateError> {
-    let is_hold = matches!(update.hold, Some(Some(_)));
-    let mut updated = host.update_node(update).await?;
+    let (Some(reason), Some(HoldFiles { service: hold, .. })) = (update.hold.clone(), host.holds.clone())
+    else {
+        return host.update_node(update).await;
+    };
+    // The journal has no say in the hold, but the other changes depend on it.
+    let needs_journal = update.draining.is_some() || !update.attributes.is_empty();
 
-    if is_hold && updated.save_error.is_none() {
-        updated.save_error = match &host.state_directory {
-            None => Some("the daemon has no state directory".to_owned()),
-            Some(directory) if !directory.exists() => Some("the state directory was deleted".to_owned()),
-            Some(_) => None,
-        };
-    }
-    Ok(updated)
+    // A client that hangs up must not leave a hold in effect that is never saved.
+    let host = host.clone();
+    let change = async move {
+        let turn = host.hold_turn.lock().await;
+        let mut updated = host.engine.update_node(update).await?;
+        hold.set(reason);
+        drop(turn);
+
+        updated.save_error = hold.wait_saved().await.err();
+        if needs_journal && updated.save_error.is_none() {
+            updated.save_error = host.wait_saved().await.err();
+        }
+        Ok(updated)
+    };
+    tokio::spawn(change).await.unwrap_or(Err(UpdateError::Stopping))
 }

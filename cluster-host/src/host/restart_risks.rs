@@ -9,11 +9,12 @@ use cluster_core::Snapshot;
 use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
 
+use super::holds::HoldFiles;
 use crate::{
     config::{self, Config, ConfigErrors, address::DerivedAddress},
     platform,
     reload::ConfigReloader,
-    state::{HoldFile, StateHealth},
+    state::StateHealth,
 };
 
 const CHECK_HELP: &str = "run 'cluster-host reload', which either applies the files or says why it can't";
@@ -35,7 +36,7 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     if directory.is_some_and(|directory| !directory.exists()) {
         return Some(risk(
             "the state directory was deleted, so a restart would lose all that it held",
-            "restart the daemon once `cluster-host check` passes, and then repeat any `drain`, `hold --instance` and `attributes`",
+            "restart the daemon once `cluster-host check` passes, and then repeat any `drain` and `attributes`",
         ));
     }
     if let StateHealth::Failing(reason) = health {
@@ -46,22 +47,33 @@ pub(super) fn of_state(health: &StateHealth, directory: Option<&Path>, snapshot:
     }
 
     let local = &snapshot.local()?.evidence;
-    let has_changes = local.drain.is_some() || local.held || !local.runtime_attributes.is_empty();
+    let has_changes = local.drain.is_some() || !local.runtime_attributes.is_empty();
     (*health == StateHealth::Off && has_changes).then(|| {
         risk(
-            "no state is saved, so a restart would undo the node's hold, drain and runtime attributes",
+            "no state is saved, so a restart would undo the node's drain and runtime attributes",
             "set `directory` in [state], and don't disable it",
         )
     })
 }
 
-/// Finds a change to the machine's hold that a restart would undo.
-pub(super) fn of_machine_hold(hold: &HoldFile) -> Option<Check> {
-    let error = hold.save_error()?;
-    Some(risk(
-        format!("a restart would undo the last change to the machine's hold: {error}"),
-        "check that the directory's disk has free space, and check its permissions",
-    ))
+/// Finds changes to the holds that a restart would undo.
+pub(super) fn of_holds(holds: &HoldFiles) -> Vec<Check> {
+    let mut risks = Vec::new();
+    for (owner, hold) in [("machine", &holds.machine), ("service", &holds.service)] {
+        if let Some(error) = hold.save_error() {
+            risks.push(risk(
+                format!("a restart would undo the last change to the {owner}'s hold: {error}"),
+                "check that the directory's disk has free space, and check its permissions",
+            ));
+        }
+    }
+    if holds.service.is_deleted() {
+        risks.push(risk(
+            "the file of the service's hold was deleted, so a restart would end the hold",
+            "run `hold --instance` again, or cancel the hold",
+        ));
+    }
+    risks
 }
 
 /// Warns about a slow disk. It's no restart risk, because only a crash would lose anything.

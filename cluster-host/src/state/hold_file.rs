@@ -1,4 +1,5 @@
-//! The machine's hold: one file with the reason, which all of the machine's daemons read and any of them can write.
+//! A hold's file, which has its reason. All of a machine's daemons follow the machine's, and any of them can write it. A
+//! service's belongs to its daemon.
 //!
 //! A change takes effect before it's saved, because a failing disk is a common reason for a hold.
 
@@ -12,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use libcluster::engine::limits::ATTRIBUTE_BYTES_MAX;
 use rustix::{
     fs::{Mode, OFlags},
     process::geteuid,
@@ -25,15 +27,15 @@ use super::{
 };
 use crate::io::atomic_file::{atomic_write, remove_if_present};
 
-const FILE: &str = "hold";
-/// How often the file is read, or a failed write is repeated. Unlike inotify, polling can't run out of watches.
+/// How often the machine's file is read, or a failed write is repeated. Unlike inotify, polling can't run out of watches.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// One daemon's view of the machine's hold. Its thread ends when the last clone is dropped.
+/// One daemon's view of a hold. Its thread ends when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub(crate) struct HoldFile {
     state: watch::Sender<State>,
     wake: mpsc::SyncSender<()>,
+    file: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -57,7 +59,7 @@ enum Entry {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 enum Progress {
-    /// The reason follows the file.
+    /// The file has the reason.
     #[default]
     Saved,
     /// The reason has yet to be written.
@@ -67,38 +69,64 @@ enum Progress {
 }
 
 impl HoldFile {
-    /// The reason has to fit in each node's 700 bytes, next to its other attributes.
+    /// The machine's reason has to fit in each node's 700 bytes, next to its other attributes.
     pub(crate) const REASON_BYTES_MAX: usize = 200;
     pub(crate) const NO_REASON: &str = "no reason given";
 
-    /// Reads the hold, and starts following it. Without a directory, it can't be saved.
-    pub(crate) fn open(directory: Option<PathBuf>) -> io::Result<Self> {
+    /// Reads the machine's hold, and starts following it. Without a file, it can't be saved.
+    pub(crate) fn of_machine(file: Option<PathBuf>) -> io::Result<Self> {
         let state = watch::Sender::new(State::default());
-        sync(&state, directory.as_deref());
-
-        let (wake, woken) = mpsc::sync_channel(1);
-        let shared = state.clone();
-        // Nothing waits for this thread, so a disk that hangs can't keep the daemon from exiting.
-        thread::Builder::new().name("machine-hold".to_owned()).spawn(move || {
-            while woken.recv_timeout(POLL_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
-                sync(&shared, directory.as_deref());
-            }
-        })?;
-        Ok(Self { state, wake })
+        sync(&state, file.as_deref());
+        Self::start(state, file, |_| true)
     }
 
-    /// Returns why the machine is held, if it is.
+    /// Reads a service's hold. If the file has none, it takes the one that `was_in_journal`.
+    ///
+    /// The file isn't followed afterwards, or deleting a state directory would put the service back at once.
+    pub(crate) fn of_service(file: Option<PathBuf>, was_in_journal: Option<String>) -> io::Result<Self> {
+        let state = watch::Sender::new(State::default());
+        sync(&state, file.as_deref());
+
+        // This has to be on disk before the journal says that it is.
+        if was_in_journal.is_some() && state.borrow().reason.is_none() {
+            state.send_modify(|state| state.change(was_in_journal));
+            sync(&state, file.as_deref());
+        }
+        Self::start(state, file, |state| state.progress != Progress::Saved)
+    }
+
+    /// Starts the thread, which goes to the disk after each change, and at intervals for as long as the state `is_due`.
+    fn start(
+        state: watch::Sender<State>,
+        file: Option<PathBuf>,
+        is_due: fn(&State) -> bool,
+    ) -> io::Result<Self> {
+        let (wake, woken) = mpsc::sync_channel(1);
+        let hold = Self { state: state.clone(), wake, file: file.clone() };
+
+        // Nothing waits for this thread, so a disk that hangs can't keep the daemon from exiting.
+        thread::Builder::new().name("hold".to_owned()).spawn(move || {
+            loop {
+                let interval = if is_due(&state.borrow()) { POLL_INTERVAL } else { Duration::MAX };
+                if woken.recv_timeout(interval) == Err(RecvTimeoutError::Disconnected) {
+                    return;
+                }
+                if is_due(&state.borrow()) {
+                    sync(&state, file.as_deref());
+                }
+            }
+        })?;
+        Ok(hold)
+    }
+
+    /// Returns the reason, if there is a hold.
     pub(crate) fn reason(&self) -> Option<String> {
         self.state.borrow().reason.clone()
     }
 
-    /// Holds or releases the machine, and starts saving that.
+    /// Sets or cancels the hold, and starts saving that.
     pub(crate) fn set(&self, reason: Option<String>) {
-        self.state.send_modify(|state| {
-            state.reason = reason;
-            state.changes += 1;
-            state.progress = Progress::Writing;
-        });
+        self.state.send_modify(|state| state.change(reason));
         let _already_woken = self.wake.try_send(());
     }
 
@@ -119,6 +147,14 @@ impl HoldFile {
         }
     }
 
+    /// Whether somebody has deleted the file of a hold that still applies.
+    pub(crate) fn is_deleted(&self) -> bool {
+        let State { reason, progress, .. } = self.state.borrow().clone();
+        reason.is_some()
+            && progress == Progress::Saved
+            && self.file.as_ref().is_some_and(|file| !file.exists())
+    }
+
     /// Returns a future that is ready once anything has changed after this call.
     pub(crate) fn changed(&self) -> impl Future<Output = ()> {
         let mut state = self.state.subscribe();
@@ -129,6 +165,12 @@ impl HoldFile {
 }
 
 impl State {
+    fn change(&mut self, reason: Option<String>) {
+        self.reason = reason;
+        self.changes += 1;
+        self.progress = Progress::Writing;
+    }
+
     /// Takes the hold from the file.
     fn follow(&mut self, file: &Path) {
         let entry = read(file);
@@ -143,7 +185,7 @@ impl State {
             Ok(Entry::Hold(reason)) => self.reason = Some(reason),
             Ok(Entry::Foreign) => self.reason = None,
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.reason = None,
-            // A fault must not put the machine back into service.
+            // A fault must not put anything back into service.
             Err(error) => {
                 if self.reason.is_none() && fs::symlink_metadata(file).is_ok_and(|it| is_trusted(&it)) {
                     self.reason = Some(format!("cannot read {}: {error}", file.display()));
@@ -154,13 +196,13 @@ impl State {
 }
 
 /// Writes this daemon's change if it has one, and otherwise reads those of the others.
-fn sync(state: &watch::Sender<State>, directory: Option<&Path>) {
+fn sync(state: &watch::Sender<State>, file: Option<&Path>) {
     let mut next = state.borrow().clone();
     if next.progress != Progress::Saved {
         next.progress =
-            save(directory, next.reason.as_deref()).map_or_else(Progress::Failed, |()| Progress::Saved);
-    } else if let Some(directory) = directory {
-        next.follow(&directory.join(FILE));
+            save(file, next.reason.as_deref()).map_or_else(Progress::Failed, |()| Progress::Saved);
+    } else if let Some(file) = file {
+        next.follow(file);
     }
 
     state.send_if_modified(|current| {
@@ -186,7 +228,7 @@ fn read(file: &Path) -> io::Result<Entry> {
     }
 
     let mut bytes = Vec::new();
-    opened.take(HoldFile::REASON_BYTES_MAX as u64).read_to_end(&mut bytes)?;
+    opened.take(ATTRIBUTE_BYTES_MAX as u64).read_to_end(&mut bytes)?;
     if bytes.trim_ascii().is_empty() {
         return Ok(Entry::Hold(HoldFile::NO_REASON.to_owned()));
     }
@@ -197,12 +239,12 @@ fn is_trusted(metadata: &Metadata) -> bool {
     metadata.is_file() && (metadata.uid() == 0 || metadata.uid() == geteuid().as_raw())
 }
 
-fn save(directory: Option<&Path>, reason: Option<&str>) -> Result<(), String> {
-    match (directory, reason) {
-        (Some(directory), _) => write(directory, reason).map_err(|error| {
+fn save(file: Option<&Path>, reason: Option<&str>) -> Result<(), String> {
+    match (file, reason) {
+        (Some(file), _) => write(file, reason).map_err(|error| {
             format!(
-                "cannot write to {}: {error}; make it writable, or set $STATE_DIRECTORY to a place that is",
-                directory.display()
+                "cannot write {}: {error}; make its directory writable, or set $STATE_DIRECTORY to one that is",
+                file.display()
             )
         }),
         (None, Some(_)) => Err("the daemon has neither $STATE_DIRECTORY nor $HOME".to_owned()),
@@ -210,13 +252,13 @@ fn save(directory: Option<&Path>, reason: Option<&str>) -> Result<(), String> {
     }
 }
 
-fn write(directory: &Path, reason: Option<&str>) -> io::Result<()> {
-    let file = directory.join(FILE);
+fn write(file: &Path, reason: Option<&str>) -> io::Result<()> {
     // Cancelling nothing has to work on a read-only file system too.
     if reason.is_none() && !file.exists() {
         return Ok(());
     }
 
+    let directory = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
     DirBuilder::new().recursive(true).mode(DIRECTORY_MODE).create(directory)?;
     // The daemons take turns, because they share the temporary file. Some network file systems can't lock a directory.
     let opened = File::open(directory)?;
@@ -224,9 +266,9 @@ fn write(directory: &Path, reason: Option<&str>) -> io::Result<()> {
 
     match reason {
         // Another daemon has received the same request, and has saved it.
-        Some(reason) if read(&file).is_ok_and(|entry| entry == Entry::Hold(reason.to_owned())) => {}
-        Some(reason) => return atomic_write(format!("{reason}\n").as_bytes(), &file, FILE_MODE),
-        None => remove_if_present(&file)?,
+        Some(reason) if read(file).is_ok_and(|entry| entry == Entry::Hold(reason.to_owned())) => {}
+        Some(reason) => return atomic_write(format!("{reason}\n").as_bytes(), file, FILE_MODE),
+        None => remove_if_present(file)?,
     }
     let _unsupported = opened.unlock();
     opened.sync_all()
@@ -243,7 +285,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let directory = home.path().join("machine");
         fs::write(&directory, "a file is in the way").unwrap();
-        let [one, other] = [(); 2].map(|()| HoldFile::open(Some(directory.clone())).unwrap());
+        let [one, other] = [(); 2].map(|()| HoldFile::of_machine(Some(directory.join("hold"))).unwrap());
 
         one.set(Some("disk".to_owned()));
         one.wait_saved().await.unwrap_err();
@@ -258,8 +300,8 @@ mod tests {
     #[test]
     fn a_link_or_a_directory_is_no_hold() {
         let home = tempfile::tempdir().unwrap();
-        let file = home.path().join(FILE);
-        let reason = || HoldFile::open(Some(home.path().to_owned())).unwrap().reason();
+        let file = home.path().join("hold");
+        let reason = || HoldFile::of_machine(Some(file.clone())).unwrap().reason();
         fs::write(home.path().join("private"), "marker").unwrap();
 
         std::os::unix::fs::symlink("private", &file).unwrap();

@@ -9,7 +9,9 @@ use crate::text::prefixed;
 /// Combines the machine's hold with the local node's own hold and drain.
 pub(crate) fn current(machine: Option<String>, snapshot: &Snapshot) -> Holds {
     let node = snapshot.local();
-    let service = node.filter(|it| it.evidence.held).and_then(|it| it.attributes.get(MAINTENANCE_ATTRIBUTE));
+    let service = node
+        .filter(|it| it.evidence.held)
+        .map(|it| it.attributes.get(MAINTENANCE_ATTRIBUTE).unwrap_or_default());
     Holds::builder()
         .machine(machine)
         .service(service.map(str::to_owned))

@@ -150,6 +150,11 @@ fn long_a_cloned_machine_joins_as_a_new_node() {
 
         lab::tool("cp", &["-a", &format!("{}/.", disk.path().display()), copy.path().to_str().unwrap()], "");
         let clone = start(lab, 2, &lines(&copy), SEEDS);
+        // An image that is made during a hold stays held.
+        wait_state(&clone, &web(2), "leaving");
+        let cancel = Request::patch("/v1/node").body(json!({ "hold": null }).to_string()).unwrap();
+        assert_eq!(clone.client().send(cancel).unwrap().status(), 200);
+
         for host in [&original, &clone] {
             wait_state(host, &web(2), "up");
             wait_state(host, &web(1), "leaving");

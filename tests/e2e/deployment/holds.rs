@@ -1,18 +1,25 @@
-//! Runs random commands on a machine with real daemons, and compares who serves with a model of three flags.
+//! Holds and drains. One test runs random commands on a machine with real daemons, and compares who serves with a model of
+//! three flags.
 
-use std::{fmt::Write as _, fs, path::PathBuf};
+use std::{
+    fmt::Write as _,
+    fs::{self, DirBuilder},
+    os::unix::fs::DirBuilderExt as _,
+    path::PathBuf,
+};
 
 use rustix::process::Signal;
-use serde_json::Value;
+use serde_json::{Value, json};
+use tempfile::TempDir;
 use test_support::{
     Process,
     http::{Client, Request},
-    random, tied, wait_for, write_file,
+    random, read_released, tied, wait_for, write_file,
 };
 
 use crate::harness::{
     dns::ask,
-    host::{Host, Launch, cluster_host, outcome},
+    host::{Host, Launch, cluster_host, outcome, private_directory},
     lab::{self, Lab},
 };
 
@@ -90,6 +97,75 @@ fn long_a_held_service_stays_held_when_its_daemon_restarts_on_a_read_only_disk()
             outcome(&host.cli("status")).1.contains("the state directory can't be written").then_some(())
         });
     });
+}
+
+/// Returns the config of a `db` with this name, which saves its state in `home` unless `more` says otherwise.
+fn db(name: &str, more: &str, home: &TempDir) -> Launch {
+    Launch {
+        config: format!("{more}\nnode = {{ name = '{name}', service = 'db' }}"),
+        plugins: home.path().to_owned(),
+        env: vec![("XDG_STATE_HOME".to_owned(), home.path().display().to_string())],
+        ..Launch::default()
+    }
+}
+
+/// Starts a daemon, and returns its node's hold.
+fn hold_at_start(launch: Launch) -> Value {
+    let host = Host::start(launch);
+    let hold = host.get("/v1/holds")["service"].take();
+    assert_eq!(host.members()["members"][0]["state"], if hold.is_null() { "up" } else { "leaving" });
+    host.terminate();
+    hold
+}
+
+fn set_hold(launch: Launch, reason: Option<&str>) {
+    let host = Host::start(launch);
+    host.members();
+    let response =
+        host.client().send(Request::patch("/v1/node").body(json!({ "hold": reason }).to_string()).unwrap());
+    let updated: Value = serde_json::from_str(response.unwrap().body()).unwrap();
+    assert!(updated["member"].is_object() && updated["save_error"].is_null(), "{updated}");
+    host.kill();
+}
+
+#[test]
+fn a_services_hold_lasts_until_it_is_cancelled_whatever_its_name_and_journal() {
+    let home = private_directory();
+    set_hold(db("db@10.0.0.1", "", &home), Some("backup"));
+    for (name, more) in
+        [("db@10.0.0.1", ""), ("db@10.0.0.7", ""), ("new@h", ""), ("db@h", "state.enabled = false")]
+    {
+        assert_eq!(hold_at_start(db(name, more, &home)), "backup", "{name}");
+    }
+    fs::write(home.path().join("cluster-host/default-db@10.0.0.1/journal"), "damaged").unwrap();
+    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), "backup");
+    assert_eq!(hold_at_start(db("db@10.0.0.1", "cluster = 'staging'", &home)), Value::Null);
+
+    // The journals under the other names still show the node as held.
+    set_hold(db("new@h", "", &home), None);
+    assert_eq!(hold_at_start(db("db@10.0.0.7", "", &home)), Value::Null);
+}
+
+#[test]
+fn a_services_hold_is_in_its_configured_state_directory() {
+    let [volume, first_home, second_home] = [(); 3].map(|()| private_directory());
+    let more = format!("state.directory = {:?}", volume.path());
+    set_hold(db("db@10.0.0.1", &more, &first_home), Some("backup"));
+    assert_eq!(hold_at_start(db("db@10.0.0.7", &more, &second_home)), "backup");
+}
+
+#[test]
+fn a_hold_in_the_journal_of_the_last_release_carries_over() {
+    let home = private_directory();
+    let directory = home.path().join("cluster-host/default-db@10.0.0.1");
+    DirBuilder::new().recursive(true).mode(0o700).create(&directory).unwrap();
+    fs::write(directory.join("journal"), read_released("held-journal")).unwrap();
+
+    for name in ["db@10.0.0.1", "db@10.0.0.7"] {
+        assert_eq!(hold_at_start(db(name, "", &home)), "restoring a backup", "{name}");
+    }
+    set_hold(db("db@10.0.0.7", "", &home), None);
+    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), Value::Null);
 }
 
 impl Machine<'_> {
@@ -172,12 +248,9 @@ impl Machine<'_> {
         write_file(CONFIG.as_ref(), &config);
     }
 
-    /// Reboots with new node names. A service's own hold belongs to its node, so only the machine's remains.
+    /// Reboots with new node names.
     fn move_elsewhere(&mut self) {
         self.place += 1;
-        for service in &mut self.services {
-            service.is_held = false;
-        }
         self.reboot();
     }
 

@@ -32,6 +32,7 @@ pub struct EngineBuilder {
     restored: Option<Restored>,
     incarnation: Option<u64>,
     update: NodeUpdate,
+    hold: Option<String>,
     machine_hold: Option<String>,
     is_sidecar: bool,
     is_ready: bool,
@@ -92,6 +93,7 @@ impl EngineBuilder {
             restored: None,
             incarnation: None,
             update: NodeUpdate::default(),
+            hold: None,
             machine_hold: None,
             is_sidecar: false,
             is_ready: true,
@@ -121,6 +123,12 @@ impl EngineBuilder {
     #[must_use]
     pub fn with_sidecar(self, is_sidecar: bool) -> Self {
         Self { is_sidecar, ..self }
+    }
+
+    /// Sets the node's own hold, which the caller keeps across restarts because it outlasts the node's name and its log.
+    #[must_use]
+    pub fn with_hold(self, hold: Option<String>) -> Self {
+        Self { hold, ..self }
     }
 
     /// Sets the [machine's hold](EngineHandle::set_machine_hold) that the node starts with.
@@ -216,8 +224,8 @@ impl EngineBuilder {
         tracker.set_ready(self.is_ready);
         if self.is_sidecar {
             tracker.set_sidecar();
-            if let Some(saved) = saved {
-                tracker.restore(saved, is_same_boot);
+            if let Some(saved) = continued {
+                tracker.restore(saved);
             }
         }
         if is_checked {
@@ -228,6 +236,7 @@ impl EngineBuilder {
         {
             warn!(err = %error, "earlier changes of the local node are ignored");
         }
+        tracker.set_hold(self.hold.clone());
         tracker.set_machine_hold(self.machine_hold.clone());
         tracker
     }

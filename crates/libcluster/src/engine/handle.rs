@@ -163,8 +163,7 @@ impl EngineHandle {
         self.ready.send_replace(is_ready);
     }
 
-    /// Sets why the whole machine is out of service, or that it isn't. Unlike the node's own hold, this isn't in the log, so
-    /// the caller has to keep it across restarts.
+    /// Sets why the whole machine is out of service, or that it isn't. The caller has to keep that across restarts.
     pub async fn set_machine_hold(&self, reason: Option<String>) {
         let _turn = self.change_turn.lock().await;
         let _stopped = self.commands.send(Command::SetMachineHold(reason)).await;

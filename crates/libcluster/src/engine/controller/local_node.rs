@@ -77,7 +77,7 @@ pub(crate) struct LocalNodeTracker {
     drains: u64,
     /// The operator's reason for holding this service.
     hold: Option<String>,
-    /// The reason for holding the whole machine. It isn't saved with the node.
+    /// The reason for holding the whole machine.
     machine_hold: Option<String>,
     /// The sockets that the draining application listens on.
     sockets: BTreeSet<u64>,
@@ -130,35 +130,34 @@ impl LocalNodeTracker {
         Self { configured: local.attributes.clone(), local, ..Self::default() }
     }
 
-    /// Picks up where the node was before the daemon restarted. Only a hold survives a reboot.
-    pub(crate) fn restore(&mut self, saved: &Member, is_same_boot: bool) {
-        if saved.evidence.held {
-            self.hold = saved.attributes.get(MAINTENANCE_ATTRIBUTE).map(str::to_owned);
-        }
+    /// Picks up where the node was before the daemon restarted, during the same boot.
+    pub(crate) fn restore(&mut self, saved: &Member) {
+        let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
+        self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
+        let roles = saved.attributes.list(ROLES_ATTRIBUTE);
+        self.roles = roles.map(|role| (role.to_owned(), RoleState::Awaited)).collect();
 
-        if is_same_boot {
-            let change = |key: &String| (key.clone(), saved.attributes.get(key).map(str::to_owned));
-            self.overrides = saved.evidence.runtime_attributes.iter().map(change).collect();
-            let roles = saved.attributes.list(ROLES_ATTRIBUTE);
-            self.roles = roles.map(|role| (role.to_owned(), RoleState::Awaited)).collect();
-
-            self.is_drained = saved.evidence.drain.is_some();
-            let drain = saved.evidence.drain.as_deref().cloned().unwrap_or_default();
-            self.sockets = drain.sockets;
-            self.run = if drain.has_ended {
-                Run::Ended
-            } else if saved.state == MemberState::Discovered {
-                Run::Unseen
-            } else {
-                Run::Running
-            };
-        }
+        self.is_drained = saved.evidence.drain.is_some();
+        let drain = saved.evidence.drain.as_deref().cloned().unwrap_or_default();
+        self.sockets = drain.sockets;
+        self.run = if drain.has_ended {
+            Run::Ended
+        } else if saved.state == MemberState::Discovered {
+            Run::Unseen
+        } else {
+            Run::Running
+        };
         self.refresh();
     }
 
     /// Marks the daemon as a sidecar.
     pub(crate) fn set_sidecar(&mut self) {
         self.is_sidecar = true;
+    }
+
+    pub(crate) fn set_hold(&mut self, reason: Option<String>) {
+        self.hold = reason;
+        self.refresh();
     }
 
     pub(crate) fn set_machine_hold(&mut self, reason: Option<String>) {
