@@ -58,7 +58,7 @@ def run(versions, setup):
     with tempfile.TemporaryDirectory() as directory, (versions / f"{setup}.log").open("wb") as log:
         site = SETUPS[setup](versions, Path(directory), log)
         try:
-            print(f"test {setup} ... ok: {roll_forward_and_back(site)}", flush=True)
+            print(f"test {setup} ... ok: {site.exercise()}", flush=True)
             return True
         except (AssertionError, OSError):
             print(f"test {setup} ... FAILED with {site.running}; see {log.name}\n{traceback.format_exc()}", flush=True)
@@ -105,6 +105,10 @@ class FixedList:
         # For each machine, its events with their times, and the process that follows them.
         self.events, self.followers = {}, {}
 
+    def exercise(self):
+        """Runs the test, and returns its summary."""
+        return roll_forward_and_back(self)
+
     def form(self):
         for machine in INSTANCES:
             self.prepare(machine)
@@ -141,20 +145,20 @@ class FixedList:
             epoch = self.members(machine)["epoch"]
             if machine != WATCHER:
                 self.command(machine, "attributes", f"next={version}")
-            self.restart(machine, version)
+            self.restart(machine, version, self.wait_complete)
             after = self.members(machine)
             has_attribute = all(
                 member["attributes"].get("next") == version for member in after["members"] if member["self"]
             )
             assert after["epoch"] == epoch and has_attribute, f"machine {machine} has lost its state"
 
-    def restart(self, machine, version):
+    def restart(self, machine, version, wait):
         self.restarting = machine
         self.daemons[machine].terminate()
         self.daemons[machine].wait()
         self.running[machine] = version
         self.start(machine)
-        self.wait_complete()
+        wait()
         self.restarting = None
 
     def kill(self, victim):
@@ -191,12 +195,12 @@ class FixedList:
         events = [(at, json.loads(line)) for at, line in self.events[machine] if at >= since]
         return {event["node"]: at for at, event in reversed(events) if event["type"] in ("node_down", "node_left")}
 
-    def check_dns(self, expected):
+    def check_dns(self, expected, absent=(), query=QUERY):
         watcher, was_restarting = self.daemons[WATCHER], self.restarting == WATCHER
         with self.network.inside(WATCHER), socket.socket(type=socket.SOCK_DGRAM) as client:
             client.settimeout(5)
             client.connect(("127.0.0.1", 8600))
-            client.send(QUERY)
+            client.send(query)
             try:
                 response = client.recv(512)
             except OSError:
@@ -204,8 +208,8 @@ class FixedList:
                     "DNS does not answer"
                 )
                 return
-        missing = [machine for machine in expected if b"\0\4" + socket.inet_aton(address(machine)) not in response]
-        assert not missing, f"DNS lacks the machines {missing}"
+        listed = {machine for machine in INSTANCES if b"\0\4" + socket.inet_aton(address(machine)) in response}
+        assert listed >= set(expected) and listed.isdisjoint(absent), f"DNS has the machines {listed}"
 
     def wait_complete(self):
         """Waits until each daemon has all instances up, and each of them answers its failure detector."""
@@ -251,15 +255,18 @@ class FixedList:
         server.daemon_threads = True
         threading.Thread(target=server.serve_forever, daemon=True).start()
 
+    def node(self, machine):
+        return 'node = { service = "web", port = 8080, check.http = "/" }'
+
     def start(self, machine):
-        role = 'node = { service = "web", port = 8080, check.http = "/" }'
+        role = self.node(machine)
         if machine == WATCHER:
             role = 'dns = { listen = "127.0.0.1:8600", domain = "consul" }'
         config, installed = self.directory / f"{machine}.toml", self.versions / self.running[machine]
         config.write_text(f'secret = "{SECRET}"\n{role}\n{self.discovery}')
         command = [installed / "cluster-host", "run", "--config", config, "--plugins", installed / "plugins"]
         self.daemons[machine] = self.spawn(
-            machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory
+            machine, [*command, "--listen", self.api(machine)], STATE_DIRECTORY=self.directory / f"state-{machine}"
         )
 
     def spawn(self, machine, command, output=None, **variables):
@@ -280,6 +287,61 @@ class Seeds(FixedList):
         super().form()
 
 
+class Maintenance(Seeds):
+    """Only the primary serves. The other instances are held or drained, and no step may lose any of that."""
+
+    PRIMARY = 3
+    PRIMARY_QUERY = QUERY[:12] + b"\7primary" + QUERY[12:]
+    EXPECTED = {
+        name(1): ("leaving", {"maintenance": "backup"}),
+        name(2): ("leaving", {}),
+        name(3): ("up", {"roles": "primary", "tags": "canary"}),
+        name(4): ("leaving", {"maintenance": "disk"}),
+    }
+
+    def exercise(self):
+        self.form()
+        self.hold_service(1, "backup")
+        self.command(2, "drain")
+        self.command(3, "attributes", "tags=canary")
+        self.command(4, "hold", "--reason", "disk")
+        self.wait_expected()
+
+        others = set(INSTANCES) - {self.PRIMARY}
+        with repeating(lambda: self.check_dns([self.PRIMARY], others), REQUEST_SECONDS):
+            for version in ("new", "old", "new"):
+                for machine in (1, 3, WATCHER, 2, 4):
+                    self.restart(machine, version, self.wait_expected)
+                    self.check_dns([self.PRIMARY], others, self.PRIMARY_QUERY)
+        return "both holds, a drain, a role and an attribute have lasted through 15 restarts"
+
+    def node(self, machine):
+        role = json.dumps(["true" if machine == self.PRIMARY else "false"])
+        return f'node = {{ service = "web", port = 8080, check.http = "/", roles.primary.exec = {role} }}'
+
+    def hold_service(self, machine, reason):
+        """`hold --instance` only finds a daemon at its default socket."""
+        body = json.dumps({"hold": reason})
+        head = f"PATCH /v1/node HTTP/1.0\r\ncontent-type: application/json\r\ncontent-length: {len(body)}"
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(self.api(machine).removeprefix("unix:"))
+            client.sendall(f"{head}\r\n\r\n{body}".encode())
+            assert client.recv(512).startswith(b"HTTP/1.0 200"), f"machine {machine} refuses the hold"
+
+    def wait_expected(self):
+        def is_expected(machine):
+            time.sleep(0.1)
+            result, shown = self.members(machine), {}
+            for member in result.get("members", []):
+                attributes = member["attributes"].items()
+                chosen = {key: value for key, value in attributes if key in ("maintenance", "roles", "tags")}
+                shown[member["name"]] = (member["state"], chosen)
+            return shown == self.EXPECTED and not result.get("unconfirmed")
+
+        for machine in MACHINES:
+            wait_until(f"the holds, the drain and the role at machine {machine}", lambda: is_expected(machine))
+
+
 class Elixir(FixedList):
     """Releases with the package, and gossip by multicast. On machine 4, the package runs the other version's program."""
 
@@ -295,7 +357,7 @@ class Elixir(FixedList):
         with self.touching(machine):
             self.command(machine, "drain")
             time.sleep(DRAIN_SECONDS)
-            self.restart(machine, version)
+            self.restart(machine, version, self.wait_complete)
 
     def start(self, machine):
         if machine == WATCHER:
@@ -318,7 +380,7 @@ class Elixir(FixedList):
         )
 
 
-SETUPS = {"list": FixedList, "seeds": Seeds, "elixir": Elixir}
+SETUPS = {"list": FixedList, "seeds": Seeds, "maintenance": Maintenance, "elixir": Elixir}
 
 if __name__ == "__main__":
     sys.exit(main())
