@@ -28,6 +28,7 @@ mod libcluster;
 mod links;
 mod page;
 mod promises;
+mod restarts;
 mod run;
 mod test_sets;
 

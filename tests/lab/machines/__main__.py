@@ -112,9 +112,10 @@ def install(machines, files):
         machine.write("/srv/application.py", APPLICATION)
         machine.write("/etc/systemd/system/web.service", unit("/usr/bin/python3 /srv/application.py"))
         machine.write("/etc/systemd/system/web.service.d/drain.conf", block("drain.md", "ExecStop="))
+        machine.write("/etc/systemd/system/exporter.service", unit("/usr/bin/python3 -m http.server -d /mnt 9100"))
         machine.write("/etc/systemd/system/worker.service", unit("/bin/sleep infinity"))
         machine.write("/srv/cluster.toml", config)
-        machine.run(block("services.md", "dpkg --install") + "systemctl enable --now web worker")
+        machine.run(block("services.md", "dpkg --install") + "systemctl enable --now web exporter worker")
         machine.write(
             "/etc/cluster-host/hosted.json", block("services.md", "rds.example").replace("shop.rds.example", "10.0.9.9")
         )
@@ -172,7 +173,7 @@ def reboot_each(machines):
     """Reboot each machine under traffic"""
     for index, machine in enumerate(machines):
         with traffic(machines[index - 1]):
-            # This drain has no restart of an application to end it.
+            # The exporter has no start hook to end this drain.
             machine.run("cluster-host drain --instance exporter")
             machine.reboot()
             wait_all_up(machines)
