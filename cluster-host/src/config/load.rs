@@ -2,6 +2,7 @@
 //! Parsing a part stops at its first error, but that doesn't hide the errors of the other parts.
 
 use std::{
+    borrow::Cow,
     collections::BTreeMap,
     fs::File,
     io::Read as _,
@@ -12,7 +13,10 @@ use std::{
 
 use cluster_core::TopologyName;
 use cluster_loader::PluginRegistry;
-use cluster_sdk::config::{ConfigError, key_path};
+use cluster_sdk::{
+    config::{ConfigError, key_path},
+    decode_text,
+};
 use libcluster::engine::limits::SECRETS_MAX;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
@@ -364,9 +368,5 @@ fn read_file(path: &Path) -> Result<String, String> {
             "the file has more than {CONFIG_BYTES_MAX} bytes, which is too much for a configuration"
         ));
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = error.as_bytes().get(..error.utf8_error().valid_up_to()).unwrap_or_default();
-        let line = 1 + valid.iter().filter(|byte| **byte == b'\n').count();
-        format!("line {line} is not valid UTF-8")
-    })
+    decode_text(&bytes).map(Cow::into_owned).map_err(|error| error.to_string())
 }

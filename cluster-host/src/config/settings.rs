@@ -105,8 +105,8 @@ pub(crate) struct ApiConfig {
     #[serde(default, deserialize_with = "node::listen")]
     #[schemars(with = "Option<String>")]
     pub(crate) probe_listen: Option<ListenAddress>,
-    /// File of client tokens for a port, one per line. Only its owner and group may read it (mode 0440).
-    /// Changes apply immediately.
+    /// File of client tokens for a port, one per line, with `#` for comments. Only its owner and group may read it
+    /// (mode 0440). Changes apply immediately.
     pub(crate) token_file: Option<PathBuf>,
     /// TLS for a port.
     pub(crate) tls: Option<TlsConfig>,

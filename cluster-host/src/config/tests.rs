@@ -361,6 +361,8 @@ fn reports_why_a_file_cannot_be_read() {
     "#]]
     .assert_eq(&load("latin.toml", Some(b"# one\ncluster = '\xe9'\n")));
     assert_eq!(load("good.toml", Some(b"cluster = 'a'\n")), "");
+    let utf16 = Vec::from_iter("\u{feff}cluster = 'a'\r\n".encode_utf16().flat_map(u16::to_le_bytes));
+    assert_eq!(load("powershell.toml", Some(&utf16)), "");
     assert_eq!(load("full.toml", Some(&vec![b'\n'; 1024 * 1024])), "");
 }
 

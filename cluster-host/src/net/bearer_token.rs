@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use cluster_sdk::decode_text;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
@@ -74,41 +75,63 @@ fn read_hashes(path: &Path) -> Result<Vec<TokenHash>, CredentialFileError> {
 
 /// Returns a file's tokens, of which there is at least one. Clients send the first.
 pub(super) fn read_tokens(path: &Path) -> Result<Vec<String>, CredentialFileError> {
-    let wrong = |why: &str| CredentialFileError::new(path, why);
-    let bytes = read_private(path)?;
-    let text = str::from_utf8(&bytes).map_err(|_error| wrong("is not UTF-8"))?;
-    let tokens: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let is_token =
-        |token: &&str| token.len() >= TOKEN_BYTES_MIN && token.bytes().all(|byte| byte.is_ascii_graphic());
-    if tokens.is_empty() {
-        Err(wrong("contains no token; create one with: openssl rand -hex 32"))
-    } else if tokens.len() > TOKENS_MAX {
-        Err(wrong(&format!("contains {} tokens; the maximum is {TOKENS_MAX}", tokens.len())))
-    } else if tokens.iter().any(|token| token.starts_with("${") && token.ends_with('}')) {
-        Err(wrong("contains an unexpanded variable such as ${NAME}; put the token itself there"))
-    } else if !tokens.iter().all(is_token) {
-        Err(wrong(&format!(
-            "contains an invalid token; use at least {TOKEN_BYTES_MIN} ASCII characters without spaces"
-        )))
-    } else {
-        Ok(tokens.into_iter().map(str::to_owned).collect())
+    parse_tokens(&read_private(path)?).map_err(|why| CredentialFileError::new(path, why))
+}
+
+/// Parses one token per line. A word that begins with `#` starts a comment.
+fn parse_tokens(bytes: &[u8]) -> Result<Vec<String>, String> {
+    let text = decode_text(bytes).map_err(|error| error.to_string())?;
+
+    let mut tokens = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let words = Vec::from_iter(line.split_whitespace().take_while(|word| !word.starts_with('#')));
+        match words[..] {
+            [] => {}
+            [word] if word.starts_with("${") && word.ends_with('}') => {
+                return Err(format!(
+                    "line {number} is an unexpanded variable such as ${{NAME}}; put the token itself there"
+                ));
+            }
+            [word] if is_token(word) => tokens.push(word.to_owned()),
+            _ => {
+                return Err(format!(
+                    "line {number} is not a token; use at least {TOKEN_BYTES_MIN} ASCII characters without spaces, \
+                     or begin a comment with #"
+                ));
+            }
+        }
     }
+
+    match tokens.len() {
+        0 => Err("contains no token; create one with: openssl rand -hex 32".to_owned()),
+        1..=TOKENS_MAX => Ok(tokens),
+        count => Err(format!("contains {count} tokens; the maximum is {TOKENS_MAX}")),
+    }
+}
+
+fn is_token(word: &str) -> bool {
+    word.len() >= TOKEN_BYTES_MIN && word.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
-
     use super::*;
 
     #[test]
-    fn an_unexpanded_variable_is_no_token() {
-        let mut file = tempfile::NamedTempFile::new().unwrap();
-        writeln!(file, "0123456789abcdef").unwrap();
-        read_tokens(file.path()).unwrap();
+    fn comments_and_a_byte_order_mark_are_no_tokens() {
+        let file = "\u{feff}# Prometheus\r\n 0123456789abcdef \r\n\r\n#revoked-0123456789\r\n0123456789#abcdef # CI\r\n";
+        assert_eq!(parse_tokens(file.as_bytes()).unwrap(), ["0123456789abcdef", "0123456789#abcdef"]);
+    }
 
-        writeln!(file, "${{TOKEN_FROM_A_TEMPLATE}}").unwrap();
-        let error = read_tokens(file.path()).unwrap_err().to_string();
-        assert!(error.contains("unexpanded variable"), "{error}");
+    #[test]
+    fn an_invalid_line_is_named_but_not_quoted() {
+        for (line, problem) in [
+            ("${hunter2_FROM_A_TEMPLATE}", "line 2 is an unexpanded variable"),
+            ("hunter2", "line 2 is not a token"),
+            ("Bearer hunter2-0123456789", "line 2 is not a token"),
+        ] {
+            let error = parse_tokens(format!("0123456789abcdef\n{line}\n").as_bytes()).unwrap_err();
+            assert!(error.starts_with(problem) && !error.contains("hunter2"), "{error}");
+        }
     }
 }

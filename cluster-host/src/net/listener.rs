@@ -58,7 +58,7 @@ pub enum ListenError {
     Unprotected(SocketAddr, &'static str),
     /// The token file, the certificate or the key cannot be used.
     #[error("cannot listen on {0}: {1}")]
-    Access(ListenAddress, #[source] CredentialFileError),
+    Access(ListenAddress, CredentialFileError),
     /// Another process is listening on the address.
     #[error("cannot listen on {0}: another process listens there")]
     InUse(ListenAddress),

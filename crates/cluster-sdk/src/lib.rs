@@ -205,6 +205,7 @@ pub use self::{
         report_error::ReportError,
         requests::{Operation, StopReason},
         secret::{SECRET_BYTES_MAX, Secret, SecretError},
+        text::{NotTextError, decode_text},
     },
 };
 #[cfg(feature = "abi")]

@@ -10,7 +10,7 @@
 
 use std::{env, ffi::OsString, fs, io, path::PathBuf};
 
-use cluster_sdk::Reason;
+use cluster_sdk::{Reason, decode_text};
 
 use super::local_epmd::host_error;
 use crate::small_file;
@@ -66,14 +66,15 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<String>, Reason> {
     let mut tried = Vec::new();
     for file in files {
         let path = file.display().to_string();
-        let text = match small_file::read(file).and_then(|bytes| io::read_to_string(bytes.as_slice())) {
-            Ok(text) => text,
+        let bytes = match small_file::read(file) {
+            Ok(bytes) => bytes,
             Err(err) if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 tried.push(path);
                 continue;
             }
             Err(err) => return Err(Reason::new(format!("cannot read {path}: {err}"))),
         };
+        let text = decode_text(&bytes).map_err(|err| format!("cannot read {path}: {err}"))?;
 
         return match parse(&text) {
             // The file may still be being written, so this is no reason to remove the nodes.

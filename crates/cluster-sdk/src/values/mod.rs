@@ -9,3 +9,4 @@ pub(crate) mod properties;
 pub(crate) mod report_error;
 pub(crate) mod requests;
 pub(crate) mod secret;
+pub(crate) mod text;

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 use cluster_sdk::{
     ConfigError, Environment, Reason, Secret,
     config::key_path,
+    decode_text,
     http::{HttpClient, HttpOptions, Url},
     process::Command,
     schemars::JsonSchema,
@@ -185,7 +186,8 @@ impl Token {
     ///
     /// [RFC 6749, section 5.1]: https://www.rfc-editor.org/rfc/rfc6749#section-5.1
     fn parse(output: &[u8], requested_at: Instant) -> Result<Self, Reason> {
-        let text = str::from_utf8(output).unwrap_or_default().trim();
+        let text = decode_text(output).unwrap_or_default();
+        let text = text.trim();
         let json: Value = serde_json::from_str(text).unwrap_or_default();
         let token = json.get("access_token").and_then(Value::as_str).unwrap_or(text);
         let is_document = token.starts_with(['{', '[', '"', '<']);

@@ -26,7 +26,7 @@ use std::{
     fmt::Display,
 };
 
-use cluster_sdk::{Node, Reason, View};
+use cluster_sdk::{Node, NotTextError, Reason, View, decode_text};
 use serde_json::Value;
 
 pub(crate) use self::mapping::Mapping;
@@ -87,9 +87,9 @@ pub(crate) struct ParsedNodes {
 /// Why a list can't be parsed at all.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ParseError {
-    /// The content is not UTF-8.
-    #[error("line {0} is not UTF-8")]
-    NotUtf8(usize),
+    /// The content is not text.
+    #[error(transparent)]
+    NotText(#[from] NotTextError),
     /// No entry has a valid name, so the text may not be a list at all.
     #[error("no entry is valid; {0}")]
     NoValidEntry(Reason),
@@ -313,11 +313,7 @@ pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, Pars
 
 /// Parses JSON or one name per line. The first character decides which, unless `select` requires JSON.
 pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
-    let text = str::from_utf8(bytes).map_err(|err| {
-        let before = bytes.iter().take(err.valid_up_to());
-        ParseError::NotUtf8(before.filter(|byte| **byte == b'\n').count() + 1)
-    })?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+    let text = &*decode_text(bytes)?;
     let found = if mapping.select.is_some()
         || (text.trim_start().starts_with(['[', '{']) && !starts_with_ipv6(text))
     {

@@ -96,7 +96,7 @@ fn a_text_without_a_valid_line_is_invalid() {
     );
     check_error("<html>", json!({}), "no entry is valid; line 1: node name \"<html>\" is not");
     let err = parse(b"a@h\nb\xff@h", &Mapping::default()).unwrap_err();
-    assert_eq!(err.to_string(), "line 2 is not UTF-8");
+    assert_eq!(err.to_string(), "line 2 is not valid UTF-8");
 }
 
 #[test]

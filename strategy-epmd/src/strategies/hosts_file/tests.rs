@@ -108,3 +108,10 @@ proptest! {
         prop_assert_eq!(parse(&written).unwrap(), hosts.into_iter().collect::<Vec<_>>());
     }
 }
+
+#[test]
+fn a_byte_order_mark_is_not_a_part_of_the_first_line() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, "\u{feff}'db1.example'.\r\n").unwrap();
+    assert_eq!(read(&[file.path().to_owned()]).unwrap(), ["db1.example"]);
+}

@@ -1,0 +1,55 @@
+//! Turns the bytes of a user's file or variable into text.
+
+use std::borrow::Cow;
+
+/// The error returned when bytes are not text. It doesn't quote them, since they may be a secret.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not valid UTF-8")]
+#[non_exhaustive]
+pub struct NotTextError {
+    /// The line of the first invalid byte, counted from 1.
+    pub line: usize,
+}
+
+/// Decodes what a user has saved: UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell writes it.
+///
+/// The byte order mark is dropped. Everything else stays, including line endings.
+///
+/// ```
+/// assert_eq!(cluster_sdk::decode_text(b"\xef\xbb\xbfapp@10.0.0.1\r\n")?, "app@10.0.0.1\r\n");
+/// # Ok::<(), cluster_sdk::NotTextError>(())
+/// ```
+///
+/// # Errors
+/// Fails for any other encoding, and for binary data. Replacing the invalid bytes would make different secrets or
+/// names equal.
+pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotTextError> {
+    let (text, _encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    if is_malformed {
+        let valid = text.chars().take_while(|it| *it != char::REPLACEMENT_CHARACTER);
+        return Err(NotTextError { line: 1 + valid.filter(|it| *it == '\n').count() });
+    }
+    Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The marks are those of <https://encoding.spec.whatwg.org/#bom-sniff>.
+    #[test]
+    fn a_byte_order_mark_selects_the_encoding_and_is_dropped() {
+        for bytes in
+            [&b"\xc3\xa9\n"[..], b"\xef\xbb\xbf\xc3\xa9\n", b"\xff\xfe\xe9\0\n\0", b"\xfe\xff\0\xe9\0\n"]
+        {
+            assert_eq!(decode_text(bytes).unwrap(), "é\n", "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_bytes_are_refused_with_their_line() {
+        for (bytes, line) in [(&b"\x80"[..], 1), (b"one\r\ncaf\xe9\n", 2), (b"\xff\xfea\0\n\0\0\xd8", 2)] {
+            assert_eq!(decode_text(bytes), Err(NotTextError { line }), "{bytes:?}");
+        }
+    }
+}
