@@ -24,7 +24,7 @@ defmodule ClusterHost do
   | `name` | Name of this instance, for the functions of this module. Without the argument, they use the first instance that is running. |
   | `seeds` | Addresses of a few machines to [join through](#module-seeds). |
   | `cluster` | The cluster's name, such as `"production"`. Required with seeds. |
-  | `secret` | A secret from `cluster-host keygen` for the failure detector and `authenticated_gossip`, in place of the cookie. It turns the failure detector on. |
+  | `secret` | A secret from `cluster-host keygen` for the failure detector and `authenticated_gossip`, in place of the cookie. It turns the failure detector on. White space around it is dropped, unless you write `[exact: secret]`. |
   | `failure_detector` | With `true`, a dead machine is `:down` after about a second. Its secret defaults to the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
   | `readiness` | With `true`, this node keeps the list of `ready_nodes/0`, and is ready only while `ClusterHost.Ready` runs. |
   | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
@@ -81,7 +81,7 @@ defmodule ClusterHost do
           {:topologies, [{atom(), topology()}]}
           | {:seeds, [seed()]}
           | {:cluster, String.t()}
-          | {:secret, String.t() | [String.t()]}
+          | {:secret, String.t() | keyword() | [String.t() | keyword()]}
           | {:query, query() | [query()] | :ignore}
           | {:name, atom() | {:global, term()} | {:via, module(), term()}}
           | {:failure_detector, boolean() | [failure_detector_option()]}
@@ -116,7 +116,7 @@ defmodule ClusterHost do
           {:disconnect_after, non_neg_integer() | String.t() | nil}
           | {:timeout, pos_integer() | String.t()}
           | {:port, :inet.port_number()}
-          | {:secret, String.t() | [String.t()]}
+          | {:secret, String.t() | keyword() | [String.t() | keyword()]}
           | {atom(), term()}
 
   @typedoc "The option `name` of `start_link/1`, or the process that it returns."

@@ -5,7 +5,7 @@
 -export([options/1, program/1, dynamic_program/0, start_message/1, functions/1, warnings/1, delegated/1]).
 -export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1]).
 -export([instance_options/0, uses_cookie/1, is_alone/1, needs_outage_rule/1]).
--export([is_guarded/1, attribute_keys/1, table/2, value/2, text/1, is_text/1, invalid/3]).
+-export([is_guarded/1, attribute_keys/1, table/2, value/2, exact/1, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
 %% A topology that libcluster runs also has a `source`, which decides whether a node may be connected.
@@ -586,11 +586,22 @@ is_keyed_by_cookie(#{config := Config} = Topology, Options) ->
 cookie() ->
     case erlang:get_cookie() of
         nocookie -> 'this node has no cookie yet';
-        Cookie -> Cookie
+        Cookie -> exact(Cookie)
     end.
 
 
 has_secret(Options) -> maps:get(secret, Options, nil) =/= nil.
+
+
+%% Keeps cluster-host from trimming a secret that Erlang, libcluster or Postgrex uses as it is. A secret with nothing to
+%% trim stays plain text, which every version of cluster-host accepts.
+-spec exact(term()) -> term().
+exact(Secret) ->
+    IsText = is_atom(Secret) orelse is_text(Secret) orelse io_lib:printable_unicode_list(Secret),
+    case IsText andalso re:run(text(Secret), "^[^!-~]|[^!-~]\\z", [{capture, none}]) of
+        match -> #{exact => Secret};
+        _ -> Secret
+    end.
 
 
 %% JSON has no type for bytes.

@@ -239,6 +239,8 @@ config(postgres, Config, Options) ->
 config(gossip, #{secret := <<>>} = Config, _) ->
     {run, Gossip, Warnings} = broadcast(Config#{secret := <<"0x">>, secret_is_hex => true}),
     {run, Gossip, ["secret is empty, so any machine on the network can add nodes" | Warnings]};
+config(authenticated_gossip, #{secret := Secret} = Config, _) ->
+    broadcast(Config#{secret := cluster_host_config:exact(Secret)});
 config(Strategy, Config, _) when Strategy =:= gossip; Strategy =:= authenticated_gossip ->
     broadcast(Config);
 config(_, Config, _) ->

@@ -42,7 +42,7 @@ translate(Written, Cookie) ->
 password(Config) ->
     case option(password, "PGPASSWORD", <<>>, Config) of
         <<>> -> nil;
-        Password -> Password
+        Password -> cluster_host_config:exact(Password)
     end.
 
 

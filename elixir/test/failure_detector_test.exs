@@ -85,6 +85,22 @@ defmodule FailureDetectorTest do
     start_clustered("b", options)
   end
 
+  test "the option secret loses its white space, but the cookie and libcluster's secret keep theirs" do
+    gossip = &[shop: [strategy: &1, config: [multicast_if: "127.0.0.1", port: 45_871] ++ &2]]
+    ours = gossip.("authenticated_gossip", [])
+
+    trimmed = for secret <- ["key", " key\n"], do: start_clustered("a", secret: secret, topologies: ours)
+    wait_for_cluster(trimmed)
+
+    libcluster = gossip.(Cluster.Strategy.AuthenticatedGossip, secret: "cookie\n")
+    exact = [by_cookie, by_secret, by_libcluster] = [start("b"), start("c"), start("d")]
+    for node <- exact, do: call(node, :erlang, :set_cookie, [:"cookie\n"])
+    start_child(by_cookie, ClusterHost.child_spec(topologies: ours))
+    start_child(by_secret, ClusterHost.child_spec(secret: [exact: "cookie\n"], topologies: ours))
+    start_child(by_libcluster, ClusterHost.child_spec(topologies: libcluster))
+    wait_until(fn -> member(by_secret, by_cookie) && member(by_secret, by_libcluster) end)
+  end
+
   test "disconnect_after is refused where it cannot work" do
     a = start("a")
     shop = [strategy: "epmd", config: [hosts: ["b@127.0.0.1"]]]

@@ -4,7 +4,7 @@ defmodule PostgresTest do
   import TestNode
 
   @moduletag :real
-  @password "it's a \\ password?"
+  @password "it's a \\ password? "
 
   setup_all do
     directory = Path.join(System.tmp_dir!(), "cluster_host-postgres-#{System.pid()}")

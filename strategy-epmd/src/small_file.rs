@@ -1,4 +1,4 @@
-//! Reads the small files that the options name: cookies, certificates, keys and `.hosts.erlang`.
+//! Reads the small files that the options name: certificates, keys and `.hosts.erlang`.
 
 use std::{
     fs::{self, File},

@@ -160,14 +160,23 @@ impl Config {
     /// Returns the sources of the secrets: `secret`, or the Erlang cookie. Empty if datagrams are not
     /// protected.
     pub(crate) fn secrets(&self, kind: StrategyKind) -> Vec<Secret> {
-        if kind == StrategyKind::Gossip || !self.secret.is_empty() {
-            return self.secret.clone();
+        match kind {
+            // libcluster hashes its secret as it is.
+            StrategyKind::Gossip if !self.secret_is_hex => {
+                self.secret.iter().cloned().map(Secret::exact).collect()
+            }
+            StrategyKind::Authenticated if self.secret.is_empty() => vec![self.cookie()],
+            StrategyKind::Gossip | StrategyKind::Authenticated => self.secret.clone(),
         }
+    }
+
+    fn cookie(&self) -> Secret {
         let home = || PathBuf::from(std::env::var_os("HOME").unwrap_or_default()).join(".erlang.cookie");
-        vec![match &self.cookie_env {
+        let cookie = match &self.cookie_env {
             Some(variable) => Secret::env(variable),
             None => Secret::file(self.cookie_file.clone().unwrap_or_else(home)),
-        }]
+        };
+        cookie.exact()
     }
 
     /// Whether heartbeats are meant for this machine only.

@@ -116,5 +116,5 @@ impl FailureDetectorConfig {
 /// Returns the Erlang cookie in its usual place.
 pub(super) fn default_cookie() -> Secret {
     let home = PathBuf::from(std::env::var_os("HOME").unwrap_or_default());
-    Secret::file(home.join(".erlang.cookie"))
+    Secret::file(home.join(".erlang.cookie")).exact()
 }

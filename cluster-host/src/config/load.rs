@@ -335,6 +335,8 @@ fn resolve_files(secret: &mut Value, directory: &Path) {
         for secret in secrets.iter_mut() {
             resolve_files(secret, directory);
         }
+    } else if let Some(exact) = secret.get_mut("exact") {
+        resolve_files(exact, directory);
     } else if let Some(Value::String(file)) = secret.get_mut("file")
         && !file.is_empty()
     {

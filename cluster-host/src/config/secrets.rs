@@ -33,7 +33,7 @@ pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
             // It may only be readable by the daemon, or appear later.
             Err(_) => continue,
         };
-        let is_inline = secret == Secret::inline(&value);
+        let is_inline = secret.is_inline();
 
         if value == PUBLISHED {
             errors.add_with_help(path, "is a published example", KEYGEN_HELP);

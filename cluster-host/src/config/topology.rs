@@ -109,7 +109,7 @@ impl TopologyConfig {
     /// Returns the Erlang cookie that serves as the strategy's secret, if one does.
     pub(super) fn cookie(&self) -> Option<Secret> {
         let file = self.properties.cookie_file.as_ref().map(Secret::file);
-        file.or_else(|| self.properties.cookie_env.as_ref().map(Secret::env))
+        file.or_else(|| self.properties.cookie_env.as_ref().map(Secret::env)).map(Secret::exact)
     }
 
     /// Whether the members are learned from seeds.

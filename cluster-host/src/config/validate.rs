@@ -188,7 +188,7 @@ fn different_cookie(topology: &TopologyConfig) -> Option<&'static str> {
     let of_strategy = topology.cookie()?;
     let option = |key| connector.config.get(key)?.as_str();
     let named = option("cookie_file").map(Secret::file).or_else(|| option("cookie_env").map(Secret::env));
-    let of_connector = named.unwrap_or_else(default_cookie);
+    let of_connector = named.map_or_else(default_cookie, Secret::exact);
     if connector.name != CONNECTOR_DEFAULT || of_strategy == of_connector {
         return None;
     }

@@ -26,7 +26,7 @@ use crate::{
 /// use cluster_client::Client;
 ///
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-/// let client = Client::new("https://app.example:4444".parse()?).with_token("0123456789abcdef")?;
+/// let client = Client::new("https://app.example:4444".parse()?).with_token("0123456789abcdef\n")?;
 /// for member in client.members().await?.members {
 ///     println!("{} is {}", member.name, member.state);
 /// }
@@ -62,11 +62,13 @@ impl Client {
         Self { http: HttpClient::new(address) }
     }
 
-    /// Sends a token with each request.
+    /// Sends a token with each request. A byte order mark and white space around it are dropped, so you can pass a
+    /// one-line file as it is.
     ///
     /// # Errors
     /// Fails if the token contains characters that aren't allowed in a header.
     pub fn with_token(mut self, token: &str) -> Result<Self, Error> {
+        let token = token.trim_start_matches('\u{feff}').trim();
         let mut value = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_invalid| {
             Error::new(ErrorKind::PermissionDenied, "the API token contains invalid characters")
         })?;

@@ -23,7 +23,7 @@ pub(crate) fn find(path: &Path, wanted: [&str; 4]) -> Result<Option<String>> {
         }
         return Ok(None);
     }
-    let text = Secret::file(path).reveal()?;
+    let text = Secret::file(path).exact().reveal()?;
     Ok(text.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
         let [host, port, dbname, user, password] = fields(line).first_chunk()?.clone();
         let is_match = [host, port, dbname, user]

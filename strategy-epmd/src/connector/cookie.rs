@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_sdk::Reason;
+use cluster_sdk::{Reason, Secret};
 
 use crate::small_file;
 
@@ -32,9 +32,9 @@ pub(crate) enum CookieSource {
 
 /// The cookie itself. `Debug` hides it.
 pub(crate) struct Cookie {
-    bytes: Vec<u8>,
-    /// The path of its file, if that is world-readable.
-    pub(crate) exposed: Option<PathBuf>,
+    text: String,
+    /// Whether it's in a world-readable file.
+    pub(crate) is_exposed: bool,
 }
 
 impl CookieSource {
@@ -43,33 +43,50 @@ impl CookieSource {
     /// # Errors
     /// Why it couldn't be read, and how to fix that. The next attempt reads it again.
     pub(crate) fn read(&self) -> Result<Cookie, Reason> {
-        match self {
-            Self::File(path) => {
-                let bytes = small_file::read(path).map_err(|error| {
-                    Reason::new(format!("cannot read the cookie file {path:?}: {error}")).with_help(format!(
-                        "write the cookie of the cluster (erlang:get_cookie() on a node) to {self}, readable by the \
-                         user of cluster-host; without Erlang, set connect = \"none\""
-                    ))
-                })?;
-                Cookie::from_file(&bytes, path)
-            }
-            Self::Variable(variable) => {
-                let value = env::var_os(variable).ok_or_else(|| {
-                    Reason::new(format!("the environment variable {variable} with the cookie is not set"))
-                        .with_help(format!("set {variable} in the environment of cluster-host"))
-                })?;
-                Cookie::parse(value.as_encoded_bytes(), self)
-            }
+        let secret = match self {
+            Self::File(path) => Secret::file(path),
+            Self::Variable(variable) => Secret::env(variable),
             Self::Home => {
                 let home = env::var_os("HOME").ok_or_else(|| {
                     Reason::new("neither $HOME nor cookie_file nor cookie_env is set").with_help(HOME_HELP)
                 })?;
-                let path = Path::new(&home).join(HOME_FILE);
-                let bytes = small_file::read(&path).map_err(|error| {
-                    Reason::new(format!("cannot read the cookie in {path:?}: {error}")).with_help(HOME_HELP)
-                })?;
-                Cookie::from_file(&bytes, &path)
+                Secret::file(Path::new(&home).join(HOME_FILE))
             }
+        };
+        let is_exposed = secret.path().and_then(small_file::mode).is_some_and(|mode| mode & 0o004 != 0);
+
+        let text = secret.exact().reveal().map_err(|error| {
+            Reason::from_error(&error)
+                .context(format_args!("cannot read the cookie in {self}"))
+                .with_help(self.help())
+        })?;
+        // A variable that was filled from a file has that file's line ending.
+        let text = text.trim_end_matches(['\r', '\n']);
+
+        let problem = if text.is_empty() {
+            "is empty".to_owned()
+        } else if text.len() > COOKIE_BYTES_MAX {
+            format!("has more than {COOKIE_BYTES_MAX} bytes")
+        } else if text.contains('\n') {
+            "has several lines".to_owned()
+        } else if text.starts_with('\u{feff}') {
+            "begins with a byte order mark, which Erlang refuses".to_owned()
+        } else {
+            return Ok(Cookie { text: text.to_owned(), is_exposed });
+        };
+        Err(Reason::new(format!("the cookie in {self} {problem}"))
+            .with_help("write the cookie as one line of ASCII"))
+    }
+
+    /// Returns the fix for a cookie that can't be read.
+    fn help(&self) -> &'static str {
+        match self {
+            Self::File(_) => {
+                "write the cookie of the cluster (erlang:get_cookie() on a node) to that file, readable by the user of \
+                 cluster-host; without Erlang, set connect = \"none\""
+            }
+            Self::Variable(_) => "set that variable to the cookie, in the environment of cluster-host",
+            Self::Home => HOME_HELP,
         }
     }
 }
@@ -85,33 +102,8 @@ impl fmt::Display for CookieSource {
 }
 
 impl Cookie {
-    fn from_file(content: &[u8], path: &Path) -> Result<Self, Reason> {
-        let mut cookie = Self::parse(content, path.display())?;
-        if small_file::mode(path).is_some_and(|mode| mode & 0o004 != 0) {
-            cookie.exposed = Some(path.to_owned());
-        }
-        Ok(cookie)
-    }
-
-    fn parse(bytes: &[u8], place: impl fmt::Display) -> Result<Self, Reason> {
-        // Editors and `echo` add a line ending that isn't part of the cookie.
-        let bytes = bytes.strip_suffix(b"\n").unwrap_or(bytes);
-        let bytes = bytes.strip_suffix(b"\r").unwrap_or(bytes);
-
-        let message = if bytes.is_empty() {
-            format!("the cookie in {place} is empty")
-        } else if bytes.len() > COOKIE_BYTES_MAX {
-            format!("the cookie in {place} has more than {COOKIE_BYTES_MAX} bytes")
-        } else if bytes.contains(&b'\n') {
-            format!("the cookie in {place} has several lines")
-        } else {
-            return Ok(Self { bytes: bytes.to_vec(), exposed: None });
-        };
-        Err(Reason::new(message).with_help("write the cookie as one line"))
-    }
-
     pub(crate) fn reveal(&self) -> &[u8] {
-        &self.bytes
+        self.text.as_bytes()
     }
 }
 

@@ -77,11 +77,12 @@ pub(super) async fn check_node(config: &ErlangConfig, node: &NodeName, local: &L
 
 fn check_cookie(config: &ErlangConfig, cookie: &Result<Cookie, Reason>) -> Check {
     match cookie {
-        Ok(Cookie { exposed: None, .. }) => Check::pass("cookie", format!("read from {}", config.cookie())),
-        Ok(Cookie { exposed: Some(path), .. }) => {
-            let message = format!("{} can be read by every user of this machine", path.display());
-            let help = format!("run chmod 0400 {0}, or chmod 0440 {0} for a group", path.display());
-            Check::warn("cookie", message, help)
+        Ok(Cookie { is_exposed: false, .. }) => {
+            Check::pass("cookie", format!("read from {}", config.cookie()))
+        }
+        Ok(Cookie { is_exposed: true, .. }) => {
+            let message = format!("{} can be read by every user of this machine", config.cookie());
+            Check::warn("cookie", message, "run chmod 0400, or chmod 0440 for a group")
         }
         Err(error) => Check::fail("cookie", error.message(), error.help().unwrap_or_default()),
     }

@@ -45,6 +45,21 @@ fn secrets_are_one_or_a_list() {
     assert_eq!(secrets(json!([{ "file": "/run/secrets/gossip" }, { "env": "OLD" }])).len(), 2);
 }
 
+#[test]
+fn only_the_secrets_that_erlang_reads_too_keep_their_white_space() {
+    let cookie = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&cookie, " key \n\n").unwrap();
+    for (kind, config, key) in [
+        (StrategyKind::Gossip, json!({ "secret": " key\n" }), " key\n"),
+        (StrategyKind::Gossip, json!({ "secret": "0x00\n", "secret_is_hex": true }), "0x00"),
+        (StrategyKind::Authenticated, json!({ "secret": " key\n" }), "key"),
+        (StrategyKind::Authenticated, json!({ "cookie_file": cookie.path() }), " key "),
+    ] {
+        let secrets = parse::<Config>(config.clone()).unwrap().secrets(kind);
+        assert_eq!(secrets[0].reveal().unwrap(), key, "{config}");
+    }
+}
+
 /// `strategies NAME` shows each option with its meaning and its default.
 #[test]
 fn options_are_described() {

@@ -2,24 +2,21 @@
 
 use std::path::PathBuf;
 
-use cluster_sdk::Reason;
+use cluster_sdk::{Reason, Secret};
 use http::HeaderValue;
 use parking_lot::Mutex;
-
-/// Maximum size of a token in bytes. Most have about 1,000.
-const TOKEN_BYTES_MAX: usize = 64 * 1024;
 
 /// The token file. It is reread for each request, which is only about once a minute.
 #[derive(Debug)]
 pub(crate) struct TokenFile {
-    path: PathBuf,
+    file: Secret,
     /// Last valid token. It is used while the file is missing or empty, as in the official clients.
     last: Mutex<Option<HeaderValue>>,
 }
 
 impl TokenFile {
     pub(crate) fn new(path: PathBuf) -> Self {
-        Self { path, last: Mutex::new(None) }
+        Self { file: Secret::file(path), last: Mutex::new(None) }
     }
 
     /// Returns the value of the `Authorization` header. Fails only if the file has never had a valid token.
@@ -33,18 +30,12 @@ impl TokenFile {
     }
 
     fn read(&self) -> Result<HeaderValue, Reason> {
-        let path = &self.path;
-        let text = std::fs::read_to_string(path)
-            .map_err(|err| format!("cannot read the token file {path:?}: {err}"))?;
-
-        // A hand-written file ends with a newline, which isn't part of the token.
-        let token = text.trim();
-        let invalid = || Reason::new(format!("the token file {path:?} is empty or invalid"));
-        if token.is_empty() || token.len() > TOKEN_BYTES_MAX {
-            return Err(invalid());
-        }
-
-        let mut header = HeaderValue::try_from(format!("Bearer {token}")).map_err(|_error| invalid())?;
+        let token = self
+            .file
+            .reveal()
+            .map_err(|err| Reason::from_error(&err).context("the service account's token"))?;
+        let mut header = HeaderValue::try_from(format!("Bearer {token}"))
+            .map_err(|_error| "the service account's token contains a character that headers cannot have")?;
         header.set_sensitive(true);
         Ok(header)
     }
@@ -60,16 +51,17 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("token");
         let file = TokenFile::new(path.clone());
-        assert!(file.header().unwrap_err().message().starts_with("cannot read the token file"));
+        assert!(file.header().unwrap_err().message().contains("No such file"));
         for wrong in ["", " \n", "s3cret\nof two lines"] {
             std::fs::write(&path, wrong).unwrap();
             let err = file.header().unwrap_err();
             assert!(
-                err.message().ends_with("is empty or invalid") && !err.to_string().contains("s3cret"),
+                err.message().starts_with("the service account's token")
+                    && !err.to_string().contains("s3cret"),
                 "{err}"
             );
         }
-        std::fs::write(&path, "  s3cret-1\n").unwrap();
+        std::fs::write(&path, "\u{feff}  s3cret-1\n").unwrap();
         assert_eq!(file.header().unwrap(), "Bearer s3cret-1");
         std::fs::write(&path, "s3cret-2").unwrap();
         assert_eq!(file.header().unwrap(), "Bearer s3cret-2");

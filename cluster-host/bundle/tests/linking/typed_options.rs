@@ -55,8 +55,10 @@ fn option_paths(schema: &Value, root: &Value) -> BTreeSet<String> {
     }
     for (key, option) in schema["properties"].as_object().into_iter().flatten() {
         paths.insert(key.clone());
-        // `file` and `env` are the forms of a secret, which have their own test.
-        let nested = option_paths(option, root).into_iter().filter(|path| path != "file" && path != "env");
+        // These are the forms of a secret, which have their own test.
+        let is_form =
+            |path: &String| ["file", "env", "exact", "exact/file", "exact/env"].contains(&path.as_str());
+        let nested = option_paths(option, root).into_iter().filter(|path| !is_form(path));
         paths.extend(nested.map(|path| format!("{key}/{path}")));
     }
     paths

@@ -54,7 +54,7 @@ A topology needs only a `strategy` or a list of `seeds`. `connect` selects the c
 - Unknown keys are errors.
 - `${VAR}` and `${VAR:-default}` in a string are replaced by the environment variable. Write `$$` for one `$`.
 - A duration is `"500ms"`, `"30s"`, `"1m30s"`, `"2h"`, or a number of milliseconds, as in libcluster.
-- A secret is a string, `{ file = "/run/secrets/token" }` or `{ env = "TOKEN" }`. Secrets are never printed.
+- A secret is a string, `{ file = "/run/secrets/token" }` or `{ env = "TOKEN" }`. It loses a byte order mark and [surrounding white space](../operations/security.md#how-secrets-are-read), and is never printed.
 - `opts.deadline = "5s"` in the tables below means `opts = { deadline = "5s" }`. A separate table works too.
 - [Reloading the configuration](../operations/reload.md) describes what each change does while the daemon runs.
 

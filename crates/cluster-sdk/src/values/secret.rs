@@ -1,7 +1,7 @@
 //! Secrets in configs: a string, a file or an environment variable.
 
 use std::{
-    fmt,
+    env, fmt,
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
@@ -12,10 +12,17 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use serde_json::Value;
 
+use super::text::decode_text;
+
 /// The maximum size of a secret, in bytes.
 pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
+/// The maximum size of a secret's file, which has room for a CRLF at its end.
+const FILE_BYTES_MAX: u64 = SECRET_BYTES_MAX + 2;
 
 /// Secret in a config: `"inline"`, `{ file = "/run/secrets/key" }` or `{ env = "KEY" }`.
+///
+/// The value loses a byte order mark and surrounding white space, so it's the same however it was saved or passed.
+/// `{ exact = … }` around any of the three forms turns that off: see [`Secret::exact`].
 ///
 /// The value is never printed or serialized: the output is `***`. Two secrets are equal if their sources are.
 /// To compare their values, use [`Secret::reveal`].
@@ -28,13 +35,23 @@ pub const SECRET_BYTES_MAX: u64 = 64 * 1024;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
-pub struct Secret(Source);
+pub struct Secret {
+    source: Source,
+    reading: Reading,
+}
 
 #[derive(Clone, PartialEq, Eq)]
 enum Source {
     Inline(String),
     File(PathBuf),
     Env(String),
+}
+
+/// How the bytes of a source become the value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reading {
+    Trimmed,
+    Exact,
 }
 
 /// The error returned when a secret can't be read. The message names its source, never its value.
@@ -77,40 +94,55 @@ impl Secret {
     /// Creates a secret from its value.
     #[must_use]
     pub fn inline(value: impl Into<String>) -> Self {
-        Self(Source::Inline(value.into()))
+        Self::trimmed(Source::Inline(value.into()))
     }
 
     /// Creates a secret that is read from a file.
     #[must_use]
     pub fn file(path: impl Into<PathBuf>) -> Self {
-        Self(Source::File(path.into()))
+        Self::trimmed(Source::File(path.into()))
     }
 
     /// Creates a secret that is read from an environment variable.
     #[must_use]
     pub fn env(name: impl Into<String>) -> Self {
-        Self(Source::Env(name.into()))
+        Self::trimmed(Source::Env(name.into()))
+    }
+
+    /// Keeps a byte order mark and white space, for a value that has to match another program's, as an Erlang cookie does.
+    ///
+    /// A file still loses its final line breaks, as it does when Erlang reads a cookie, or a shell runs `$(cat FILE)`.
+    ///
+    /// ```
+    /// use cluster_sdk::Secret;
+    /// assert_eq!(Secret::inline(" hunter2\n").reveal()?, "hunter2");
+    /// assert_eq!(Secret::inline(" hunter2\n").exact().reveal()?, " hunter2\n");
+    /// # Ok::<(), cluster_sdk::SecretError>(())
+    /// ```
+    #[must_use]
+    pub fn exact(self) -> Self {
+        Self { reading: Reading::Exact, ..self }
     }
 
     /// Reads the secret's value.
     ///
-    /// Files are reread on every call, so you can rotate a secret without a restart. One trailing newline is stripped
-    /// from a file.
+    /// Files are reread on every call, so you can rotate a secret without a restart. A file holds one secret, even if
+    /// it has several lines.
     ///
     /// # Errors
-    /// Returns a [`SecretError`] if the source is missing, empty, too large or not UTF-8, or if the value has
+    /// Returns a [`SecretError`] if the source is missing, empty, too large or not text, or if the value has
     /// the form `${NAME}`.
     pub fn reveal(&self) -> Result<String, SecretError> {
-        let value = match &self.0 {
+        let bytes = match &self.source {
             Source::Inline(value) if is_variable(value) => return Err(SecretError::Unexpanded),
-            Source::Inline(value) => value.clone(),
+            Source::Inline(value) => value.clone().into_bytes(),
             Source::File(path) => self.read_file(path)?,
-            Source::Env(name) => match std::env::var(name) {
-                Ok(value) => value,
-                Err(std::env::VarError::NotPresent) => return Err(SecretError::Unset(name.clone())),
-                Err(std::env::VarError::NotUnicode(_)) => return Err(SecretError::NotUtf8(self.source())),
-            },
+            Source::Env(name) => {
+                env::var_os(name).ok_or_else(|| SecretError::Unset(name.clone()))?.into_encoded_bytes()
+            }
         };
+
+        let value = self.value_of(&bytes).ok_or_else(|| SecretError::NotUtf8(self.source()))?;
         if value.is_empty() {
             return Err(SecretError::Empty(self.source()));
         }
@@ -126,13 +158,19 @@ impl Secret {
     /// Returns the path, if the secret comes from a file.
     #[must_use]
     pub fn path(&self) -> Option<&Path> {
-        if let Source::File(path) = &self.0 { Some(path) } else { None }
+        if let Source::File(path) = &self.source { Some(path) } else { None }
+    }
+
+    /// Whether the value itself was given, rather than a file or a variable.
+    #[must_use]
+    pub fn is_inline(&self) -> bool {
+        matches!(self.source, Source::Inline(_))
     }
 
     /// Describes where the secret comes from, such as its file path, without revealing it. Use this in messages.
     #[must_use]
     pub fn source(&self) -> String {
-        match &self.0 {
+        match &self.source {
             Source::Inline(_) => "the config".to_owned(),
             Source::File(path) => format!("file {path:?}"),
             Source::Env(name) => format!("environment variable {name:?}"),
@@ -142,27 +180,48 @@ impl Secret {
     /// Returns the form that deserializes to this secret. Unlike `Serialize`, it contains an inline value, so don't log it.
     #[must_use]
     pub fn into_config(self) -> Value {
-        match self.0 {
+        let source = match self.source {
             Source::Inline(value) => Value::String(value),
             Source::File(path) => serde_json::json!({ "file": path.to_string_lossy() }),
             Source::Env(name) => serde_json::json!({ "env": name }),
+        };
+        match self.reading {
+            Reading::Trimmed => source,
+            Reading::Exact => serde_json::json!({ "exact": source }),
         }
     }
 
-    fn read_file(&self, path: &PathBuf) -> Result<String, SecretError> {
+    fn trimmed(source: Source) -> Self {
+        Self { source, reading: Reading::Trimmed }
+    }
+
+    fn read_file(&self, path: &PathBuf) -> Result<Vec<u8>, SecretError> {
         let failed = |source| SecretError::File { path: path.clone(), source };
         // Check before opening, because opening a pipe blocks until it has a writer. Follow symlinks, since that is how
         // secrets are mounted.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
             return Err(SecretError::NotAFile(path.clone()));
         }
+
         let mut bytes = Vec::new();
-        // Read up to the limit, plus a trailing newline, plus one byte to detect an oversized file.
         let file = File::open(path).map_err(failed)?;
-        file.take(SECRET_BYTES_MAX + 2).read_to_end(&mut bytes).map_err(failed)?;
-        let text = String::from_utf8(bytes).map_err(|_not_text| SecretError::NotUtf8(self.source()))?;
-        let line = text.strip_suffix("\r\n").or_else(|| text.strip_suffix('\n'));
-        Ok(line.unwrap_or(&text).to_owned())
+        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(failed)?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(SecretError::TooLarge(self.source()));
+        }
+        Ok(bytes)
+    }
+
+    /// Returns the value in the source's bytes, or `None` if they aren't text.
+    fn value_of(&self, bytes: &[u8]) -> Option<String> {
+        let value = match (self.reading, &self.source) {
+            (Reading::Trimmed, _) => decode_text(bytes).ok()?.trim().to_owned(),
+            (Reading::Exact, Source::File(_)) => {
+                str::from_utf8(bytes).ok()?.trim_end_matches(['\r', '\n']).to_owned()
+            }
+            (Reading::Exact, Source::Inline(_) | Source::Env(_)) => str::from_utf8(bytes).ok()?.to_owned(),
+        };
+        Some(value)
     }
 }
 
@@ -188,8 +247,14 @@ impl<'de> Deserialize<'de> for Secret {
     /// Written by hand, because a derived implementation would print unexpected values.
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         // Serde's own errors quote the value, and even a number may be a secret that someone forgot to quote.
-        let source = Source::parse(Value::deserialize(deserializer)?);
-        source.map(Self).map_err(de::Error::custom)
+        let (value, reading) = match Value::deserialize(deserializer)? {
+            Value::Object(mut table) if table.keys().eq(["exact"]) => {
+                (table.remove("exact").unwrap_or_default(), Reading::Exact)
+            }
+            value => (value, Reading::Trimmed),
+        };
+        let source = Source::parse(value).map_err(de::Error::custom)?;
+        Ok(Self { source, reading })
     }
 }
 
@@ -202,21 +267,25 @@ impl JsonSchema for Secret {
         "Secret".into()
     }
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
-        let kept = |key: &str, what: &str| {
+        let text = |description: &str| json_schema!({ "type": "string", "minLength": 1, "description": description });
+        let table = |key: &str, value: Schema| {
             json_schema!({
                 "type": "object",
-                "properties": { key: { "type": "string", "minLength": 1, "description": what } },
+                "properties": { key: value },
                 "required": [key],
                 "additionalProperties": false,
             })
         };
+        let inline = json_schema!({ "type": "string", "minLength": 1 });
+        let file = table("file", text("the file whose content is the secret"));
+        let env = table("env", text("the environment variable whose value is the secret"));
+        let exact = json_schema!({
+            "description": "a secret that keeps its surrounding white space",
+            "anyOf": [inline, file, env],
+        });
         json_schema!({
             "description": "a secret: the text itself, { file = PATH } or { env = NAME }",
-            "anyOf": [
-                { "type": "string", "minLength": 1 },
-                kept("file", "the file whose content is the secret"),
-                kept("env", "the environment variable whose value is the secret"),
-            ],
+            "anyOf": [inline, table("exact", exact), file, env],
         })
     }
 }
@@ -270,12 +339,12 @@ mod tests {
             ("one", Ok("one")),
             ("two\n", Ok("two")),
             ("three\r\n", Ok("three")),
-            ("four\n\n", Ok("four\n")),
-            ("five\r", Ok("five\r")),
-            ("\n", Err("is empty")),
+            ("# four\nlines\n", Ok("# four\nlines")),
+            (" \n", Err("is empty")),
             ("${KEY}\n", Err("is an unexpanded variable such as ${NAME}; put the value itself there")),
             (&format!("{largest}\n"), Ok(largest.as_str())),
             (&format!("{largest}y"), Err("has more than 65536 bytes")),
+            (&format!("{largest}\n\n\ny"), Err("has more than 65536 bytes")),
         ] {
             std::fs::write(&path, content).unwrap();
             match (secret.reveal(), value) {
@@ -292,6 +361,30 @@ mod tests {
         assert!(matches!(secret.reveal(), Err(SecretError::File { .. })));
         std::fs::create_dir(&path).unwrap();
         assert!(matches!(secret.reveal(), Err(SecretError::NotAFile(_))));
+    }
+
+    #[test]
+    fn a_secret_is_the_same_however_it_was_saved() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for saved in ["a key\n", "a key\r", "\u{feff}a key\r\n", " a key \n", "a key\n\n", "\ta key\u{a0}"] {
+            std::fs::write(&file, saved).unwrap();
+            assert_eq!(Secret::file(file.path()).reveal().unwrap(), "a key", "{saved:?}");
+            assert_eq!(Secret::inline(saved).reveal().unwrap(), "a key", "{saved:?}");
+        }
+        std::fs::write(&file, b"\xff\xfek\0e\0y\0\r\0\n\0").unwrap();
+        assert_eq!(Secret::file(file.path()).reveal().unwrap(), "key");
+    }
+
+    #[test]
+    fn an_exact_secret_only_loses_the_final_line_breaks_of_a_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff} key \r\n\n").unwrap();
+        for (secret, value) in
+            [(Secret::file(file.path()), "\u{feff} key "), (Secret::inline(" key\n"), " key\n")]
+        {
+            let passed_on = parse(&secret.exact().into_config().to_string()).unwrap();
+            assert_eq!(passed_on.reveal().unwrap(), value);
+        }
     }
 
     #[test]
@@ -330,6 +423,8 @@ mod tests {
             r#"{ "file": 4711 }"#,
             r#"{ "value": "4711" }"#,
             r#"{ "file": "a", "env": "4711" }"#,
+            r#"{ "exact": 4711 }"#,
+            r#"{ "exact": "4711", "env": "4711" }"#,
             "{}",
             r#""""#,
             r#"{ "env": "" }"#,

@@ -110,7 +110,9 @@ impl Exec {
     async fn read(&self, config: &ExecConfig) -> Result<ParsedNodes, Reason> {
         let mut env = BTreeMap::new();
         for (name, value) in &config.env {
-            let value = value.reveal().map_err(|error| format!("variable {name}: {error}"))?;
+            // It's for the command to decide what white space means.
+            let value = value.clone().exact().reveal();
+            let value = value.map_err(|error| Reason::from_error(&error).context(key_path("env", name)))?;
             env.insert(name.clone(), value);
         }
         let environment = Environment { env: &env, pass_env: &[] };

@@ -13,12 +13,14 @@ fn read(content: &[u8], mode: u32) -> Result<Cookie, Reason> {
     CookieSource::File(path).read()
 }
 
+/// As `auth:check_cookie/2` of OTP does.
 #[test]
-fn ignores_one_line_break_at_the_end() {
+fn ignores_only_the_line_breaks_at_the_end() {
     for (content, cookie) in [
         (&b"abc"[..], &b"abc"[..]),
         (b"abc\n", b"abc"),
         (b"abc\r\n", b"abc"),
+        (b"abc\n\n", b"abc"),
         (b" abc ", b" abc "),
         (b"a\tb", b"a\tb"),
     ] {
@@ -34,6 +36,7 @@ fn refuses_invalid_cookies() {
         (&b""[..], "is empty"),
         (b"\n", "is empty"),
         (b"s3cret\nmore", "several lines"),
+        (b"\xef\xbb\xbfs3cret", "byte order mark"),
         (&long, "more than"),
     ] {
         let text = read(content, 0o400).unwrap_err().to_string();
@@ -50,9 +53,9 @@ fn refuses_invalid_cookies() {
 /// A file that its group can read is permitted.
 #[test]
 fn detects_files_that_all_users_can_read() {
-    assert!(read(b"abc", 0o644).unwrap().exposed.is_some());
+    assert!(read(b"abc", 0o644).unwrap().is_exposed);
     for mode in [0o400, 0o600, 0o440] {
-        assert!(read(b"abc", mode).unwrap().exposed.is_none());
+        assert!(!read(b"abc", mode).unwrap().is_exposed);
     }
 }
 

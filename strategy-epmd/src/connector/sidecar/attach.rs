@@ -151,8 +151,8 @@ pub(super) async fn attach(
         return Err(RpcError::Timeout(RESPONSE_TIMEOUT).into());
     };
 
-    let exposed_cookie = cookie.exposed.as_ref().map(|path| {
-        Reason::new(format!("all users of this machine can read the cookie file {path:?}"))
+    let exposed_cookie = cookie.is_exposed.then(|| {
+        Reason::new(format!("all users of this machine can read the cookie in {}", config.cookie()))
             .with_help("run chmod 0400, or chmod 0440 for a group")
     });
     let exposed_key = config.tls.as_ref().and_then(TlsConfig::keyfile_exposed);

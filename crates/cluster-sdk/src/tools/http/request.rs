@@ -63,7 +63,7 @@ impl Request {
 
     /// Sets a header, overriding any with the same name in the client's options.
     pub fn header(self, name: &str, value: &str) -> Self {
-        self.secret(name, &Secret::inline(value))
+        self.secret(name, &Secret::inline(value).exact())
     }
 
     /// Sets several headers at once, such as those that make up a signature.
