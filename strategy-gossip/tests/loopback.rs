@@ -429,7 +429,7 @@ fn problems_with_the_socket_are_reported_with_a_fix_and_end() {
 
     let host =
         Net::new(11).with("secret", json!({ "file": "/nonexistent/key" })).start(node("a@127.0.0.1", 1));
-    wait_for_reason(&host, "secret file \"/nonexistent/key\" cannot be read");
+    wait_for_reason(&host, "the secret's file cannot be read");
 }
 
 /// Invalid datagrams are ignored.

@@ -1,4 +1,4 @@
-//! Parses the URLs of API servers and proxies. Errors never show a URL that may contain a password.
+//! Parses the URLs of API servers and proxies. Errors never quote them, since they may contain a password or a token.
 
 use std::net::IpAddr;
 
@@ -18,9 +18,9 @@ pub(crate) fn api_server_url(master: &str, domain: &str) -> Result<Uri, Reason> 
         if master.contains("://") { master.to_owned() } else { format!("https://{}", host(master, domain)) };
     match text.parse::<Uri>() {
         Ok(uri) if is_server_url(&uri) => Ok(uri),
-        _ => Err(Reason::new(format!(
-            "{master:?} is not a valid API server address; write a host, host:port or https://host:port"
-        ))),
+        _ => Err(Reason::new(
+            "the address of the API server is not valid; write a host, host:port or https://host:port",
+        )),
     }
 }
 

@@ -18,6 +18,7 @@ mod liveness;
 mod plugins;
 mod recipes;
 mod reliability;
+mod secrets;
 mod strategies;
 mod upgrades;
 mod wine;

@@ -211,6 +211,13 @@ pub fn command() -> clap::Command {
     help::with_groups(Cli::command())
 }
 
+/// Returns the config file's JSON schema, for tests that go through all options.
+#[doc(hidden)]
+#[must_use]
+pub fn config_schema() -> serde_json::Value {
+    schemars::schema_for!(crate::config::Config).to_value()
+}
+
 /// Parses the process's arguments and runs the command they name.
 ///
 /// # Examples

@@ -222,21 +222,21 @@ mod tests {
         }
         let schema = schemars::schema_for!(Config);
         expect![[r#"
-            OPTION                 TYPE                           DEFAULT    DESCRIPTION
-            address                "both" | "private" | "public"  "private"  Which address ("private": The private one. "public": The public one)
-            name                   template of {ip} {tag.NAME}    required   How nodes are named
-            regions                [table]                        required   Where to look
-            regions[].name         string                         required   Its name
-            regions[].tags         [string]                       []         -
-            timeout                duration                       -          -
-            tls                    table                          -          -
-            tls.ca                 string                         -          File of the authority
-            tls.inner              table                          -          -
-            tls.inner.ca           string                         -          File of the authority
-            tls.inner.inner        table                          -          -
-            tls.inner.inner.ca     string                         -          File of the authority
-            tls.inner.inner.inner  table                          -          -
-            token                  string | { file } | { env }    required   To log in
+            OPTION                 TYPE                                     DEFAULT    DESCRIPTION
+            address                "both" | "private" | "public"            "private"  Which address ("private": The private one. "public": The public one)
+            name                   template of {ip} {tag.NAME}              required   How nodes are named
+            regions                [table]                                  required   Where to look
+            regions[].name         string                                   required   Its name
+            regions[].tags         [string]                                 []         -
+            timeout                duration                                 -          -
+            tls                    table                                    -          -
+            tls.ca                 string                                   -          File of the authority
+            tls.inner              table                                    -          -
+            tls.inner.ca           string                                   -          File of the authority
+            tls.inner.inner        table                                    -          -
+            tls.inner.inner.ca     string                                   -          File of the authority
+            tls.inner.inner.inner  table                                    -          -
+            token                  string | { exact } | { file } | { env }  required   To log in
         "#]].assert_eq(&printed(schema.as_value()));
     }
 

@@ -74,14 +74,24 @@ impl FailureDetectorConfig {
         }
     }
 
-    /// Reads the secrets.
+    /// Reads the secrets. If there are several, an error says which one it's about.
     pub(crate) fn secrets(&self) -> Result<Vec<String>, Reason> {
         let help = if self.secret.is_empty() {
-            "set `secret` in [failure_detector]; without it, the Erlang cookie is used"
+            "set `secret` in [failure_detector]; without it, the Erlang cookie in ~/.erlang.cookie is used"
         } else {
             "set the variable, or create the file with 'cluster-host keygen FILE' and give it to the user of the daemon"
         };
-        self.options().read_secrets().map_err(|error| Reason::from_error(&error).with_help(help))
+
+        let secrets = self.options().secrets;
+        let mut values = Vec::new();
+        for (number, secret) in (1..).zip(&secrets) {
+            let value = secret.reveal().map_err(|error| {
+                let reason = Reason::from_error(&error).with_help(help);
+                if secrets.len() > 1 { reason.context(format_args!("entry {number}")) } else { reason }
+            });
+            values.push(value?);
+        }
+        Ok(values)
     }
 
     /// Adds the errors that the types don't rule out.

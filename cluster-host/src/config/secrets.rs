@@ -1,4 +1,4 @@
-//! Finds secrets that protect nothing. Messages never include a secret's value.
+//! Finds secrets that protect nothing. Messages never include a secret's value, file or variable.
 
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
@@ -59,7 +59,7 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, warnings: &mut Problems)
         if let Some(file) = secret.path().filter(|file| file.starts_with(SYSTEM_DIRECTORY))
             && file.metadata().is_ok_and(|it| it.mode() & OTHERS_READ != 0)
         {
-            let message = format!("every user on this machine can read {}", file.display());
+            let message = "every user on this machine can read its file";
             warnings.add_with_help(&path, message, "make the daemon's user its owner, with mode 400");
         }
     }

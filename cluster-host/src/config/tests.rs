@@ -166,8 +166,8 @@ fn explains_each_invalid_option() {
         host.toml:1: api.listen: cannot listen on 0.0.0.0:80: other machines can reach it, but clients need no token and no certificate; set token_file and tls in [api], set client_ca in [api.tls], or use a loopback address or a Unix socket
         host.toml:1: api.probe_listen: ":4445" is not a valid address; use unix:PATH or ADDR:PORT, such as unix:/run/cluster-host.sock or 127.0.0.1:4444
         host.toml:1: ready.min_members: expected a whole number from 0 to 4294967295, found -1
-        host.toml:1: topologies.a.strategy: expected a string, found 5
-        host.toml:1: topologies.a.opts.dials_max: expected a whole number from 1, found string "4": write the value itself, without quotes
+        host.toml:1: topologies.a.strategy: expected a string, found a whole number
+        host.toml:1: topologies.a.opts.dials_max: expected a whole number from 1, found a string: write the value itself, without quotes
         host.toml:1: topologies.a.opts.isolation.proces: unknown key; did you mean `process`? possible: `process`
         host.toml:1: topologies.a.opts.max_seconds: expected a whole number from 1 to 4294967295, found 0
         host.toml:1: topologies.a.opts.restart: `sometimes` is not possible here; possible: `permanent`, `transient`, `temporary`
@@ -181,7 +181,7 @@ fn explains_each_invalid_option() {
         host.toml:1: topologies.a.connect.tcp.isolation.process.hang_after: must be at least 100ms
         host.toml:1: topologies.a.connect.tcp.isolation.process.memory: unknown key; did you mean `memory_mib_max`? possible: `env`, `user`, `memory_mib_max`, `hang_after`, `core_dumps`
         host.toml:1: on_event[0].name: missing: this key is required (unique name, under which the hook's position is saved)
-        host.toml:1: on_event[0].post: "pager.example" is not a valid URL: it must begin with http:// or https://
+        host.toml:1: on_event[0].post: the URL must begin with http:// or https://
         host.toml:1: on_event[0].name: "../up" is not a valid name; use 1 to 64 letters, digits, '-' or '_'
     "#]]
     .assert_eq(&wrong.map(|text| lines(&parse(text).unwrap_err())).concat());
@@ -230,8 +230,8 @@ fn reports_an_invalid_connect() {
         (
             "connect = 5",
             expect![[r#"
-            host.toml:3: topologies.a.connect: expected "none", the name of a connector, or a table such as { tcp = { port = 9000 } }, found 5
-        "#]],
+                host.toml:3: topologies.a.connect: expected "none", the name of a connector, or a table such as { tcp = { port = 9000 } }, found a whole number
+            "#]],
         ),
         (
             "connect = ''",
@@ -254,8 +254,8 @@ fn reports_an_invalid_connect() {
         (
             "connect = { tcp = 9000 }",
             expect![[r#"
-            host.toml:3: topologies.a.connect.tcp: expected a table with the connector's config, found 9000
-        "#]],
+                host.toml:3: topologies.a.connect.tcp: expected a table with the connector's config, found a whole number
+            "#]],
         ),
         (
             "connect = { tcp = { isolation = 'container' } }",

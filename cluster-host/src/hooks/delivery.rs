@@ -42,7 +42,7 @@ impl DeliveryError {
 impl Action {
     pub(super) fn new(config: &HookConfig) -> Self {
         match &config.post {
-            Some(url) => Self::Post(HttpClient::new(config.http_options()), url.clone().with_secret_path()),
+            Some(url) => Self::Post(HttpClient::new(config.http_options()), url.clone()),
             None => Self::Command(Box::new(config.clone())),
         }
     }

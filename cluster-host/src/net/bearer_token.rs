@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use subtle::{Choice, ConstantTimeEq as _};
 
-use super::credential_file::{CredentialFileError, FileId, read_private};
+use super::credential_file::{CredentialFile, CredentialFileError, FileId};
 
 /// How many tokens a file may hold. During a rotation, both the old and the new one are valid.
 const TOKENS_MAX: usize = 8;
@@ -70,12 +70,15 @@ fn hash(bytes: &[u8]) -> TokenHash {
 }
 
 fn read_hashes(path: &Path) -> Result<Vec<TokenHash>, CredentialFileError> {
-    Ok(read_tokens(path)?.iter().map(|token| hash(token.as_bytes())).collect())
+    Ok(read_tokens(CredentialFile::new("api.token_file", path))?
+        .iter()
+        .map(|token| hash(token.as_bytes()))
+        .collect())
 }
 
 /// Returns a file's tokens, of which there is at least one. Clients send the first.
-pub(super) fn read_tokens(path: &Path) -> Result<Vec<String>, CredentialFileError> {
-    parse_tokens(&read_private(path)?).map_err(|why| CredentialFileError::new(path, why))
+pub(super) fn read_tokens(file: CredentialFile<'_>) -> Result<Vec<String>, CredentialFileError> {
+    parse_tokens(&file.read_private()?).map_err(|why| file.error(why))
 }
 
 /// Parses one token per line. A word that begins with `#` starts a comment.

@@ -11,6 +11,7 @@ use rustls::ClientConfig;
 use super::{
     CredentialFileError,
     bearer_token::read_tokens,
+    credential_file::CredentialFile,
     host_and_port, is_loopback_host,
     tls::{certificates, private_key, roots},
 };
@@ -44,39 +45,41 @@ impl CredentialFiles {
             return Ok(client);
         }
         if let Some(path) = &self.token {
+            let file = CredentialFile::new("--token-file", path);
             if !is_private {
                 let why = format!(
                     "the token is not sent to {}, because other machines could read it; use https://, or run the command \
                      on the machine of the daemon",
                     client.address()
                 );
-                return Err(CredentialFileError::new(path, why));
+                return Err(file.error(why));
             }
-            let token = read_tokens(path)?.into_iter().next().unwrap_or_default();
-            client =
-                client.with_token(&token).map_err(|error| CredentialFileError::new(path, error.message))?;
+            let token = read_tokens(file)?.into_iter().next().unwrap_or_default();
+            client = client.with_token(&token).map_err(|error| file.error(error.message))?;
         }
         Ok(if is_tls { client.with_tls(Arc::new(self.tls()?)) } else { client })
     }
 
     fn tls(&self) -> Result<ClientConfig, CredentialFileError> {
-        let system = || SYSTEM_CAS.iter().map(Path::new).find(|path| path.exists()).map(Path::to_owned);
-        let ca = self.ca.clone().or_else(system).ok_or_else(|| CredentialFileError {
-            path: SYSTEM_CAS[0].into(),
-            why: "does not exist: set --ca to the CA certificates of the daemon".to_owned(),
-        })?;
+        let system = || SYSTEM_CAS.iter().map(Path::new).find(|path| path.exists());
+        let Some(ca) = self.ca.as_deref().or_else(system) else {
+            let missing = CredentialFile::new("--ca", SYSTEM_CAS[0].as_ref());
+            return Err(missing.error("this system has no CA certificates, so name those of the daemon"));
+        };
+        let ca = CredentialFile::new("--ca", ca);
 
-        let provider = cluster_sdk::tls::provider().map_err(|error| CredentialFileError::new(&ca, error))?;
+        let provider = cluster_sdk::tls::provider().map_err(|error| ca.error(error))?;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
-            .map_err(|error| CredentialFileError::new(&ca, error))?
-            .with_root_certificates(roots(&ca)?);
-        match &self.certificate {
-            None => Ok(builder.with_no_client_auth()),
-            Some((certificate, key)) => builder
-                .with_client_auth_cert(certificates(certificate)?, private_key(key)?)
-                .map_err(|error| CredentialFileError::new(certificate, error)),
-        }
+            .map_err(|error| ca.error(error))?
+            .with_root_certificates(roots(ca)?);
+        let Some((certificate, key)) = &self.certificate else { return Ok(builder.with_no_client_auth()) };
+
+        let certificate = CredentialFile::new("--cert", certificate);
+        let key = CredentialFile::new("--key", key);
+        builder
+            .with_client_auth_cert(certificates(certificate)?, private_key(key)?)
+            .map_err(|error| certificate.error(error))
     }
 }
 

@@ -1,6 +1,6 @@
 //! TLS for the API's port.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, sync::Arc};
 
 use parking_lot::Mutex;
 use rustls::{
@@ -12,7 +12,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::{
     BoxedStream, TlsConfig,
-    credential_file::{CredentialFileError, FileId, check_not_world_writable, read_private, read_public},
+    credential_file::{CredentialFile, CredentialFileError, FileId},
 };
 
 /// The ALPN protocol name.
@@ -72,25 +72,25 @@ fn file_ids(config: &TlsConfig) -> [Option<FileId>; 3] {
 }
 
 fn server(config: &TlsConfig) -> Result<ServerConfig, CredentialFileError> {
-    let provider =
-        cluster_sdk::tls::provider().map_err(|error| CredentialFileError::new(&config.certificate, error))?;
+    let certificate = CredentialFile::new("api.tls.certificate", &config.certificate);
+    let key = CredentialFile::new("api.tls.key", &config.key);
+
+    let provider = cluster_sdk::tls::provider().map_err(|error| certificate.error(error))?;
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
-        .map_err(|error| CredentialFileError::new(&config.certificate, error))?;
+        .map_err(|error| certificate.error(error))?;
     let builder = match &config.client_ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            check_not_world_writable(path)?;
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider);
-            builder.with_client_cert_verifier(
-                verifier.build().map_err(|error| CredentialFileError::new(path, error))?,
-            )
+            let ca = CredentialFile::new("api.tls.client_ca", path);
+            ca.check_not_world_writable()?;
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(ca)?), provider);
+            builder.with_client_cert_verifier(verifier.build().map_err(|error| ca.error(error))?)
         }
     };
-    let (chain, key) = (certificates(&config.certificate)?, private_key(&config.key)?);
-    let mut server = builder.with_single_cert(chain, key).map_err(|error| {
-        CredentialFileError::new(&config.certificate, format_args!("does not match the key: {error}"))
-    })?;
+    let mut server = builder
+        .with_single_cert(certificates(certificate)?, private_key(key)?)
+        .map_err(|error| certificate.error(format_args!("does not match the key: {error}")))?;
     // Disable session resumption, so that every connection is verified against the current CAs.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.send_tls13_tickets = 0;
@@ -99,32 +99,27 @@ fn server(config: &TlsConfig) -> Result<ServerConfig, CredentialFileError> {
 }
 
 /// Reads CA certificates from a file.
-pub(crate) fn roots(path: &Path) -> Result<RootCertStore, CredentialFileError> {
+pub(super) fn roots(file: CredentialFile<'_>) -> Result<RootCertStore, CredentialFileError> {
     let mut roots = RootCertStore::empty();
-    let (added, _ignored) = roots.add_parsable_certificates(certificates(path)?);
+    let (added, _ignored) = roots.add_parsable_certificates(certificates(file)?);
     if added == 0 {
-        return Err(CredentialFileError::new(path, "contains no valid CA certificate"));
+        return Err(file.error("contains no valid CA certificate"));
     }
     Ok(roots)
 }
 
 /// Reads certificates from a file.
-pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, CredentialFileError> {
-    let bytes = read_public(path)?;
+pub(super) fn certificates(
+    file: CredentialFile<'_>,
+) -> Result<Vec<CertificateDer<'static>>, CredentialFileError> {
+    let bytes = file.read_public()?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&bytes).collect();
-    let certificates =
-        certificates.map_err(|error| CredentialFileError::new(path, format!("is not PEM: {error}")))?;
-    if certificates.is_empty() {
-        Err(CredentialFileError::new(path, "contains no certificate"))
-    } else {
-        Ok(certificates)
-    }
+    let certificates = certificates.map_err(|_quotes_the_file| file.error("is not PEM"))?;
+    if certificates.is_empty() { Err(file.error("contains no certificate")) } else { Ok(certificates) }
 }
 
 /// Reads a private key from a file.
-pub(crate) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, CredentialFileError> {
-    let bytes = read_private(path)?;
-    PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| {
-        CredentialFileError::new(path, format!("contains no private key without a password: {error}"))
-    })
+pub(super) fn private_key(file: CredentialFile<'_>) -> Result<PrivateKeyDer<'static>, CredentialFileError> {
+    PrivateKeyDer::from_pem_slice(&file.read_private()?)
+        .map_err(|_quotes_the_file| file.error("contains no private key without a password, in PEM format"))
 }

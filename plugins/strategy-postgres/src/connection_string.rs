@@ -18,9 +18,22 @@ const ESCAPE_HELP: &str = "in a user or password, write `@` as %40, `/` as %2F, 
 
 /// Parses a URL, or `keyword=value` pairs.
 pub(crate) fn parse(text: &str) -> Result<Parameters> {
-    match ["postgres://", "postgresql://", "ecto://"].iter().find_map(|scheme| text.strip_prefix(scheme)) {
-        Some(rest) => parse_url(rest),
-        None => parse_pairs(text),
+    let url = ["postgres://", "postgresql://", "ecto://"].iter().find_map(|scheme| text.strip_prefix(scheme));
+    let parameters = url.map_or_else(|| parse_pairs(text), parse_url)?;
+    ensure!(
+        !parameters.iter().any(|(keyword, value)| contains_parameters(keyword, value)),
+        "a value contains further parameters; separate pairs with spaces, or in a URL with `?` and then `&`"
+    );
+    Ok(parameters)
+}
+
+/// Whether a value has swallowed the parameters after it, as in `host=db;password=…`. The host, the user and the
+/// database appear in our messages and in the server's, and the password would appear with them.
+fn contains_parameters(keyword: &str, value: &str) -> bool {
+    match keyword {
+        "host" => value.contains(['=', ';']),
+        "password" => false,
+        _ => value.to_ascii_lowercase().contains("password="),
     }
 }
 
@@ -48,8 +61,9 @@ fn parse_url(text: &str) -> Result<Parameters> {
     }
     for pair in query.split_terminator('&') {
         let pair = pair.split_once('=').filter(|(_, value)| !value.contains('='));
-        let (keyword, value) =
-            pair.context("each parameter needs exactly one `=`; in a value, write `=` as %3D")?;
+        let (keyword, value) = pair.with_context(|| {
+            format!("each parameter needs exactly one `=`; in a value, write `=` as %3D; {ESCAPE_HELP}")
+        })?;
         parameters.insert(decode(keyword)?, decode(value)?);
     }
     Ok(parameters)
@@ -108,6 +122,6 @@ fn split_value(text: &str) -> Result<(String, &str)> {
 }
 
 /// Whether `text` looks like a keyword.
-pub(crate) fn is_keyword(text: &str) -> bool {
+fn is_keyword(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
 }

@@ -7,7 +7,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use cluster_sdk::{Result, Secret};
+use cluster_sdk::{Result, Secret, anyhow::Context as _};
 
 /// Whether we have already warned about the file's permissions. With several hosts, it's read at every interval.
 static HAS_WARNED: AtomicBool = AtomicBool::new(false);
@@ -19,11 +19,11 @@ pub(crate) fn find(path: &Path, wanted: [&str; 4]) -> Result<Option<String>> {
     };
     if file.permissions().mode() & 0o077 != 0 {
         if !HAS_WARNED.swap(true, Ordering::Relaxed) {
-            tracing::warn!(?path, fix = "chmod 600", "password file is not used: other users have access");
+            tracing::warn!(fix = "chmod 600", "password file is not used: other users have access");
         }
         return Ok(None);
     }
-    let text = Secret::file(path).exact().reveal()?;
+    let text = Secret::file(path).exact().reveal().context("reading the password file")?;
     Ok(text.lines().filter(|line| !line.starts_with('#')).find_map(|line| {
         let [host, port, dbname, user, password] = fields(line).first_chunk()?.clone();
         let is_match = [host, port, dbname, user]

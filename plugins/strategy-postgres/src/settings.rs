@@ -7,6 +7,7 @@ use std::{env, fmt, net::IpAddr, path::PathBuf, time::Duration};
 use cluster_sdk::{
     Result, Secret,
     anyhow::{Context as _, bail, ensure},
+    config::nearest,
     serde_json,
     tls::TlsOptions,
 };
@@ -30,7 +31,7 @@ enum Values {
 }
 
 /// The parameters that affect or restrict a connection: keyword, environment variable and supported values.
-const PARAMETERS: [(&str, &str, Values); 36] = [
+static PARAMETERS: [(&str, &str, Values); 36] = [
     ("host", "PGHOST", Values::Any),
     ("hostaddr", "PGHOSTADDR", Values::Any),
     ("port", "PGPORT", Values::Any),
@@ -224,17 +225,18 @@ impl fmt::Display for Server {
 
 /// Fills in the parameters from environment variables, and rejects unsupported ones.
 fn with_environment(in_url: &Parameters) -> Result<Parameters> {
-    let is_known = |keyword: &str| {
-        WITHOUT_EFFECT.contains(&keyword) || PARAMETERS.iter().any(|(known, ..)| *known == keyword)
-    };
-    if let Some(keyword) = in_url.keys().find(|keyword| !is_known(keyword)) {
-        let keyword = if connection_string::is_keyword(keyword) { keyword } else { "with an invalid name" };
-        bail!(
-            "parameter {keyword} is not known; remove it, or see docs/strategies/postgres.md for the parameters"
-        );
+    let known = || PARAMETERS.iter().map(|(keyword, ..)| *keyword).chain(WITHOUT_EFFECT);
+    if let Some(unknown) = in_url.keys().find(|keyword| !known().any(|known| known == *keyword)) {
+        // It isn't quoted, because it may be the end of a password that wasn't escaped.
+        match nearest(unknown, known()) {
+            Some(known) => bail!("a parameter is not known; did you mean `{known}`?"),
+            None => bail!(
+                "a parameter is not known; see docs/strategies/postgres.md for the parameters, and for how to escape a password"
+            ),
+        }
     }
     let mut all = in_url.clone();
-    for (keyword, variable, values) in PARAMETERS {
+    for &(keyword, variable, ref values) in &PARAMETERS {
         let (value, source) = match (in_url.get(keyword), env::var_os(variable)) {
             (Some(value), _) => (value.clone(), format!("parameter {keyword}")),
             (None, Some(value)) => {

@@ -56,9 +56,7 @@ impl CookieSource {
         let is_exposed = secret.path().and_then(small_file::mode).is_some_and(|mode| mode & 0o004 != 0);
 
         let text = secret.exact().reveal().map_err(|error| {
-            Reason::from_error(&error)
-                .context(format_args!("cannot read the cookie in {self}"))
-                .with_help(self.help())
+            Reason::from_error(&error).context(format_args!("no cookie in {self}")).with_help(self.help())
         })?;
         // A variable that was filled from a file has that file's line ending.
         let text = text.trim_end_matches(['\r', '\n']);
@@ -91,11 +89,12 @@ impl CookieSource {
     }
 }
 
+/// Names the option. With a slip such as `cookie_env = "${COOKIE}"`, its value is the cookie itself.
 impl fmt::Display for CookieSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::File(path) => write!(f, "{}", path.display()),
-            Self::Variable(variable) => write!(f, "${variable}"),
+            Self::File(_) => f.write_str("cookie_file"),
+            Self::Variable(_) => f.write_str("cookie_env"),
             Self::Home => write!(f, "$HOME/{HOME_FILE}"),
         }
     }

@@ -81,7 +81,7 @@ fn check_cookie(config: &ErlangConfig, cookie: &Result<Cookie, Reason>) -> Check
             Check::pass("cookie", format!("read from {}", config.cookie()))
         }
         Ok(Cookie { is_exposed: true, .. }) => {
-            let message = format!("{} can be read by every user of this machine", config.cookie());
+            let message = format!("every user of this machine can read the cookie in {}", config.cookie());
             Check::warn("cookie", message, "run chmod 0400, or chmod 0440 for a group")
         }
         Err(error) => Check::fail("cookie", error.message(), error.help().unwrap_or_default()),

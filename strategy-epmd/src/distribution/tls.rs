@@ -147,8 +147,7 @@ impl TlsConfig {
             return None;
         };
         let mode = mode & 0o7777;
-        let message =
-            format!("other users can {what} the private key in {option} {path:?} (mode {mode:04o})");
+        let message = format!("other users can {what} the private key in {option} (mode {mode:04o})");
         Some(Reason::new(message).with_help("run chmod 0400, or chmod 0440 for a group"))
     }
 
@@ -223,12 +222,10 @@ impl TlsConfig {
                 let key = files::private_key(option, keyfile)?;
                 match builder.with_client_auth_cert(chain, key) {
                     Err(rustls::Error::InconsistentKeys(_)) => bail!(
-                        "the private key in {keyfile:?} does not belong to the first certificate in {certfile:?}"
+                        "the private key in {option} does not belong to the first certificate in certfile"
                     ),
                     built => built.with_context(|| {
-                        format!(
-                            "the certificate in {certfile:?} or the private key in {keyfile:?} is not usable"
-                        )
+                        format!("the certificate in certfile or the private key in {option} is not usable")
                     })?,
                 }
             }

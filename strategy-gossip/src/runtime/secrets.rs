@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use cluster_sdk::{Error, Reason, Secret};
+use cluster_sdk::{Reason, Secret};
 
 use crate::{
     config::{Config, StrategyKind},
@@ -45,7 +45,7 @@ impl Secrets {
                 }
                 StrategyKind::Gossip => "write the file or set the variable of the option secret",
             };
-            Reason::from(format!("{:#}", Error::new(err))).with_help(help)
+            Reason::from_error(&err).with_help(help)
         })?;
 
         let bytes = |secret: String| if self.is_hex { from_hex(&secret) } else { Some(secret.into_bytes()) };

@@ -23,7 +23,7 @@ use hyper_util::{
 };
 use kube::{
     Client, Config,
-    client::{Body, ConfigExt as _},
+    client::{Body, ConfigExt as _, RustlsTlsError},
     config::{KubeConfigOptions, Kubeconfig, KubeconfigError},
 };
 use rustls::crypto::CryptoProvider;
@@ -117,7 +117,7 @@ impl ClientConfig {
         let namespace = namespace.map(|name| name.trim().to_owned()).filter(|name| !name.is_empty());
         let token = config.service_account("token");
         if let Err(err) = std::fs::metadata(&token) {
-            let message = format!("cannot read the service account file {token:?}: {err}");
+            let message = format!("cannot read `token` in kubernetes_service_account_path: {err}");
             let help = "in a pod, remove automountServiceAccountToken = false; elsewhere, set kubeconfig";
             return Err(Reason::new(message).with_help(help));
         }
@@ -125,7 +125,7 @@ impl ClientConfig {
     }
 
     async fn of_kubeconfig(path: &Path, context: Option<&str>) -> Result<Self, Reason> {
-        let invalid = |err| Reason::new(format!("kubeconfig {path:?}: {}", kubeconfig_error(&err)));
+        let invalid = |err| Reason::new(format!("kubeconfig: {}", kubeconfig_error(&err)));
         let kubeconfig = Kubeconfig::read_from(path).map_err(invalid)?;
         let options =
             KubeConfigOptions { context: context.map(str::to_owned), ..KubeConfigOptions::default() };
@@ -151,16 +151,17 @@ impl ClientConfig {
             (Some(Namespaces::Names(names)), _) => Ok(names.iter().cloned().map(Some).collect()),
             (None, Some(own)) => Ok(vec![Some(own.clone())]),
             (None, None) => {
-                let message =
-                    format!("no namespace: {:?} does not exist", config.service_account("namespace"));
+                let message = "no namespace: kubernetes_service_account_path has no file `namespace`";
                 Err(Reason::new(message).with_help("set kubernetes_namespace"))
             }
         }
     }
 
-    /// Returns the URL of the API server for messages.
+    /// Returns the URL of the API server for messages. Its path and its user are left out, since they may be secret.
     pub(crate) fn server(&self) -> String {
-        self.config.cluster_url.to_string().trim_end_matches('/').to_owned()
+        let url = &self.config.cluster_url;
+        let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{}://{}{port}", url.scheme_str().unwrap_or_default(), url.host().unwrap_or_default())
     }
 
     /// Wraps a connector in TLS. A service account's CA certificates can be rotated while pods run, so we
@@ -192,7 +193,11 @@ impl ClientConfig {
 
         let kube = &self.config;
         let failed = |err| match (&kube.root_cert_file, err) {
-            (Some(path), kube::Error::RustlsTls(err)) => ca_error(path, &err),
+            // The cause quotes a malformed line, which may be the whole key.
+            (_, kube::Error::RustlsTls(RustlsTlsError::InvalidIdentityPem(_))) => {
+                Reason::new("kubeconfig: the client's certificate or key is not valid PEM")
+            }
+            (Some(_), kube::Error::RustlsTls(err)) => ca_error(&err),
             (_, err) => Reason::new(chain(&err)),
         };
         let Some(path) = &self.pinned else {
@@ -242,6 +247,7 @@ impl ClientConfig {
 fn kubeconfig_error(err: &KubeconfigError) -> String {
     match err {
         KubeconfigError::ReadConfig(err, _) => err.to_string(),
+        KubeconfigError::LoadClientKey(_) => "cannot load client-key or client-key-data".to_owned(),
         KubeconfigError::Parse(err) => {
             let place = err.location().map_or_else(String::new, |place| {
                 format!(" at line {} column {}", place.line(), place.column())
@@ -256,14 +262,16 @@ fn kubeconfig_error(err: &KubeconfigError) -> String {
 fn readable(path: &Path) -> Result<PathBuf, Reason> {
     match std::fs::read(path) {
         Ok(_) => Ok(path.to_owned()),
-        Err(err) => Err(ca_error(path, &err)),
+        Err(err) => Err(ca_error(&err)),
     }
 }
 
 /// Unusable CA certificates are an error, because without them any server could pretend to be the API server.
-fn ca_error(path: &Path, err: &impl Display) -> Reason {
-    Reason::new(format!("cannot read the CA certificates of the API server from {path:?}: {err}"))
-        .with_help("mount the service account, or set ca_file")
+fn ca_error(err: &impl Display) -> Reason {
+    Reason::new(format!(
+        "cannot read the API server's CA certificates from ca_file or the service account's ca.crt: {err}"
+    ))
+    .with_help("mount the service account at kubernetes_service_account_path, or set ca_file")
 }
 
 #[cfg(test)]

@@ -296,7 +296,7 @@ fn check_reports_errors_in_hooks() {
         [
             "1: on_event[0]: the hook does nothing; set `command` or `post`",
             "4: on_event[1].name: another hook has the name \"x\"",
-            "5: on_event[1].post: \"x\" is not a valid URL: it must begin with http:// or https://",
+            "5: on_event[1].post: the URL must begin with http:// or https://",
         ]
     );
 }

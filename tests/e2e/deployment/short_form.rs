@@ -96,7 +96,7 @@ fn each_ordinary_error_gets_one_line_with_its_fix() {
         (format!("{gossip}config.secret = '$SECRET'"), 1, "{ env = "),
         (format!("{gossip}config.unicast = ['10.0.0.2']"), 1, "write `seeds = [\"10.0.0.2\"]`"),
         (format!("{gossip}config.allow = ['10.0.0.0/8']"), 1, "write `allow = [\"10.0.0.0/8\"]`"),
-        (with_strategy("gossip"), 0, "use `authenticated_gossip`"),
+        (with_strategy("gossip"), 1, "use `authenticated_gossip`"),
         (with_strategy("consul"), 1, "docs/strategies/consul.md"),
         (with_strategy("static"), 1, "the strategy `epmd`"),
         (with_strategy("ec2"), 1, "the plugin strategy-ec2"),

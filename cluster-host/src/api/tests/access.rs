@@ -251,20 +251,20 @@ fn incomplete_access_rules_are_rejected_with_a_reason() {
         cannot listen on 0.0.0.0:0: tokens would be sent without encryption; set certificate and key in [api.tls], or set allow_plaintext in [api] if a proxy encrypts the connections
         it listens
         it listens
-        cannot listen on 0.0.0.0:0: DIR/token: other users can read or write it (mode 0604); set the mode 0400 or 0440
-        cannot listen on 0.0.0.0:0: DIR/token: other users can read or write it (mode 0420); set the mode 0400 or 0440
-        cannot listen on 0.0.0.0:0: DIR/token: contains no token; create one with: openssl rand -hex 32
-        cannot listen on 0.0.0.0:0: DIR/token: contains an invalid token; use at least 16 ASCII characters without spaces
-        cannot listen on 0.0.0.0:0: DIR/token: contains an invalid token; use at least 16 ASCII characters without spaces
-        cannot listen on 0.0.0.0:0: DIR/token: contains 9 tokens; the maximum is 8
-        cannot listen on 0.0.0.0:0: DIR/none: cannot read the file: No such file or directory (os error 2)
-        cannot listen on 0.0.0.0:0: DIR: is not a regular file
-        cannot listen on 0.0.0.0:0: DIR/key.pem: other users can read or write it (mode 0444); set the mode 0400 or 0440
-        cannot listen on 0.0.0.0:0: DIR/cert.pem: does not match the key: keys may not be consistent: KeyMismatch
-        cannot listen on 0.0.0.0:0: DIR/key.pem: contains no private key without a password: no items found
-        cannot listen on 0.0.0.0:0: DIR/cert.pem: contains no certificate
-        cannot listen on 0.0.0.0:0: DIR/no.pem: cannot read the file: No such file or directory (os error 2)
-        cannot listen on 0.0.0.0:0: DIR/ca.pem: every user can write it; fix that with chmod o-w
+        cannot listen on 0.0.0.0:0: api.token_file: other users can read or write it (mode 0604); set the mode 0400 or 0440
+        cannot listen on 0.0.0.0:0: api.token_file: other users can read or write it (mode 0420); set the mode 0400 or 0440
+        cannot listen on 0.0.0.0:0: api.token_file: contains no token; create one with: openssl rand -hex 32
+        cannot listen on 0.0.0.0:0: api.token_file: line 1 is not a token; use at least 16 ASCII characters without spaces, or begin a comment with #
+        cannot listen on 0.0.0.0:0: api.token_file: line 1 is not a token; use at least 16 ASCII characters without spaces, or begin a comment with #
+        cannot listen on 0.0.0.0:0: api.token_file: contains 9 tokens; the maximum is 8
+        cannot listen on 0.0.0.0:0: api.token_file: cannot read the file: No such file or directory (os error 2)
+        cannot listen on 0.0.0.0:0: api.token_file: is not a regular file
+        cannot listen on 0.0.0.0:0: api.tls.key: other users can read or write it (mode 0444); set the mode 0400 or 0440
+        cannot listen on 0.0.0.0:0: api.tls.certificate: does not match the key: keys may not be consistent: KeyMismatch
+        cannot listen on 0.0.0.0:0: api.tls.key: contains no private key without a password, in PEM format
+        cannot listen on 0.0.0.0:0: api.tls.certificate: contains no certificate
+        cannot listen on 0.0.0.0:0: api.tls.client_ca: cannot read the file: No such file or directory (os error 2)
+        cannot listen on 0.0.0.0:0: api.tls.client_ca: every user can write it; fix that with chmod o-w
         it listens
     "#]].assert_eq(&lines);
 }
@@ -335,9 +335,9 @@ fn credentials_are_refused_if_they_are_invalid_or_not_protected() {
     let readable = (files.put("c.pem", 0o444, &pem.certificate), files.put("c.key", 0o444, &pem.key));
     lines += &refusal(&CredentialFiles { certificate: Some(readable), ..files.client(&authority, None) });
     expect![[r#"
-        DIR/none: cannot read the file: No such file or directory (os error 2)
-        DIR/token: contains an invalid token; use at least 16 ASCII characters without spaces
-        DIR/c.key: other users can read or write it (mode 0444); set the mode 0400 or 0440
+        --ca: cannot read the file: No such file or directory (os error 2)
+        --token-file: line 1 is not a token; use at least 16 ASCII characters without spaces, or begin a comment with #
+        --key: other users can read or write it (mode 0444); set the mode 0400 or 0440
     "#]]
     .assert_eq(&lines);
 

@@ -3,7 +3,10 @@
 use std::ops::Range;
 
 use annotate_snippets::{AnnotationKind, Level, Origin, Renderer, Snippet};
-use toml_parser::{Source, lexer::TokenKind};
+use toml_parser::{
+    Source,
+    parser::{Event, EventKind, parse_document},
+};
 
 use crate::{
     cli::output::Colour,
@@ -30,17 +33,24 @@ pub(super) fn render(diagnostic: &Diagnostic, text: &str, colour: Colour) -> Str
     renderer.render(&[group.elements(help.iter().map(|help| Level::HELP.message(help)))])
 }
 
-/// Returns the line containing the token at `offset`, and the token's range within that line. Strings and comments are
-/// redacted, because any of them could be a secret.
+/// Returns the line containing the key or value at `offset`, and its range within that line. Values, quoted keys and
+/// comments are redacted, because any of them could be a secret.
 fn redacted_line(text: &str, offset: usize) -> Option<(String, Range<usize>)> {
-    let (mut line, mut place) = (String::new(), None);
-    for token in Source::new(text).lex() {
-        let (start, span) = (line.len(), token.span().start()..token.span().end());
-        match token.kind() {
-            TokenKind::Newline if place.is_some() => break,
-            TokenKind::Newline => line.clear(),
-            TokenKind::Comment => {}
-            kind if kind.encoding().is_some() => line.push_str("\"…\""),
+    let tokens = Vec::from_iter(Source::new(text).lex());
+    let mut events = Vec::new();
+    parse_document(&tokens, &mut |event: Event| events.push(event), &mut ());
+
+    let mut line = String::new();
+    let mut place = None;
+    for event in events {
+        let start = line.len();
+        let span = event.span().start()..event.span().end();
+        match event.kind() {
+            EventKind::Newline if place.is_some() => break,
+            EventKind::Newline => line.clear(),
+            EventKind::Comment => {}
+            _ if event.encoding().is_some() => line.push_str("\"…\""),
+            EventKind::Scalar | EventKind::Error => line.push('…'),
             _ => line.push_str(text.get(span.clone())?),
         }
         if span.start == offset && start < line.len() {

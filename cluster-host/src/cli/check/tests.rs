@@ -390,6 +390,8 @@ fn snippets_mark_the_key_and_show_no_secret() {
 
     "#]]
     .assert_eq(&snippets(text));
+    let unquoted = snippets("secret = [47114711, 0x4711, 47.4711]\n");
+    assert!(unquoted.contains("secret = […, …, …]") && !unquoted.contains("4711,"), "{unquoted}");
     let invalid = snippets("\nsecret = hunter2\n");
     assert!(invalid.contains("invalid TOML") && invalid.contains("--> DIR/host.toml:2"), "{invalid}");
     assert!(!invalid.contains("hunter2"), "{invalid}");

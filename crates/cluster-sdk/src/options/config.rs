@@ -19,7 +19,7 @@
 //! assert_eq!(errors[0].to_string(), "prot: unknown key; did you mean `port`? possible: `hosts`, `port`");
 //!
 //! let errors = config::parse::<Config>(serde_json::json!({ "port": 1, "hosts": ["a", 5] })).unwrap_err();
-//! assert_eq!(errors[0].to_string(), "hosts[1]: expected a string, found 5");
+//! assert_eq!(errors[0].to_string(), "hosts[1]: expected a string, found a whole number");
 //! ```
 
 mod explanation;

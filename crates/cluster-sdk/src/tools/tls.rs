@@ -7,7 +7,7 @@
 //!
 //! let options = TlsOptions { ca_file: Some("/does/not/exist".into()), ..TlsOptions::default() };
 //! let error = options.client_config().unwrap_err();
-//! assert!(error.to_string().starts_with("\"/does/not/exist\" cannot be read: No such file or directory"));
+//! assert!(error.to_string().starts_with("the CA file cannot be read: No such file or directory"));
 //! ```
 
 #[cfg(feature = "tls-lenient-no-provider")]
@@ -37,6 +37,7 @@ pub use self::lenient::LenientVerifier;
 
 /// The maximum size of a certificate or key file.
 const FILE_BYTES_MAX: u64 = 4 << 20;
+const CA_FILE: &str = "the CA file";
 
 /// Algorithms that OpenSSL supports but ring supports only partly or not at all, keyed by the start of their DER
 /// identifiers. These are defined in RFC 4055, RFC 5480, RFC 5758 and RFC 8410.
@@ -62,11 +63,13 @@ pub struct TlsOptions {
 }
 
 /// The error returned when a TLS configuration can't be built.
-#[derive(Debug, thiserror::Error)]
+///
+/// Neither `Display` nor `Debug` shows a file's path, in case a private key was written in its place.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
     /// A file can't be read, or doesn't contain what its option requires.
-    #[error("{0:?} {1}")]
+    #[error("{1}")]
     File(PathBuf, String),
     /// The system has no CA certificates. Install `ca-certificates`, or set `ca_file`.
     #[error("no CA certificates: {0}")]
@@ -87,6 +90,8 @@ pub(crate) struct TlsFiles {
 
 #[derive(Clone, PartialEq, Eq)]
 struct PemFile {
+    /// What messages call the file.
+    name: &'static str,
     path: PathBuf,
     content: Vec<u8>,
 }
@@ -117,13 +122,16 @@ impl TlsOptions {
     /// # Errors
     /// Returns a [`TlsError`] if the file is invalid or contains no certificate.
     pub fn ca_certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, TlsError> {
-        self.ca_file.as_deref().map(|path| PemFile::read(path)?.certificates()).transpose()
+        self.ca_file.as_deref().map(|path| PemFile::read(CA_FILE, path)?.certificates()).transpose()
     }
 
     pub(crate) fn read(&self) -> Result<TlsFiles, TlsError> {
-        let ca = self.ca_file.as_deref().map(PemFile::read).transpose()?;
+        let ca = self.ca_file.as_deref().map(|path| PemFile::read(CA_FILE, path)).transpose()?;
         let client = match (&self.client_cert, &self.client_key) {
-            (Some(cert), Some(key)) => Some((PemFile::read(cert)?, PemFile::read(key)?)),
+            (Some(cert), Some(key)) => Some((
+                PemFile::read("the client certificate's file", cert)?,
+                PemFile::read("the client key's file", key)?,
+            )),
             _ => None,
         };
         Ok(TlsFiles { ca, client })
@@ -148,7 +156,8 @@ impl TlsFiles {
         builder: ConfigBuilder<ClientConfig, WantsClientCert>,
     ) -> Result<ClientConfig, TlsError> {
         let Some((cert, key)) = &self.client else { return Ok(builder.with_no_client_auth()) };
-        let secret = PrivateKeyDer::from_pem_slice(&key.content).map_err(|err| key.invalid(&err))?;
+        let secret = PrivateKeyDer::from_pem_slice(&key.content)
+            .map_err(|_quotes_the_file| key.invalid(&"it contains no private key without a password"))?;
         let secret = builder
             .crypto_provider()
             .key_provider
@@ -158,7 +167,7 @@ impl TlsFiles {
         // Only reject a key mismatch, and leave the rest to the server: rustls can't parse X.509 version 1
         // certificates, which many servers accept.
         if let Err(err @ rustls::Error::InconsistentKeys(_)) = client.keys_match() {
-            return Err(cert.error(format_args!("and {:?} cannot be used together: {err}", key.path)));
+            return Err(cert.error(format_args!("and {} cannot be used together: {err}", key.name)));
         }
         Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(client))))
     }
@@ -256,8 +265,8 @@ fn builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, TlsError> {
 }
 
 impl PemFile {
-    fn read(path: &Path) -> Result<Self, TlsError> {
-        let mut file = Self { path: path.to_owned(), content: Vec::new() };
+    fn read(name: &'static str, path: &Path) -> Result<Self, TlsError> {
+        let mut file = Self { name, path: path.to_owned(), content: Vec::new() };
         let failed = |err: io::Error| file.error(format_args!("cannot be read: {err}"));
         // Check before opening, because opening a pipe blocks until it has a writer.
         if !std::fs::metadata(path).map_err(failed)?.is_file() {
@@ -281,7 +290,9 @@ impl PemFile {
 
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsError> {
         let certificates = CertificateDer::pem_slice_iter(&self.content).collect::<Result<Vec<_>, _>>();
-        let certificates = certificates.map_err(|err| self.invalid(&err))?;
+        // The parser's errors quote a malformed line, which is a whole key if the file has lost its line breaks.
+        let certificates =
+            certificates.map_err(|_quotes_the_file| self.invalid(&"a section is malformed"))?;
         if certificates.is_empty() {
             Err(self.invalid(&"it contains no certificate"))
         } else {
@@ -289,12 +300,17 @@ impl PemFile {
         }
     }
 
-    /// The PEM parser's errors are safe to show, since they don't include the file's contents.
     fn invalid(&self, reason: &dyn fmt::Display) -> TlsError {
         self.error(format_args!("is not a valid PEM file for this option: {reason}"))
     }
 
     fn error(&self, problem: impl fmt::Display) -> TlsError {
-        TlsError::File(self.path.clone(), problem.to_string())
+        TlsError::File(self.path.clone(), format!("{} {problem}", self.name))
+    }
+}
+
+impl fmt::Debug for TlsError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("TlsError").field(&self.to_string()).finish()
     }
 }

@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use cluster_core::Reason;
 #[cfg(feature = "abi")]
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -54,39 +55,42 @@ enum Reading {
     Exact,
 }
 
-/// The error returned when a secret can't be read. The message names its source, never its value.
-#[derive(Debug, thiserror::Error)]
+/// The error returned when a secret can't be read. Add the option's name when you report it.
+///
+/// Neither `Display` nor `Debug` shows the file's path or the variable's name. With a slip such as
+/// `{ env = "${TOKEN}" }`, that text is the secret itself.
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
     /// The file cannot be read.
-    #[error("secret file {path:?} cannot be read")]
+    #[error("the secret's file cannot be read")]
     File {
-        /// The file's path.
+        /// The file's path. Don't print it.
         path: PathBuf,
         /// The underlying error.
         #[source]
         source: io::Error,
     },
     /// The path is a directory, a pipe or a device.
-    #[error("secret file {0:?} is not a regular file")]
+    #[error("the secret's file is not a regular file")]
     NotAFile(PathBuf),
     /// The environment variable is not set.
-    #[error("environment variable {0:?} of a secret is not set")]
+    #[error("the secret's environment variable is not set; give its name, not its value or ${{NAME}}")]
     Unset(String),
     /// The value is longer than [`SECRET_BYTES_MAX`] bytes.
-    #[error("secret in {0} has more than {SECRET_BYTES_MAX} bytes")]
+    #[error("the secret in {0} has more than {SECRET_BYTES_MAX} bytes")]
     TooLarge(String),
-    /// The value is not UTF-8.
-    #[error("secret in {0} is not UTF-8")]
+    /// The value is not text.
+    #[error("the secret in {0} is not UTF-8; write random bytes as hex or Base64")]
     NotUtf8(String),
     /// The value is empty.
-    #[error("secret in {0} is empty")]
+    #[error("the secret in {0} is empty")]
     Empty(String),
     /// The value is written as `${NAME}` or `${NAME:-default}`, which only a config file expands.
-    #[error("secret is an unexpanded variable; use Secret::env(\"NAME\") instead of \"${{NAME}}\"")]
+    #[error("the secret is an unexpanded variable; use Secret::env(\"NAME\") instead of \"${{NAME}}\"")]
     Unexpanded,
     /// A file or an environment variable holds `${NAME}`, as it does if a template was never rendered.
-    #[error("secret in {0} is an unexpanded variable such as ${{NAME}}; put the value itself there")]
+    #[error("the secret in {0} is an unexpanded variable such as ${{NAME}}; put the value itself there")]
     UnexpandedIn(String),
 }
 
@@ -167,14 +171,15 @@ impl Secret {
         matches!(self.source, Source::Inline(_))
     }
 
-    /// Describes where the secret comes from, such as its file path, without revealing it. Use this in messages.
+    /// Describes what kind of source the secret has, for messages. It leaves out the file's path and the variable's name.
     #[must_use]
     pub fn source(&self) -> String {
-        match &self.source {
-            Source::Inline(_) => "the config".to_owned(),
-            Source::File(path) => format!("file {path:?}"),
-            Source::Env(name) => format!("environment variable {name:?}"),
-        }
+        let kind = match &self.source {
+            Source::Inline(_) => "the config",
+            Source::File(_) => "the file",
+            Source::Env(_) => "the environment variable",
+        };
+        kind.to_owned()
     }
 
     /// Returns the form that deserializes to this secret. Unlike `Serialize`, it contains an inline value, so don't log it.
@@ -222,6 +227,12 @@ impl Secret {
             (Reading::Exact, Source::Inline(_) | Source::Env(_)) => str::from_utf8(bytes).ok()?.to_owned(),
         };
         Some(value)
+    }
+}
+
+impl fmt::Debug for SecretError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SecretError").field(&Reason::from_error(self)).finish()
     }
 }
 
@@ -350,7 +361,7 @@ mod tests {
             match (secret.reveal(), value) {
                 (Ok(revealed), Ok(value)) => assert_eq!(revealed, value),
                 (Err(err), Err(reason)) => {
-                    assert_eq!(err.to_string(), format!("secret in file {path:?} {reason}"));
+                    assert_eq!(err.to_string(), format!("the secret in the file {reason}"));
                 }
                 (revealed, value) => panic!("{revealed:?} instead of {value:?}"),
             }
@@ -390,10 +401,22 @@ mod tests {
     #[test]
     fn environment_variables_are_read() {
         let secret = parse(r#"{ "env": "CARGO_MANIFEST_DIR" }"#).unwrap();
-        assert_eq!(secret.reveal().unwrap(), std::env::var("CARGO_MANIFEST_DIR").unwrap());
+        assert_eq!(secret.reveal().unwrap(), env::var("CARGO_MANIFEST_DIR").unwrap());
         let unset = parse(r#"{ "env": "NO_SUCH_VARIABLE" }"#).unwrap();
-        let reason = r#"environment variable "NO_SUCH_VARIABLE" of a secret is not set"#;
-        assert_eq!(unset.reveal().unwrap_err().to_string(), reason);
+        assert!(matches!(unset.reveal(), Err(SecretError::Unset(_))));
+    }
+
+    /// A `main` that returns the error prints it with `Debug`.
+    #[test]
+    fn an_error_names_neither_the_file_nor_the_variable() {
+        let directory = tempfile::Builder::new().prefix("hunter2").tempdir().unwrap();
+        let empty = tempfile::NamedTempFile::new_in(&directory).unwrap();
+        let files = [Path::new("hunter2"), directory.path(), empty.path()].map(Secret::file);
+        for secret in files.into_iter().chain([Secret::env("hunter2")]) {
+            let error = secret.reveal().unwrap_err();
+            let printed = format!("{error} {error:?}");
+            assert!(!printed.contains("hunter2"), "{printed}");
+        }
     }
 
     #[test]

@@ -59,7 +59,7 @@ async fn failed_page_ends_the_list() {
     let http = client(json!({ "retries": 0 }));
     let mut pages = http.get(server.url("/l")).pages(token());
     assert!(pages.next().await.unwrap().is_some());
-    let message = format!("GET {}: 500 Internal", server.url("/l?…"));
+    let message = format!("GET {}: 500 Internal", server.url("/…"));
     check(&pages.next().await.unwrap_err(), &message, "read the log of the server");
     assert!(pages.next().await.unwrap().is_none());
     assert!(http.get(server.url("/l")).list::<usize>("/items", token()).await.is_err());

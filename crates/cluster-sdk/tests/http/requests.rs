@@ -54,7 +54,7 @@ async fn errors_contain_no_secret() {
     assert!(err.is_denied() && !err.is_temporary() && server.requests().len() == 1);
     check(
         &err,
-        &format!("GET {}: 403 Forbidden: {{\"message\":\"Bearer *** may not\"}}", server.url("/v1?…")),
+        &format!("GET {}: 403 Forbidden: {{\"message\":\"Bearer *** may not\"}}", server.url("/…")),
         "give the token the right to read this",
     );
     assert!(!format!("{err:?} {http:?}").contains("hunter"), "{err:?} {http:?}");
@@ -64,12 +64,12 @@ async fn errors_contain_no_secret() {
 async fn invalid_request_is_not_sent() {
     let http = client(json!({}));
     let err = http.get("me:hunter2@api/").send().await.unwrap_err();
-    check(&err, "GET: \"…\" is not a valid URL: it must begin with http:// or https://", "");
+    check(&err, "GET: the URL must begin with http:// or https://", "");
     let server = Server::http(|_| Reply::ok("{}"));
     let url = server.url("/");
     let missing = Secret::inline("");
     let err = http.get(&url).secret("x-token", &missing).send().await.unwrap_err();
-    check(&err, &format!("GET {url}: header x-token: secret in the config is empty"), "");
+    check(&err, &format!("GET {url}: header x-token: the secret in the config is empty"), "");
     let err = http.get(&url).header("x-token", "a\nb").send().await.unwrap_err();
     check(&err, &format!("GET {url}: header x-token: the value in the config contains a character"), "");
     assert_eq!(server.requests(), []);
@@ -96,7 +96,7 @@ async fn unexpected_content_is_an_error() {
             "/other" => request.json::<Vec<String>>().await.unwrap_err(),
             _ => request.json::<Value>().await.unwrap_err(),
         };
-        check(&err, &format!("GET {url}: {message}"), help);
+        check(&err, &format!("GET {}: {message}", server.url("/…")), help);
     }
 }
 
@@ -117,15 +117,15 @@ async fn redirects_on_the_same_server_are_followed() {
     let http = client(json!({ "bearer": "hunter2" }));
     http.get(server.url("/old")).send().await.unwrap();
     assert_eq!(server.requests()[1].line, "GET /new?a=b");
-    let away = format!("307 Temporary Redirect to another server: {}", other.url("/v1?…"));
+    let away = format!("307 Temporary Redirect to another server: {}", other.url("/…"));
     for (path, message, help) in [
         ("/round", "more than 5 redirects", "check the URL"),
-        ("/away", &away, "use that URL; headers may contain secrets"),
-        ("/nowhere", "the server returned an invalid URL: \"http://a b/…\" is not a valid URL", ""),
+        ("/away", &away, "use the URL on that server; headers may contain secrets"),
+        ("/nowhere", "the server returned an invalid URL: the URL is not valid", ""),
         ("/bare", "304 Not Modified", "use the URL that the server redirects to"),
     ] {
         let err = http.get(server.url(path)).send().await.unwrap_err();
-        check(&err, &format!("GET {}: {message}", server.url(path)), help);
+        check(&err, &format!("GET {}: {message}", server.url("/…")), help);
     }
     let err = http.post(server.url("/old")).send().await.unwrap_err();
     assert_eq!(err.status().unwrap(), 303);

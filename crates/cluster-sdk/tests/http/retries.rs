@@ -61,13 +61,9 @@ async fn long_retry_after_pauses_all_requests_to_the_server() {
     let http = client(json!({ "retries": 1 }));
     let err = http.get(server.url("/long")).send().await.unwrap_err();
     assert_eq!(err.retry_after().unwrap().as_secs(), 120);
-    check(
-        &err,
-        &format!("GET {}: 429 Too Many Requests: slow down", server.url("/long")),
-        "raise the interval",
-    );
+    check(&err, &format!("GET {}: 429 Too Many Requests: slow down", server.url("/…")), "raise the interval");
     let err = http.get(server.url("/other")).send().await.unwrap_err();
-    check(&err, &format!("GET {}: the server accepts no request for ", server.url("/other")), "");
+    check(&err, &format!("GET {}: the server accepts no request for ", server.url("/…")), "");
     assert!(err.is_temporary() && err.retry_after().unwrap().as_secs() > 60);
     assert_eq!(server.requests().len(), 1);
     // Other clients and other servers are not paused.

@@ -69,18 +69,18 @@ async fn errors_name_an_invalid_file_without_its_content() {
     let server = Server::https(Authority::generate().server("127.0.0.1"), |_| Reply::ok("{}"));
     let junk = write(directory.path(), "junk", "hunter2");
     for (file, reason) in [
-        (
-            "/does/not/exist",
-            "\"/does/not/exist\" cannot be read: No such file or directory (os error 2)".to_owned(),
-        ),
-        ("/dev/null", "\"/dev/null\" is not a regular file".to_owned()),
-        (&junk, format!("{junk:?} is not a valid PEM file for this option: it contains no certificate")),
+        ("/does/not/exist", "cannot be read: No such file or directory (os error 2)"),
+        ("/dev/null", "is not a regular file"),
+        (&junk, "is not a valid PEM file for this option: it contains no certificate"),
     ] {
         let err = get(&server, json!({ "ca_file": file })).await.unwrap_err();
-        assert_eq!(err.to_string(), format!("GET {}: {reason}", server.url("/")));
+        assert_eq!(err.to_string(), format!("GET {}: the CA file {reason}", server.url("/")));
     }
     let err = get(&server, json!({ "client_cert": junk, "client_key": junk })).await.unwrap_err();
-    assert!(err.to_string().contains(&junk) && !err.to_string().contains("hunter2"), "{err}");
+    assert!(
+        err.to_string().contains("the client key's file") && !err.to_string().contains("hunter2"),
+        "{err}"
+    );
 }
 
 #[tokio::test]

@@ -162,7 +162,7 @@ fn the_command_receives_only_common_and_configured_variables() {
     let host = script("echo $TOKEN is wrong >&2; exit 1", json!({ "env": { "TOKEN": { "file": file } } }));
     check_failure(&host, "\"sh\" failed with exit status: 1: *** is wrong", "");
     let host = script("echo a@h", json!({ "env": { "A": { "env": "SURELY_NOT_SET" } } }));
-    check_failure(&host, "variable A: environment variable \"SURELY_NOT_SET\" of a secret is not set", "");
+    check_failure(&host, "env.A: the secret's environment variable is not set", "");
 }
 
 /// No process stays, not even a zombie.

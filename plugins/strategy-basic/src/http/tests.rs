@@ -78,7 +78,7 @@ fn reads_the_catalog_of_consul() {
     fs::write(&token, "hunter3\n").unwrap();
     let status = host.wait_for_status(|status| status.health == Health::Denied).unwrap();
     let reason = text(&status.reason.unwrap());
-    let begin = format!("GET {}: 403 Forbidden: Permission denied", server.url("/v1/nodes?…"));
+    let begin = format!("GET {}: 403 Forbidden: Permission denied", server.url("/…"));
     assert!(reason.starts_with(&begin) && !reason.contains("hunter"), "{reason}");
     fs::write(&token, "hunter2\n").unwrap();
     wait_healthy(&host);
@@ -132,7 +132,7 @@ fn joins_all_pages_into_one_list() {
     failing.store(2, Ordering::Relaxed);
     assert_eq!(wait_names(&host, &["b@h", "c@h"]).completeness, Completeness::Complete);
     let reason = wait_reason(&host);
-    assert!(reason.starts_with(&format!("GET {}: 500 Internal", server.url("/v1/nodes?…"))), "{reason}");
+    assert!(reason.starts_with(&format!("GET {}: 500 Internal", server.url("/…"))), "{reason}");
     failing.store(1, Ordering::Relaxed);
     let wait_rounds = |count: u64| {
         let before = host.status().unwrap().counters["failed_rounds"];
@@ -311,14 +311,8 @@ fn rejects_invalid_options() {
             &["next: write \"link\", a JSON pointer to the URL, for example \"/links/next\", {"],
         );
     }
-    check(
-        json!({ "url": "consul:8500" }),
-        &["url: \"consul:8500\" is not a valid URL: it must begin with http://"],
-    );
-    check(
-        json!({ "url": "http://me:hunter2@consul/" }),
-        &["url: \"http://…\" contains a user or a password"],
-    );
+    check(json!({ "url": "consul:8500" }), &["url: the URL must begin with http://"]);
+    check(json!({ "url": "http://me:hunter2@consul/" }), &["url: the URL contains a user or a password"]);
     check(
         json!({ "interval": 1, "timeout": 0, "headers": { "Host": "a" }, "client_cert": "/c" }),
         &["interval: 1ms is not", "timeout: 0s is not", "headers.Host: is set", "client_key: is required"],

@@ -28,7 +28,7 @@ fn ignores_only_the_line_breaks_at_the_end() {
     }
 }
 
-/// The error contains the path of the file, but not its content.
+/// The error names the option, but neither its value nor the cookie.
 #[test]
 fn refuses_invalid_cookies() {
     let long = vec![b'x'; COOKIE_BYTES_MAX + 1];
@@ -40,14 +40,17 @@ fn refuses_invalid_cookies() {
         (&long, "more than"),
     ] {
         let text = read(content, 0o400).unwrap_err().to_string();
-        assert!(text.contains(reason) && text.contains("/cookie") && !text.contains("s3cret"), "{text}");
+        assert!(text.contains(reason) && text.contains("cookie_file") && !text.contains("s3cret"), "{text}");
     }
     let missing = CookieSource::File("/nonexistent/cookie".into()).read().unwrap_err();
-    assert!(missing.to_string().contains("/nonexistent/cookie"), "{missing}");
+    assert!(
+        missing.message().contains("No such file") && !missing.message().contains("nonexistent"),
+        "{missing}"
+    );
     let directory = CookieSource::File("/".into()).read().unwrap_err();
     assert!(directory.message().ends_with("not a regular file"), "{directory}");
     let unset = CookieSource::Variable("SURELY_NOT_SET".to_owned()).read().unwrap_err();
-    assert!(unset.to_string().contains("SURELY_NOT_SET"), "{unset}");
+    assert!(unset.message().contains("cookie_env") && !unset.message().contains("SURELY"), "{unset}");
 }
 
 /// A file that its group can read is permitted.

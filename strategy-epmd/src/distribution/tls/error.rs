@@ -86,7 +86,7 @@ fn refusal(alert: AlertDescription, certfile: Option<&Path>) -> Error {
         _ => &format!("{alert:?}"),
     };
     match certfile {
-        Some(certfile) => anyhow!("the node refuses the certificate in {certfile:?}: {reason}"),
+        Some(_) => anyhow!("the node refuses the certificate in certfile: {reason}"),
         None => anyhow!("the node refuses the connection: {reason}"),
     }
 }

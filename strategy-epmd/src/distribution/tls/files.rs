@@ -1,4 +1,6 @@
 //! Reads certificates and private keys from PEM files.
+//!
+//! Errors name the option. The path may be a key that was written in its place, and the PEM parser quotes malformed lines.
 
 use std::path::Path;
 
@@ -25,7 +27,7 @@ pub(super) fn authorities(path: &Path) -> Result<Authorities> {
     let mut roots = RootCertStore::empty();
     for (number, certificate) in (1..).zip(&certificates) {
         roots.add(certificate.clone()).with_context(|| {
-            format!("certificate number {number} in cacertfile {path:?} is not usable as a CA certificate")
+            format!("certificate number {number} in cacertfile is not usable as a CA certificate")
         })?;
     }
     Ok(Authorities { certificates, roots })
@@ -35,8 +37,8 @@ pub(super) fn authorities(path: &Path) -> Result<Authorities> {
 pub(super) fn certificates(option: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let pem = read(option, path)?;
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&pem).collect();
-    let certificates = certificates.with_context(|| format!("{option} {path:?} is not valid PEM"))?;
-    ensure!(!certificates.is_empty(), "{option} {path:?} contains no PEM certificate");
+    let certificates = certificates.ok().with_context(|| format!("{option} is not valid PEM"))?;
+    ensure!(!certificates.is_empty(), "{option} contains no PEM certificate");
     Ok(certificates)
 }
 
@@ -46,13 +48,13 @@ pub(super) fn private_key(option: &str, path: &Path) -> Result<PrivateKeyDer<'st
     match PrivateKeyDer::from_pem_slice(&pem) {
         // Both formats of encrypted keys contain this word.
         Err(_) if pem.windows(9).any(|window| window == b"ENCRYPTED") => bail!(
-            "the private key in {option} {path:?} is encrypted; decrypt it with 'openssl pkey -in KEYFILE -out PLAIN'"
+            "the private key in {option} is encrypted; decrypt it with 'openssl pkey -in KEYFILE -out PLAIN'"
         ),
-        Err(pem::Error::NoItemsFound) => bail!("{option} {path:?} contains no private key; set keyfile"),
-        key => key.with_context(|| format!("{option} {path:?} is not valid PEM")),
+        Err(pem::Error::NoItemsFound) => bail!("{option} contains no private key; set keyfile"),
+        key => key.ok().with_context(|| format!("{option} is not valid PEM")),
     }
 }
 
 fn read(option: &str, path: &Path) -> Result<Vec<u8>> {
-    small_file::read(path).with_context(|| format!("cannot read {option} {path:?}"))
+    small_file::read(path).with_context(|| format!("cannot read {option}"))
 }

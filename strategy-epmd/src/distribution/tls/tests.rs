@@ -286,7 +286,7 @@ async fn reports_a_peer_without_tls() {
 
 /// The files are read for each connection.
 #[tokio::test]
-async fn errors_name_the_file() {
+async fn errors_name_the_option() {
     let pki = Pki::new();
     let node = pki.issue("node.pem", &["node"]);
     let valid = fs::read_to_string(&node).unwrap();
@@ -316,7 +316,7 @@ async fn errors_name_the_file() {
             Some(reason) => {
                 let error = result.unwrap_err().to_string();
                 assert!(
-                    error.contains(reason) && error.contains(&node),
+                    error.contains(reason) && error.contains("certfile") && !error.contains(&node),
                     "{error:?} does not contain {reason:?}"
                 );
             }

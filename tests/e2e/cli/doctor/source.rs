@@ -39,9 +39,9 @@ fn reports_an_http_server_that_does_not_run() {
     let options = format!("url = \"http://127.0.0.1:{port}/nodes\", select = \"$.nodes[*]\"");
     let setup = Setup::new(&config("http", &options), plugins.path());
     setup.diagnose_with(&["--without-daemon"]).hide(&port, "PORT").check(&expect![[r#"
-        fail discovery [t] GET http://127.0.0.1:PORT/nodes: cannot connect: Connection refused (os error 111) (3 attempts)
+        fail discovery [t] GET http://127.0.0.1:PORT/…: cannot connect: Connection refused (os error 111) (3 attempts)
           fix: check that the server runs, the port, firewalls, and any proxy
-        check failed: discovery (t): GET http://127.0.0.1:PORT/nodes: cannot connect: Connection refused (os error 111) (3 attempts); to fix it: check that the server runs, the port, firewalls, and any proxy.
+        check failed: discovery (t): GET http://127.0.0.1:PORT/…: cannot connect: Connection refused (os error 111) (3 attempts); to fix it: check that the server runs, the port, firewalls, and any proxy.
     "#]]);
 }
 

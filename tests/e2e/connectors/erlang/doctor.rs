@@ -49,18 +49,17 @@ fn long_reports_another_cookie() {
     for beam in &[&a, &b] {
         beam.await_ready();
     }
-    let file = site.secrets.path().display().to_string();
-    setup(&site, &site.cookie_option()).diagnose().hide(&file, "SECRETS").check(&expect![[r#"
-        fail same cookie [t, b@127.0.0.1] b@127.0.0.1 has another cookie than the one in SECRETS/cookie
-          fix: write the result of erlang:get_cookie() on b@127.0.0.1 to SECRETS/cookie, or start b@127.0.0.1 with the cookie there
-        check failed: same cookie (t, b@127.0.0.1): b@127.0.0.1 has another cookie than the one in SECRETS/cookie; to fix it: write the result of erlang:get_cookie() on b@127.0.0.1 to SECRETS/cookie, or start b@127.0.0.1 with the cookie there.
+    setup(&site, &site.cookie_option()).diagnose().check(&expect![[r#"
+        fail same cookie [t, b@127.0.0.1] b@127.0.0.1 has another cookie than the one in cookie_file
+          fix: write the result of erlang:get_cookie() on b@127.0.0.1 to cookie_file, or start b@127.0.0.1 with the cookie there
+        check failed: same cookie (t, b@127.0.0.1): b@127.0.0.1 has another cookie than the one in cookie_file; to fix it: write the result of erlang:get_cookie() on b@127.0.0.1 to cookie_file, or start b@127.0.0.1 with the cookie there.
     "#]]);
     let wrong = site.write_cookie("wrong", "vanilla");
-    let report = setup(&site, &format!("cookie_file = {wrong:?}")).diagnose().hide(&file, "SECRETS");
+    let report = setup(&site, &format!("cookie_file = {wrong:?}")).diagnose();
     report.check(&expect![[r#"
-        fail same cookie [t] a@127.0.0.1 has another cookie than the one in SECRETS/wrong
-          fix: write the result of erlang:get_cookie() on a@127.0.0.1 to SECRETS/wrong, or start a@127.0.0.1 with the cookie there
-        check failed: same cookie (t): a@127.0.0.1 has another cookie than the one in SECRETS/wrong; to fix it: write the result of erlang:get_cookie() on a@127.0.0.1 to SECRETS/wrong, or start a@127.0.0.1 with the cookie there.
+        fail same cookie [t] a@127.0.0.1 has another cookie than the one in cookie_file
+          fix: write the result of erlang:get_cookie() on a@127.0.0.1 to cookie_file, or start a@127.0.0.1 with the cookie there
+        check failed: same cookie (t): a@127.0.0.1 has another cookie than the one in cookie_file; to fix it: write the result of erlang:get_cookie() on a@127.0.0.1 to cookie_file, or start a@127.0.0.1 with the cookie there.
     "#]]);
     assert!(!report.json.to_string().contains("vanilla"), "a cookie is never shown");
 }
@@ -70,21 +69,20 @@ fn long_reports_another_cookie() {
 fn long_reports_a_cookie_file_that_is_missing_or_readable_by_all() {
     let site = Site::new();
     let _beams = pair(&site);
-    let secrets = site.secrets.path().display().to_string();
     let missing = site.secrets.path().join("missing");
     let report = setup(&site, &format!("cookie_file = {missing:?}")).diagnose();
-    report.hide(&secrets, "SECRETS").check(&expect![[r#"
-        fail cookie [t] cannot read the cookie file "SECRETS/missing": No such file or directory (os error 2)
-          fix: write the cookie of the cluster (erlang:get_cookie() on a node) to SECRETS/missing, readable by the user of cluster-host; without Erlang, set connect = "none"
-        check failed: cookie (t): cannot read the cookie file "SECRETS/missing": No such file or directory (os error 2); to fix it: write the cookie of the cluster (erlang:get_cookie() on a node) to SECRETS/missing, readable by the user of cluster-host; without Erlang, set connect = "none".
+    report.check(&expect![[r#"
+        fail cookie [t] no cookie in cookie_file: the secret's file cannot be read: No such file or directory (os error 2)
+          fix: write the cookie of the cluster (erlang:get_cookie() on a node) to that file, readable by the user of cluster-host; without Erlang, set connect = "none"
+        check failed: cookie (t): no cookie in cookie_file: the secret's file cannot be read: No such file or directory (os error 2); to fix it: write the cookie of the cluster (erlang:get_cookie() on a node) to that file, readable by the user of cluster-host; without Erlang, set connect = "none".
     "#]]);
     let open = site.write_cookie("open", COOKIE);
     fs::set_permissions(&open, fs::Permissions::from_mode(0o644)).unwrap();
     let report = setup(&site, &format!("cookie_file = {open:?}")).diagnose();
-    report.hide(&secrets, "SECRETS").check_warned(&expect![[r#"
-        warn cookie [t] SECRETS/open can be read by every user of this machine
-          fix: run chmod 0400 SECRETS/open, or chmod 0440 SECRETS/open for a group
-        no check failed, but there is a warning: cookie (t): SECRETS/open can be read by every user of this machine; to fix it: run chmod 0400 SECRETS/open, or chmod 0440 SECRETS/open for a group.
+    report.check_warned(&expect![[r#"
+        warn cookie [t] every user of this machine can read the cookie in cookie_file
+          fix: run chmod 0400, or chmod 0440 for a group
+        no check failed, but there is a warning: cookie (t): every user of this machine can read the cookie in cookie_file; to fix it: run chmod 0400, or chmod 0440 for a group.
     "#]]);
 }
 

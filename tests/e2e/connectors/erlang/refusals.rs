@@ -174,10 +174,10 @@ fn long_readable_cookie_is_only_a_warning() {
     let setup = Setup::new(&config, site.plugins.path());
     let setup = setup.env("ERL_EPMD_PORT", &site.epmd.port().to_string());
     let diagnose = || setup.diagnose_with(&["--api", &host.api()]);
-    diagnose().hide(&file.display(), "COOKIE").check_warned(&expect![[r#"
-        warn cookie [t] COOKIE can be read by every user of this machine
-          fix: run chmod 0400 COOKIE, or chmod 0440 COOKIE for a group
-        no check failed, but there is a warning: cookie (t): COOKIE can be read by every user of this machine; to fix it: run chmod 0400 COOKIE, or chmod 0440 COOKIE for a group.
+    diagnose().check_warned(&expect![[r#"
+        warn cookie [t] every user of this machine can read the cookie in cookie_file
+          fix: run chmod 0400, or chmod 0440 for a group
+        no check failed, but there is a warning: cookie (t): every user of this machine can read the cookie in cookie_file; to fix it: run chmod 0400, or chmod 0440 for a group.
     "#]]);
     set_mode(0o400);
     diagnose().check_passed();

@@ -88,9 +88,9 @@ fn reports_another_secret() {
 fn reports_a_missing_secret_file() {
     let lan = Lan::new();
     setup(&lan, "secret = { file = \"/nowhere/secret\" }").diagnose().check(&expect![[r#"
-        fail secret [lan] secret file "/nowhere/secret" cannot be read: No such file or directory (os error 2)
+        fail secret [lan] the secret's file cannot be read: No such file or directory (os error 2)
           fix: write the file or set the variable of the option secret
-        check failed: secret (lan): secret file "/nowhere/secret" cannot be read: No such file or directory (os error 2); to fix it: write the file or set the variable of the option secret.
+        check failed: secret (lan): the secret's file cannot be read: No such file or directory (os error 2); to fix it: write the file or set the variable of the option secret.
     "#]]);
 }
 

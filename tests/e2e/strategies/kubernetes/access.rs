@@ -124,7 +124,7 @@ fn waits_for_a_valid_kubeconfig() {
     let option = good.option();
     std::fs::write(good.path(), "clusters: 5\n").unwrap();
     let host = site.start_with_access("", &option);
-    wait_health(&host, "degraded", &["kubeconfig", good.path().to_str().unwrap(), "at line 1 column 11"]);
+    wait_health(&host, "degraded", &["kubeconfig", "at line 1 column 11"]);
     std::fs::remove_file(good.path()).unwrap();
     wait_health(&host, "degraded", &["kubeconfig", "No such file"]);
     let certificate = Kubeconfig::of(&site).with(

@@ -18,7 +18,7 @@ fn check_prints_errors_with_their_line_numbers() {
         ("kubernetes_namespace = \"De_mo\"\n", ["kubernetes_namespace", "De_mo"]),
         ("kubernetes_ip_lookup_mode = \"pod\"\n", ["kubernetes_ip_lookup_mode", "pods"]),
         ("polling_intervall = \"1s\"\n", ["polling_intervall", "polling_interval"]),
-        ("include = 5\n", ["include", "5"]),
+        ("include = 5\n", ["include", "found a whole number"]),
     ] {
         let (code, text) = check("connect = \"none\"", option);
         assert_eq!(code, Some(1), "{text}");

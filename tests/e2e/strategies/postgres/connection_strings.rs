@@ -337,7 +337,11 @@ fn real_pg18_the_keywords_of_libpq_18_are_accepted() {
 fn check_refuses_other_strings_by_name_and_prints_no_password() {
     let clients = Clients::new();
     for (environment, options, error) in [
-        ("", "url = 'postgres://a:hunter2@h/d?ssl_mode=require'", "parameter ssl_mode is not known"),
+        ("", "url = 'postgres://a:hunter2@h/d?ssl_mode=require'", "not known; did you mean `sslmode`?"),
+        ("", "url = 'host=h password=a hunter2=b'", "a parameter is not known"),
+        ("", "url = 'host=h;user=a;pwd=hunter2'", "a value contains further parameters"),
+        ("", "url = 'postgres://h/d&password=hunter2'", "a value contains further parameters"),
+        ("", "url = 'postgres://a:b/c?hunter2@h/d'", "`?` as %3F"),
         ("", "url = 'postgres://h/d?sslmode=required'", "parameter sslmode has an unsupported value"),
         ("", "url = 'host=h gssencmode=require'", "parameter gssencmode has an unsupported value"),
         ("", "url = 'host=h target_session_attrs=standby'", "parameter target_session_attrs has"),

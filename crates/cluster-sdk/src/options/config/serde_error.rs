@@ -25,7 +25,7 @@ pub(super) fn quoted(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
 }
 
-/// Converts `invalid type: string "x", expected u16` to `expected a whole number from 0 to 65535, found "x"`.
+/// Converts `invalid type: string "x", expected u16` to `expected a whole number from 0 to 65535, found a string`.
 pub(super) fn in_words(text: &str) -> String {
     let Some((what, expected)) = text.rsplit_once(", expected ") else {
         return text.to_owned();
@@ -37,26 +37,37 @@ pub(super) fn in_words(text: &str) -> String {
         return if is_table { "expected a table, found a list".to_owned() } else { text.to_owned() };
     };
     let expected = expected_in_words(expected);
-    if matches!(expected.as_str(), "a table" | "a list") && found.starts_with("string ") {
-        // The string may be a header or a command line that contains a secret.
-        return format!("expected {expected}, found a string");
+    if what.starts_with("invalid value: ") {
+        return format!("expected {expected}, found {}", shown_value(found));
     }
+
     // The string may have come from a variable, which can't be written without quotes.
     let hint =
         if is_quoted_needlessly(found, &expected) { ": write the value itself, without quotes" } else { "" };
-    format!("expected {expected}, found {}{hint}", found_in_words(found))
+    format!("expected {expected}, found {}{hint}", type_in_words(found))
 }
 
-fn found_in_words(found: &str) -> String {
-    let words = match found {
+/// Names only the type of a value that has the wrong one. It may be a secret that lacks its quotes, or a header or a
+/// command line that contains one.
+fn type_in_words(found: &str) -> &'static str {
+    match found.split(' ').next().unwrap_or_default() {
+        "string" | "character" => "a string",
+        "integer" => "a whole number",
+        "floating" => "a decimal number",
+        "boolean" => "a boolean",
         "map" => "a table",
         "sequence" => "a list",
-        "null" | "unit value" | "Option value" => "nothing",
-        _ => found.split_once('`').and_then(|(_, rest)| rest.strip_suffix('`')).unwrap_or(found),
-    };
-    match words.char_indices().nth(FOUND_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", words.get(..end).unwrap_or_default()),
-        None => words.to_owned(),
+        "null" | "unit" | "Option" => "nothing",
+        _ => "another type",
+    }
+}
+
+/// Returns a value that has the right type, but is out of range.
+fn shown_value(found: &str) -> String {
+    let value = found.split_once('`').and_then(|(_, rest)| rest.strip_suffix('`')).unwrap_or(found);
+    match value.char_indices().nth(FOUND_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", value.get(..end).unwrap_or_default()),
+        None => value.to_owned(),
     }
 }
 

@@ -156,16 +156,16 @@ fn each_error_has_its_exact_path() {
         address: invalid IPv4 address syntax
         calls[0]: `pong` is not possible here; did you mean `ping`? possible: `ping`, `exec`, `http`
         calls[1].exec.command: missing: this key is required
-        calls[0].http.url: expected a string, found 1
-        hosts[1]: expected a string, found 5
+        calls[0].http.url: expected a string, found a whole number
+        hosts[1]: expected a string, found a whole number
         interval: "soon" is not a duration: write "500ms", "30s", "1m30s", "1h" or a number of milliseconds
         most: expected a whole number from 1 to 4294967295, found 0
         secret: expected a secret: a string in quotes, { file = "PATH" } or { env = "NAME" }
         source: expected a string or a table with `file`
         tls.ca: missing: this key is required (file with the CA certificate)
-        verbose: expected true or false, found string "true": write the value itself, without quotes
-        weights.a: expected a number, found string "1.5": write the value itself, without quotes
-        weights."b c": expected a number, found string "x"
+        verbose: expected true or false, found a string: write the value itself, without quotes
+        weights.a: expected a number, found a string: write the value itself, without quotes
+        weights."b c": expected a number, found a string
     "#]]
     .assert_eq(&wrong.map(error_lines::<Config>).concat());
 }
@@ -220,20 +220,21 @@ fn errors_describe_the_allowed_values() {
     ];
     expect![[r#"
         port: expected a whole number from 0 to 65535, found -1
-        port: expected a whole number from 0 to 65535, found string "45892": write the value itself, without quotes
+        port: expected a whole number from 0 to 65535, found a string: write the value itself, without quotes
         port: expected a whole number from 0 to 65535, found 70000
-        port: expected a whole number from 0 to 65535, found 1.5
+        port: expected a whole number from 0 to 65535, found a decimal number
         port: expected a whole number from 0 to 65535, found a list
         port: expected a whole number from 0 to 65535, found a table
         port: expected a whole number from 0 to 65535, found nothing
-        port: expected a whole number from 0 to 65535, found string "xxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxxx…
+        port: expected a whole number from 0 to 65535, found a string
         tls: expected a table, found a string
-        calls[0]: expected a string or a table, found 5
+        calls[0]: expected a string or a table, found a whole number
         calls: expected a list, found a table
         source: expected a string or a table with `file`
         expected a table, found a list
         expected a table, found a string
-    "#]].assert_eq(&wrong.map(error_lines::<Config>).concat());
+    "#]]
+    .assert_eq(&wrong.map(error_lines::<Config>).concat());
 }
 
 #[test]

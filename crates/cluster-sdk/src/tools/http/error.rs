@@ -12,7 +12,7 @@ use crate::tools::tls::{self, TlsError};
 ///
 /// You don't know the state of whatever you asked for, so report either nothing or a partial view.
 ///
-/// The message names the request and the problem, but never includes headers or query values.
+/// The message names the request and the problem, but never includes headers, the path or the query.
 ///
 /// # Examples
 ///
@@ -35,7 +35,7 @@ use crate::tools::tls::{self, TlsError};
 #[derive(Debug)]
 pub struct HttpError {
     method: Method,
-    /// The URL without its query values, or `None` if it is invalid.
+    /// The URL without its path and query, or `None` if it is invalid.
     url: Option<String>,
     failure: Box<Failure>,
     attempts: u32,

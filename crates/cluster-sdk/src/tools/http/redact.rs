@@ -1,6 +1,7 @@
 //! Puts secrets in headers, and redacts them from error messages.
 
-use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
+use cluster_core::Reason;
+use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use super::error::{Failure, HttpErrorKind};
 use crate::Secret;
@@ -28,27 +29,39 @@ impl SentSecrets {
         long.fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
     }
 
-    /// Reads a secret and sets a header to it, after a prefix such as `Bearer `.
+    /// Reads a secret, and sets a header to it.
     pub(super) fn set_header(
         &mut self,
         headers: &mut HeaderMap,
         name: &str,
-        prefix: &str,
         secret: &Secret,
     ) -> Result<(), Failure> {
-        let failure =
-            |problem: String| Failure::new(HttpErrorKind::Request, format!("header {name}: {problem}"));
-        let text = secret.reveal().map_err(|err| failure(err.to_string()))?;
+        let value = self.header_value(&format!("header {name}"), "", secret)?;
+        let name = HeaderName::from_bytes(name.as_bytes());
+        headers.insert(name.map_err(|err| Failure::new(HttpErrorKind::Request, err.to_string()))?, value);
+        Ok(())
+    }
+
+    /// Reads a token, and sets the `authorization` header to it.
+    pub(super) fn set_bearer(&mut self, headers: &mut HeaderMap, token: &Secret) -> Result<(), Failure> {
+        headers.insert(AUTHORIZATION, self.header_value("bearer", "Bearer ", token)?);
+        Ok(())
+    }
+
+    /// Returns `prefix` followed by the secret. An error names `option`.
+    fn header_value(&mut self, option: &str, prefix: &str, secret: &Secret) -> Result<HeaderValue, Failure> {
+        let failure = |problem: Reason| Failure::new(HttpErrorKind::Request, problem.context(option));
+        let text = secret.reveal().map_err(|err| failure(Reason::from_error(&err)))?;
         let value = HeaderValue::from_str(&format!("{prefix}{text}"));
         let mut value = value.map_err(|_invalid| {
-            failure(format!("the value in {} contains a character that headers cannot have", secret.source()))
+            failure(
+                format!("the value in {} contains a character that headers cannot have", secret.source())
+                    .into(),
+            )
         })?;
         // This keeps libraries from logging the value.
         value.set_sensitive(true);
         self.0.push(text);
-
-        let name = HeaderName::from_bytes(name.as_bytes());
-        headers.insert(name.map_err(|err| Failure::new(HttpErrorKind::Request, err.to_string()))?, value);
-        Ok(())
+        Ok(value)
     }
 }

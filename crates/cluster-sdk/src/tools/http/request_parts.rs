@@ -63,10 +63,10 @@ impl RequestParts {
 
         let headers = message.headers_mut();
         for (name, secret) in &options.headers {
-            secrets.set_header(headers, name, "", secret)?;
+            secrets.set_header(headers, name, secret)?;
         }
         if let Some(token) = &options.bearer {
-            secrets.set_header(headers, "authorization", "Bearer ", token)?;
+            secrets.set_bearer(headers, token)?;
         }
 
         default(headers, header::ACCEPT, "application/json, */*;q=0.5");
@@ -77,10 +77,10 @@ impl RequestParts {
 
         // The request's own headers come last, so that they override the others.
         if let Some(token) = &self.bearer {
-            secrets.set_header(headers, "authorization", "Bearer ", token)?;
+            secrets.set_bearer(headers, token)?;
         }
         for (name, secret) in &self.headers {
-            secrets.set_header(headers, name, "", secret)?;
+            secrets.set_header(headers, name, secret)?;
         }
         Ok(message)
     }

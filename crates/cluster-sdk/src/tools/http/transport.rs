@@ -68,7 +68,8 @@ impl Transport {
             if !target.is_same_origin(&url) {
                 let message = format!("{} to another server: {target}", response.status());
                 let failure = Failure::new(HttpErrorKind::Redirect(response.status()), message);
-                return Err(response.error(failure.with_help("use that URL; headers may contain secrets")));
+                return Err(response
+                    .error(failure.with_help("use the URL on that server; headers may contain secrets")));
             }
             url = target;
         }

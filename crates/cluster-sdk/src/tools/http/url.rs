@@ -1,37 +1,36 @@
-//! `http` and `https` URLs that contain no password and keep their query secret.
+//! `http` and `https` URLs that contain no password, and keep their path and query secret.
 
 use std::{fmt, str::FromStr};
 
-/// How many characters of an invalid URL its error shows.
-const SHOWN_CHARS_MAX: usize = 120;
+/// What an error has in place of the URL. Any part of an invalid one may belong to a password.
+const HIDDEN: &str = "…";
 
-/// Absolute `http` or `https` URL. Its text hides the values of the query, because they may be secrets.
+/// Absolute `http` or `https` URL. Its text hides the path and the query, because either may contain a token.
 ///
 /// ```
 /// use cluster_sdk::http::Url;
 /// let url: Url = "https://api.example:8443/v1/nodes?token=hunter2".parse()?;
-/// assert_eq!(url.to_string(), "https://api.example:8443/v1/nodes?…");
+/// assert_eq!(url.to_string(), "https://api.example:8443/…");
 /// assert_eq!(url.join("/v1/nodes?page=2")?, "https://api.example:8443/v1/nodes?page=2".parse()?);
 /// # Ok::<(), cluster_sdk::http::UrlError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Url {
     url: reqwest::Url,
-    has_secret_path: bool,
 }
 
-/// The error returned when a string isn't a valid URL. The message never includes the password, path or query.
+/// The error returned when a string isn't a valid URL. It contains no part of the string: the first field is always `…`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum UrlError {
     /// The scheme is neither `http` nor `https`.
-    #[error("{0:?} is not a valid URL: it must begin with http:// or https://")]
+    #[error("the URL must begin with http:// or https://")]
     Scheme(String),
     /// The URL contains a username or password.
-    #[error("{0:?} contains a user or a password: set them in a header, authorization = {{ file = … }}")]
+    #[error("the URL contains a user or a password: set them in a header, authorization = {{ file = … }}")]
     Userinfo(String),
     /// The URL cannot be parsed.
-    #[error("{0:?} is not a valid URL: {1}")]
+    #[error("the URL is not valid: {1}")]
     Malformed(String, String),
 }
 
@@ -42,36 +41,24 @@ impl Url {
     /// # Errors
     /// Returns a [`UrlError`] if the result isn't a valid URL.
     pub fn join(&self, reference: &str) -> Result<Self, UrlError> {
-        let url = self.url.join(reference);
-        let url = Self::try_new(url.map_err(|err| UrlError::Malformed(shown(reference), err.to_string()))?)?;
-        Ok(Self { has_secret_path: self.has_secret_path, ..url })
+        Self::try_new(self.url.join(reference).map_err(malformed)?)
     }
 
-    /// Hides the path as well as the query. Webhook URLs often carry a token there.
-    ///
-    /// # Examples
-    ///
-    /// ```
-    /// use cluster_sdk::http::Url;
-    ///
-    /// let url: Url = "https://chat.example/hooks/hunter2".parse()?;
-    /// assert_eq!(url.with_secret_path().to_string(), "https://chat.example/…");
-    /// # Ok::<(), cluster_sdk::http::UrlError>(())
-    /// ```
+    /// Returns the URL unchanged, since every URL hides its path.
     #[must_use]
     pub fn with_secret_path(self) -> Self {
-        Self { has_secret_path: true, ..self }
+        self
     }
 
     fn try_new(mut url: reqwest::Url) -> Result<Self, UrlError> {
         if !matches!(url.scheme(), "http" | "https") {
-            return Err(UrlError::Scheme(shown(url.as_str())));
+            return Err(UrlError::Scheme(HIDDEN.to_owned()));
         }
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(UrlError::Userinfo(shown(url.as_str())));
+            return Err(UrlError::Userinfo(HIDDEN.to_owned()));
         }
         url.set_fragment(None);
-        Ok(Self { url, has_secret_path: false })
+        Ok(Self { url })
     }
 
     /// Whether both URLs have the same origin (RFC 6454): scheme, host and port. If so, headers meant for one are safe
@@ -126,15 +113,14 @@ impl Url {
         self.url.scheme() == "https"
     }
 
-    /// Returns the full URL, whose query may contain secrets.
+    /// Returns the full URL, whose path and query may contain secrets.
     pub(super) fn as_str(&self) -> &str {
         self.url.as_str()
     }
 
     /// Returns the parts to redact from error messages, since some servers echo them in their response.
     pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
-        let path = self.has_secret_path.then(|| self.url.path());
-        path.into_iter().chain(self.url.query())
+        [self.url.path()].into_iter().chain(self.url.query())
     }
 
     pub(super) fn to_reqwest(&self) -> reqwest::Url {
@@ -148,8 +134,8 @@ impl FromStr for Url {
     fn from_str(text: &str) -> Result<Self, UrlError> {
         match reqwest::Url::parse(text) {
             Ok(url) => Self::try_new(url),
-            Err(_) if !text.contains("://") => Err(UrlError::Scheme(shown(text))),
-            Err(err) => Err(UrlError::Malformed(shown(text), err.to_string())),
+            Err(_) if !text.contains("://") => Err(UrlError::Scheme(HIDDEN.to_owned())),
+            Err(err) => Err(malformed(err)),
         }
     }
 }
@@ -183,13 +169,8 @@ impl From<&Self> for Url {
 
 impl fmt::Display for Url {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = self.url.clone();
-        shown.set_query(None);
-        if self.has_secret_path {
-            shown.set_path("");
-            return write!(f, "{shown}…");
-        }
-        write!(f, "{shown}{}", if self.url.query().is_some() { "?…" } else { "" })
+        let has_more = self.url.path() != "/" || self.url.query().is_some();
+        write!(f, "{}/{}", self.url.origin().ascii_serialization(), if has_more { HIDDEN } else { "" })
     }
 }
 
@@ -201,17 +182,8 @@ impl fmt::Debug for Url {
 
 crate::string_option!(Url, "pattern": "^https?://", "examples": ["http://127.0.0.1:8500/v1/nodes"]);
 
-/// Returns just the scheme and host of an invalid URL. If there is an `@`, even the host could be part of a password.
-fn shown(text: &str) -> String {
-    let (scheme, rest) = text.split_once("://").unwrap_or(("", text));
-    let separator = if scheme.is_empty() { "" } else { "://" };
-    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let shown = match rest.contains('@') {
-        true => format!("{scheme}{separator}…"),
-        false if host == rest => text.to_owned(),
-        false => format!("{scheme}{separator}{host}/…"),
-    };
-    shown.chars().take(SHOWN_CHARS_MAX).collect()
+fn malformed(cause: impl fmt::Display) -> UrlError {
+    UrlError::Malformed(HIDDEN.to_owned(), cause.to_string())
 }
 
 #[cfg(test)]
@@ -221,18 +193,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_hide_passwords_paths_and_queries() {
+    fn errors_quote_no_part_of_the_url() {
         for (text, message) in [
-            ("consul:8500/v1", r#""consul:8500/…" is not a valid URL: it must begin with http://"#),
-            ("ftp://files/a", r#""ftp://files/…" is not a valid URL: it must begin with http://"#),
-            ("http://", r#""http://" is not a valid URL: "#),
-            ("http://:80/", r#""http://:80/…" is not a valid URL: "#),
-            ("http://a b/", r#""http://a b/…" is not a valid URL: "#),
-            ("https://me:hunter2@api/v1?token=hunter2", r#""https://…" contains a user or a password"#),
-            ("me:hunter2@api/v1?token=hunter2", r#""…" is not a valid URL"#),
+            ("hunter2", "must begin with http://"),
+            ("hunter2:8500/v1", "must begin with http://"),
+            ("ftp://hunter2/a", "must begin with http://"),
+            ("http://hunter2 b/", "is not valid: "),
+            ("http://me:hunter2/x@api/", "is not valid: invalid port"),
+            ("https://me:hunter2@api/v1?token=hunter2", "contains a user or a password"),
         ] {
-            let err = text.parse::<Url>().unwrap_err().to_string();
-            assert!(err.starts_with(message) && !err.contains("hunter2"), "{err}");
+            let err = text.parse::<Url>().unwrap_err();
+            assert!(err.to_string().contains(message), "{err}");
+            assert!(!format!("{err} {err:?}").contains("hunter2"), "{err:?}");
         }
     }
 
@@ -241,7 +213,7 @@ mod tests {
         let url: Url = "http://api/nodes".parse().unwrap();
         let url = url.with_query("tag", "a&b=ü");
         assert_eq!(url.as_str(), "http://api/nodes?tag=a%26b%3D%C3%BC");
-        assert_eq!(url.to_string(), "http://api/nodes?…");
+        assert_eq!(url.to_string(), "http://api/…");
         assert_eq!(url.with_only_query("tag", "c").as_str(), "http://api/nodes?tag=c");
     }
 

@@ -1,0 +1,4 @@
+//! What holds for the secrets of the daemon and of all its plugins.
+
+mod leaks;
+mod options;
