@@ -26,9 +26,10 @@ pub struct PostgresConfig {
     /// `~/.pgpass`.
     pub password: Option<Secret>,
     /// TLS mode, as in `psql`. Only "verify-full" checks the server's name. It can't be weaker than the mode
-    /// in `url`. Default: that mode, `PGSSLMODE` or "prefer".
+    /// in `url`. Default: that mode or `PGSSLMODE`, or else "verify-ca" with `ca_file` and "prefer" without.
     pub sslmode: Option<SslMode>,
-    /// PEM file of CA certificates. Default: `sslrootcert` as in `psql`, or the system's for "verify-full".
+    /// PEM file of CA certificates. With it, the server is verified, unless `sslmode` says otherwise. Default:
+    /// `sslrootcert` as in `psql`, or the system's for "verify-full".
     pub ca_file: Option<PathBuf>,
     /// PEM client certificate, with intermediates. Default: `sslcert` as in `psql`.
     pub client_cert: Option<PathBuf>,

@@ -143,7 +143,7 @@ impl Settings {
         let all = with_environment(&in_url)?;
         let root = options.ca_file.clone().or_else(|| file(&all, "sslrootcert", ".postgresql/root.crt"));
         let ca_file = root.clone().filter(|path| path.as_os_str() != "system");
-        let mode = ssl_mode(options.sslmode, &in_url, &all, root != ca_file)?;
+        let mode = ssl_mode(options, &in_url, &all, root != ca_file)?;
         ensure!(
             mode != SslMode::VerifyCa || ca_file.is_some(),
             "sslmode verify-ca requires a CA of your own; set sslrootcert or ca_file, or use verify-full"
@@ -263,11 +263,12 @@ fn with_environment(in_url: &Parameters) -> Result<Parameters> {
 
 /// Returns the TLS mode. No parameter can weaken another: only `url` and the option override the environment.
 fn ssl_mode(
-    option: Option<SslMode>,
+    options: &PostgresConfig,
     in_url: &Parameters,
     all: &Parameters,
     has_system_ca: bool,
 ) -> Result<SslMode> {
+    let option = options.sslmode;
     let requested = |parameters: &Parameters| {
         let named = value(parameters, "sslmode").map(|name| name.replace("no-verify", "require"));
         let named = named.and_then(|name| serde_json::from_value(name.into()).ok());
@@ -284,6 +285,9 @@ fn ssl_mode(
         SslMode::VerifyFull
     } else if value(all, "ssl") == Some("false") {
         SslMode::Disable
+    } else if options.ca_file.is_some() {
+        // "prefer" would answer a wrong certificate by logging in without TLS. That stays so for `sslrootcert`, as in libpq.
+        SslMode::VerifyCa
     } else {
         SslMode::Prefer
     };

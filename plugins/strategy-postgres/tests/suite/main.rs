@@ -195,6 +195,32 @@ fn long_certificates_and_passwords_are_verified() {
     }
 }
 
+/// The server accepts a login without TLS too, so only the client can prevent one.
+#[test]
+#[ignore = "make test-long"]
+fn long_with_a_ca_file_only_a_verified_server_is_used_unless_sslmode_says_otherwise() {
+    let mut server = Postgres::start();
+    let authority = Authority::generate();
+    let right = server.write("right.pem", authority.pem());
+    let wrong = server.write("wrong.pem", Authority::generate().pem());
+    let url = format!("postgres://postgres@127.0.0.1:{}/postgres", server.port);
+
+    wait_for_reason(&start("a@h", json!({ "url": url, "ca_file": right })), "does not support TLS", "");
+
+    let pem = authority.server_pem("localhost");
+    server.write("server.crt", &pem.certificate);
+    server.write("server.key", &pem.key);
+    server.run("ALTER SYSTEM SET ssl = on");
+    server.stop();
+    server.resume();
+
+    wait_for_reason(&start("a@h", json!({ "url": url, "ca_file": wrong })), "UnknownIssuer", "set ca_file");
+    assert!(!server.has_table("cluster_nodes"), "the strategy has logged in");
+
+    wait_for_node(&start("b@h", json!({ "url": url, "ca_file": right })), "b@h");
+    wait_for_node(&start("c@h", json!({ "url": url, "ca_file": wrong, "sslmode": "prefer" })), "c@h");
+}
+
 /// A cookie of `mix phx.gen.secret` has 64 characters, one more than a channel of PostgreSQL 15.
 #[test]
 #[ignore = "make test-long"]
