@@ -64,7 +64,8 @@ gossip_builder! {
 }
 
 impl GossipOptions {
-    /// Starts without a secret, so anyone on the network can add nodes. Prefer [`AuthenticatedGossipOptions`].
+    /// Starts without a secret. A cluster refuses that, so set one with [`secret`](Self::secret), or use
+    /// [`AuthenticatedGossipOptions`].
     pub fn new() -> Self {
         Self::empty()
     }

@@ -50,7 +50,7 @@ pub struct Config {
     /// The cluster's secret, reread every 5 s. Nodes with different secrets ignore each other. To rotate it,
     /// use a list: the first is used for sending, and all are accepted. `authenticated_gossip` defaults to
     /// the daemon's `secret`, or else the Erlang cookie. `gossip` defaults to none, so anyone on the network
-    /// can add nodes.
+    /// can add nodes, which is an error if the daemon has a `secret`.
     #[serde(deserialize_with = "one_or_many")]
     #[schemars(with = "OneOrMany<Secret>")]
     pub secret: Vec<Secret>,

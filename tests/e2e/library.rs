@@ -7,6 +7,7 @@ use cluster_loader::{ExportKind, connectors, from_file};
 use libcluster::{Cluster, ClusterBuilder, Configured, Secret, Topology, TopologyConfig};
 use serde_json::json;
 use strategy_epmd::EpmdOptions;
+use strategy_gossip::GossipOptions;
 use test_support::{Process, free_port, tied, wait_for, write_file};
 
 use crate::{
@@ -255,6 +256,7 @@ fn a_strategy_that_cannot_work_is_refused_at_the_start() {
     let list = || EpmdOptions::new(["a@127.0.0.2"]);
     for (builder, expected) in [
         (node().strategy(EpmdOptions::new(["no host"])), "strategy epmd: config is not valid: hosts"),
+        (node().strategy(GossipOptions::new()), "the cluster secret does not protect this strategy"),
         (node().connector(list()), "epmd is a strategy, not a connector"),
         (node().strategy(list()).seeds(["127.0.0.1:1"]), "a list of seeds can't be combined"),
     ] {

@@ -20,8 +20,14 @@ const KEYGEN_HELP: &str =
     "create a file with 'cluster-host keygen FILE', and write secret = { file = \"FILE\" }";
 const OTHERS_READ: u32 = 0o004;
 
-/// Adds an error for each secret that is public, or that is just the name of its source.
+/// Adds an error for each secret that protects less than it seems to.
 pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
+    check_values(loaded, errors);
+    check_topologies(loaded, errors);
+}
+
+/// Refuses a secret that is public, or that is just the name of its source.
+fn check_values(loaded: &LoadedConfig, errors: &mut Problems) {
     let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
     for (path, secret) in of_cluster(loaded).into_iter().chain(credentials) {
         let value = match secret.reveal() {
@@ -46,6 +52,21 @@ pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
     }
 }
 
+/// Refuses a strategy that would let nodes in without the cluster's secret. Passing the secret on to it instead would
+/// silently cut it off from libcluster nodes that have none.
+fn check_topologies(loaded: &LoadedConfig, errors: &mut Problems) {
+    for (name, topology) in &loaded.config.topologies {
+        if !loaded.config.secret.is_empty() && topology.properties.is_unauthenticated {
+            errors.add_with_help(
+                key_path(&topology::path(name), "strategy"),
+                "the cluster secret does not protect this strategy, so any machine on the network could add nodes",
+                "use `authenticated_gossip`, or set `secret` in `config`; to keep accepting nodes without a secret, move \
+                 the top-level `secret` into `failure_detector`",
+            );
+        }
+    }
+}
+
 pub(super) fn warn_about_secrets(loaded: &LoadedConfig, warnings: &mut Problems) {
     for (path, secret) in of_cluster(loaded).into_iter().chain(cookies(loaded)) {
         if secret.reveal().is_ok_and(|value| value.len() < SECRET_BYTES_MIN) {
@@ -61,16 +82,6 @@ pub(super) fn warn_about_secrets(loaded: &LoadedConfig, warnings: &mut Problems)
         {
             let message = "every user on this machine can read its file";
             warnings.add_with_help(&path, message, "make the daemon's user its owner, with mode 400");
-        }
-    }
-    for (name, topology) in &loaded.config.topologies {
-        if !loaded.config.secret.is_empty() && topology.properties.is_unauthenticated {
-            let message = "the cluster secret does not protect this strategy";
-            warnings.add_with_help(
-                key_path(&topology::path(name), "strategy"),
-                message,
-                "use `authenticated_gossip`",
-            );
         }
     }
 }

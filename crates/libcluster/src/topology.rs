@@ -185,7 +185,9 @@ impl Topology {
             warn!(topology = %name, details = %warning, "configuration warning");
         }
         if properties.is_unauthenticated {
-            warn!(topology = %name, help = "use authenticated gossip", "the cluster secret does not protect this strategy");
+            let problem = "the cluster secret does not protect this strategy, so any machine on the network could add \
+                           nodes; use `authenticated_gossip`, or give the strategy its own `secret`";
+            return Err(problem.to_owned());
         }
 
         let has_remote_seed = self.seeds.iter().any(|seed| !is_loopback_host(host_and_port(seed).0));

@@ -127,6 +127,20 @@ fn our_strategies_have_the_same_defaults_and_warnings_under_other_names() {
 }
 
 #[test]
+fn a_cluster_secret_is_refused_beside_a_strategy_that_has_no_secret() {
+    let refusal = "topologies.t.strategy: the cluster secret does not protect this strategy";
+    for (top, options, is_refused) in [
+        ("secret", "{}", true),
+        ("secret", "{ secret = 'the secret of gossip' }", false),
+        ("failure_detector.secret", "{}", false),
+    ] {
+        let topology = format!("topologies.t = {{ strategy = 'gossip', config = {options} }}");
+        let reviewed = review(&format!("{top} = 'the secret of the tests'\n{topology}"));
+        assert_eq!(reviewed.contains(refusal), is_refused, "{reviewed}");
+    }
+}
+
+#[test]
 fn a_strategy_that_fails_to_state_its_properties_gets_a_warning() {
     let reviewed = review("topologies.t.strategy = 'secretive'");
     assert!(reviewed.contains("topologies.t.config: the strategy failed to describe"), "{reviewed}");

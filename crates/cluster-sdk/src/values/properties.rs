@@ -34,7 +34,8 @@ pub struct StrategyProperties {
     pub is_peer_to_peer: bool,
     /// Whether the nodes are meant to be on this machine only, so that no members are learned from other machines.
     pub is_loopback_only: bool,
-    /// Whether any machine on the network can add nodes. The daemon then warns about connecting them.
+    /// Whether any machine on the network can add nodes. The daemon then warns about connecting them, and refuses the
+    /// topology if the cluster has a secret.
     pub is_unauthenticated: bool,
     /// The file with the Erlang cookie, if that serves as the strategy's secret. The daemon checks that it's long enough,
     /// and that the `erlang` connector uses the same one.
