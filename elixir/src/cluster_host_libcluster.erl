@@ -238,7 +238,8 @@ config(postgres, Config, Options) ->
     end;
 config(gossip, #{secret := <<>>} = Config, _) ->
     {run, Gossip, Warnings} = broadcast(Config#{secret := <<"0x">>, secret_is_hex => true}),
-    {run, Gossip, ["secret is empty, so any machine on the network can add nodes" | Warnings]};
+    Empty = "secret is empty, so any machine on the network can add nodes, and run code on them unless they use TLS",
+    {run, Gossip, [Empty | Warnings]};
 config(authenticated_gossip, #{secret := Secret} = Config, _) ->
     broadcast(Config#{secret := cluster_host_config:exact(Secret)});
 config(Strategy, Config, _) when Strategy =:= gossip; Strategy =:= authenticated_gossip ->

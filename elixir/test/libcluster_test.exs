@@ -73,6 +73,12 @@ defmodule LibclusterTest do
     wait_until(fn -> call(a, :erlang, :nodes, [:hidden]) == [b.name] end)
   end
 
+  test "Gossip without a secret works, with a warning that others can run code", %{names: names} do
+    [a, _] = nodes = start_both(names, strategy: Cluster.Strategy.Gossip, config: [multicast_if: "127.0.0.1"])
+    wait_for_cluster(nodes)
+    wait_for_log(a, "can run code on the Erlang nodes")
+  end
+
   test "AuthenticatedGossip, with the cookie as its key", %{names: names} do
     names
     |> start_both(strategy: Cluster.Strategy.AuthenticatedGossip, config: [multicast_if: "127.0.0.1"])

@@ -137,6 +137,8 @@ defmodule StartTest do
           {shop.(strategy: :epmd, config: [hosts: []]), "topologies.shop.config.hosts: is empty"},
           {shop.(strategy: "gossip", config: "hunter2"), "topologies.shop.config: expected a keyword list"},
           {shop.(strategy: "gossip", config: [secret: {:system, "hunter2"}]), "shop.config.secret: expected"},
+          {[secret: [env: "hunter2"]] ++ shop.(strategy: "authenticated_gossip"), "secret: the secret's"},
+          {[secret: "hunter2"] ++ shop.(strategy: Cluster.Strategy.Gossip), "does not protect this strategy"},
           {shop.(strategy: "gossip", connect: &Node.connect/1), "shop.connect: expected {module, function"},
           {shop.(strategy: "gossip", connect: {Shop, :connect, ["hunter2"]}),
            "shop.connect: the function Shop.connect/2 does not exist"},
