@@ -9,6 +9,8 @@ use cluster_sdk::Reason;
 pub(crate) enum Problem {
     /// The secret cannot be read.
     Secret,
+    /// Another node still uses the secret that this one had before.
+    PreviousSecret,
     /// The heartbeat does not fit in a datagram.
     Size,
     /// The socket cannot be opened, or a group cannot be joined.

@@ -69,6 +69,8 @@ pub struct Protocol {
     record: Option<Node>,
     /// Protection of the datagrams. `None` until the secret has been read.
     protection: Option<Protection>,
+    /// The protection before the secret last changed. It only serves to explain unreadable datagrams.
+    previous_protection: Option<Protection>,
     peers: Peers,
     replays: ReplayGuard<NodeName>,
     is_loopback_only: bool,
@@ -91,6 +93,7 @@ impl Protocol {
             local: LocalNode::default(),
             record: None,
             protection: None,
+            previous_protection: None,
             is_loopback_only: config.is_loopback_only(),
             peers: Peers::new(config, now.instant),
             replays: ReplayGuard::new(config.max_clock_skew.get(), now.wall),
@@ -138,7 +141,7 @@ impl Protocol {
 
     /// Replaces the protection of all datagrams, because the secret was read or has changed.
     pub fn set_protection(&mut self, protection: Protection, now: Instant) {
-        self.protection = Some(protection);
+        self.previous_protection = self.protection.replace(protection);
         self.schedule.request(now);
     }
 
@@ -187,6 +190,16 @@ impl Protocol {
         let received = opened.map_or(Received::Unreadable, |opened| self.handle_message(now, from, &opened));
         self.buffer = buffer;
         received
+    }
+
+    /// Returns the node that sent an unreadable datagram, if it's one of this cluster and still has our previous secret.
+    pub(crate) fn sender_with_previous_secret(&mut self, datagram: &[u8]) -> Option<NodeName> {
+        let Message { sender, cluster, .. } =
+            self.previous_protection.as_ref()?.open(datagram, &mut self.buffer)?.message;
+        // Our own last heartbeat may still be on its way back.
+        let is_own = self.local.name.as_ref() == Some(&sender) || sender.as_str() == NAMELESS;
+        let is_other_cluster = cluster.is_some_and(|cluster| cluster != self.local.cluster);
+        (!is_own && !is_other_cluster).then_some(sender)
     }
 
     fn handle_message(&mut self, now: Now, from: Ipv4Addr, opened: &Opened<'_>) -> Received {

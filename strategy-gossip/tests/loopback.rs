@@ -23,7 +23,7 @@ use cluster_sdk::{
 };
 use sha2::{Digest as _, Sha256};
 use strategy_gossip::{AuthenticatedGossip, Gossip};
-use test_support::{free_port, pause};
+use test_support::{free_port, pause, write_file};
 
 mod libcluster;
 
@@ -322,6 +322,27 @@ fn nodes_with_another_secret_or_cluster_are_counted_and_ignored() {
         upserted(report, "friend@127.0.0.1").is_some()
     })
     .unwrap();
+}
+
+#[test]
+fn a_node_that_a_changed_secret_cuts_off_is_named_and_one_that_has_it_is_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("secret");
+    write_file(&file, "old");
+    let net = Net::new(40).frequent();
+    let start = |name, secret| net.with("secret", secret).start_authenticated(node(name, 1));
+
+    let changing = start("a@127.0.0.1", json!({ "file": file }));
+    let _ahead = start("ahead@127.0.0.1", json!(["new", "old"]));
+    let _stranger = start("stranger@127.0.0.1", json!("other"));
+    let _behind = start("behind@127.0.0.1", json!("old"));
+    wait_for_node(&changing, "behind@127.0.0.1");
+
+    write_file(&file, "new");
+    changing.wait_for_log("secret changed").unwrap();
+    let status = changing.wait_for_status(|status| status.reason.is_some()).unwrap();
+    let reason = status.reason.unwrap();
+    assert!(reason.message().contains("secret has changed, but behind@127.0.0.1 still"), "{reason}");
 }
 
 #[test]

@@ -13,7 +13,9 @@ use cluster_core::{
 };
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
-use libcluster::engine::{AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, UNWATCHED_HELP};
+use libcluster::engine::{
+    AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, SECRET_CHANGE_HELP, UNWATCHED_HELP,
+};
 use semver::Version;
 
 use super::backend::Backend;
@@ -57,6 +59,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     for check in file_checks {
         checks.add(check);
     }
+    checks.add_secret_change(&backend.counters().engine, &snapshot);
     checks.add_daemon(backend).await;
     let demand = backend.counters().engine.demand().among(&snapshot);
     checks.add_paths(&backend.counters().engine, &demand, &snapshot);
@@ -137,6 +140,18 @@ impl Checks {
         }
         for Obstacle { node, reason, help, .. } in obstacles {
             self.add(Check::fail(NAME, format!("{node} prevents it: {reason}"), help));
+        }
+    }
+
+    /// Only this daemon knows that its secret has changed. To all others, it merely seems to hang.
+    fn add_secret_change(&mut self, counters: &Counters, snapshot: &Snapshot) {
+        let lost = few(counters
+            .lost_after_secret_change()
+            .iter()
+            .filter(|name| snapshot.members.contains_key(*name)));
+        if !lost.is_empty() {
+            let details = format!("no answer since this daemon's secret changed: {lost}");
+            self.add(Check::warn("secret", details, SECRET_CHANGE_HELP));
         }
     }
 

@@ -58,8 +58,10 @@ impl Secrets {
         if hash == self.hash {
             return Ok(None);
         }
+        if self.hash.is_some() {
+            tracing::info!("gossip's secret changed");
+        }
         self.hash = hash;
-        tracing::debug!(count = secrets.len(), "loaded new secrets");
 
         Ok(Some(match self.kind {
             StrategyKind::Gossip => Protection::gossip(&secrets),

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_sdk::{Context, Now, Reason};
+use cluster_sdk::{Context, NodeName, Now, Reason};
 use tokio::time::sleep;
 
 use super::{clock::now, secrets::Secrets, socket::BUFFER_BYTES, transport::Transport};
@@ -50,6 +50,8 @@ pub(super) struct RunningTopology {
     /// a watcher hears its first. `None` once that time has passed.
     complete_at: Option<Instant>,
     health: Problems,
+    /// Problems that don't degrade the topology.
+    notes: Problems,
     /// Time of the last change of the local node.
     local_since: Instant,
     /// Formats of unreadable datagrams that were logged.
@@ -69,6 +71,7 @@ impl RunningTopology {
             received_at: now.instant,
             complete_at: now.instant.checked_add(config.heartbeat_interval.get()),
             health: Problems::default(),
+            notes: Problems::default(),
             local_since: now.instant,
             logged_formats: Vec::new(),
             is_present: true,
@@ -135,7 +138,10 @@ impl RunningTopology {
             Some(reason) => self.ctx.degraded(reason),
             // Don't claim to be healthy while the list may still be incomplete.
             None if self.complete_at.is_some() => {}
-            None => self.ctx.healthy(),
+            None => match self.notes.reason(at) {
+                Some(note) => self.ctx.healthy_with_note(note),
+                None => self.ctx.healthy(),
+            },
         }
 
         let due = [
@@ -153,6 +159,7 @@ impl RunningTopology {
             Ok(changed) => {
                 self.health.clear(Problem::Secret);
                 if let Some(protection) = changed {
+                    self.notes.clear(Problem::PreviousSecret);
                     self.protocol.set_protection(protection, now);
                 }
             }
@@ -206,6 +213,9 @@ impl RunningTopology {
                     *tally.entry(received).or_default() += 1;
                     if received == Received::Unreadable {
                         log_format(&mut self.logged_formats, Format::of(datagram), from);
+                        if let Some(sender) = self.protocol.sender_with_previous_secret(datagram) {
+                            self.note_previous_secret(now.instant, &sender);
+                        }
                     }
                     self.handle_received(now.instant, from, received);
                 }
@@ -226,6 +236,17 @@ impl RunningTopology {
             }
         }
         count == BATCH_DATAGRAMS_MAX
+    }
+
+    /// Reports a node that a change of our secret has cut off. It's only a note, since locking it out may be the point.
+    fn note_previous_secret(&mut self, now: Instant, sender: &NodeName) {
+        let reason = Reason::new(format!(
+            "this daemon's secret has changed, but {sender} still sends with the previous one"
+        ));
+        let help = "unless that's intended, restore the previous secret; then rotate it with secret = [OLD, NEW], [NEW, OLD] \
+                    and NEW, and finish each step on every machine before the next";
+        let until = now + PROBLEM_SHOWN_FOR.max(self.protocol.interval());
+        self.notes.set_until(Problem::PreviousSecret, reason.with_help(help), until);
     }
 
     /// Reports problems that a datagram reveals.

@@ -39,6 +39,7 @@ pub struct Counters {
     connector_restarts: Mutex<BTreeMap<String, u64>>,
     pub(crate) relayed_members: Mutex<BTreeSet<NodeName>>,
     pub(crate) misaddressed_members: Mutex<BTreeMap<NodeName, AddressProblem>>,
+    pub(crate) lost_after_secret_change: Mutex<BTreeSet<NodeName>>,
     name_conflicts: Mutex<Vec<String>>,
 }
 
@@ -57,6 +58,7 @@ impl Default for Counters {
             connector_restarts: Mutex::default(),
             name_conflicts: Mutex::default(),
             relayed_members: Mutex::default(),
+            lost_after_secret_change: Mutex::default(),
             misaddressed_members: Mutex::default(),
         }
     }
@@ -91,6 +93,11 @@ impl Counters {
     /// Returns the members whose daemons answer, but whose endpoints probably don't lead to them.
     pub fn misaddressed_members(&self) -> BTreeMap<NodeName, AddressProblem> {
         self.misaddressed_members.lock().clone()
+    }
+
+    /// Returns the nodes that stopped answering soon after this node's secret changed, and haven't answered since.
+    pub fn lost_after_secret_change(&self) -> BTreeSet<NodeName> {
+        self.lost_after_secret_change.lock().clone()
     }
 
     /// Describes each node name that two running nodes use.

@@ -44,8 +44,8 @@ pub use self::{
     builder::{EngineBuilder, Restored},
     check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
     controller::{
-        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, Stop, UNSUPPORTED_HELP, UNWATCHED_HELP,
-        seed_addresses, test_paths,
+        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, Stop, UNSUPPORTED_HELP,
+        UNWATCHED_HELP, seed_addresses, test_paths,
     },
     counters::{Counters, Tally},
     demand::Demand,

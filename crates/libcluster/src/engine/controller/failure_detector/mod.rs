@@ -10,6 +10,7 @@ mod inspection;
 mod lookups;
 mod network;
 mod paths;
+mod secrets;
 mod seeds;
 mod socket;
 mod streams;
@@ -31,7 +32,7 @@ use cluster_detector::{
 };
 use cluster_sdk::SecretError;
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use tokio::{task::JoinSet, time::sleep_until};
+use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
 
 pub(crate) use self::socket::{SocketWatch, Sockets};
@@ -40,10 +41,11 @@ use self::{
     guard::GuardRuntime,
     lookups::Lookups,
     network::{BATCH_DATAGRAMS_MAX, Network},
+    secrets::Secrets,
     seeds::Seeds,
     streams::test_port,
 };
-pub use self::{paths::test_paths, seeds::seed_addresses};
+pub use self::{paths::test_paths, secrets::SECRET_CHANGE_HELP, seeds::seed_addresses};
 use crate::engine::{
     clock,
     counters::Counters,
@@ -85,8 +87,7 @@ pub(crate) struct FailureDetector {
     network: Network,
     /// The port at which other daemons reach this one.
     pub(super) public_port: u16,
-    /// The read of the secrets that's in flight. It runs on its own thread, because a file system can hang.
-    secrets: JoinSet<Result<Vec<String>, SecretError>>,
+    secrets: Secrets,
     pub(super) protocol: Protocol,
     /// `None` without `disconnect_after`.
     guard: Option<GuardRuntime>,
@@ -108,7 +109,6 @@ pub(crate) struct FailureDetector {
     unwatched: BTreeMap<NodeName, Option<Instant>>,
     /// Addresses whose unsupported version we have already logged.
     unsupported: BTreeSet<SocketAddr>,
-    has_secret_error: bool,
     is_neighbor_table_crowded: bool,
     counters: Arc<Counters>,
 }
@@ -148,7 +148,7 @@ impl FailureDetector {
             config: config.clone(),
             network: Network::new(sockets),
             public_port,
-            secrets: JoinSet::new(),
+            secrets: Secrets::new(secrets),
             protocol,
             guard: disconnect_after.map(GuardRuntime::new),
             seeds: Seeds::default(),
@@ -162,7 +162,6 @@ impl FailureDetector {
             without_udp: BTreeSet::new(),
             unwatched: BTreeMap::new(),
             unsupported: BTreeSet::new(),
-            has_secret_error: false,
             is_neighbor_table_crowded: false,
             counters,
         })
@@ -181,7 +180,7 @@ impl FailureDetector {
         self.seeds.update(&mut self.protocol);
 
         self.config.clone_from(config);
-        self.read_secrets();
+        self.secrets.start_read(config);
     }
 
     /// Extracts what discovery needs from a strategy's report: seeds, and the addresses in heartbeats.
@@ -312,7 +311,9 @@ impl FailureDetector {
             tokio::select! {
                 () = self.network.ready() => {}
                 () = sleep_until(self.protocol.poll_timeout().into()) => {}
-                Some(Ok(secrets)) = self.secrets.join_next() => self.handle_secrets(&secrets),
+                Some(values) = self.secrets.changed() => {
+                    self.secrets.apply(values, &mut self.protocol, self.config.timeout, clock::now().instant);
+                }
                 Some(result) = async { self.guard.as_mut()?.next_test().await } => test = Some(result),
                 Some((name, outcome)) = self.address_tests.next() => {
                     if let Some(tested) = self.handle_address_test(&name, outcome) {
@@ -445,6 +446,16 @@ impl FailureDetector {
             {
                 self.address_tests.handle_answer(name, address);
             }
+            if let Finding::Observed(name, observation, _) = finding
+                && self.secrets.handle_verdict(
+                    name,
+                    observation.liveness(),
+                    &self.protocol,
+                    clock::now().instant,
+                )
+            {
+                self.counters.lost_after_secret_change.lock().clone_from(self.secrets.lost());
+            }
         }
 
         // Save now instead of at the next refresh, so that a crash right after joining loses no peer.
@@ -484,8 +495,8 @@ impl FailureDetector {
         self.refresh_at = now + REFRESH_INTERVAL;
 
         // If the last read is still hanging, another one would only tie up a second thread.
-        if self.secrets.is_empty() {
-            self.read_secrets();
+        if !self.secrets.is_reading() {
+            self.secrets.start_read(&self.config);
         }
         self.network.resume_accepting();
 
@@ -557,29 +568,6 @@ impl FailureDetector {
             }
         }
         *published = problems.into_iter().map(|(member, problem)| (member.name.clone(), problem)).collect();
-    }
-
-    /// Starts reading the secrets, and discards the result of any earlier read.
-    fn read_secrets(&mut self) {
-        let config = self.config.clone();
-        self.secrets.detach_all();
-        self.secrets.spawn_blocking(move || config.read_secrets());
-    }
-
-    fn handle_secrets(&mut self, secrets: &Result<Vec<String>, SecretError>) {
-        match secrets {
-            Ok(secrets) => self.protocol.set_secrets(secrets),
-            // Already logged.
-            Err(_) if self.has_secret_error => {}
-            Err(error) => {
-                let help = "restore the secret, and let this process's user read it";
-                warn!(
-                    err = Reason::from_error(error).message(),
-                    help, "failure detector keeps its previous secret"
-                );
-            }
-        }
-        self.has_secret_error = secrets.is_err();
     }
 }
 
