@@ -1,13 +1,14 @@
 //! Serves the web page at `/`, which shows the members, the topologies and the events.
 //!
-//! The page consists of three static files. Its script reads all data from `/v1`, with the same access rules
+//! The page consists of static files. Its script reads all data from `/v1`, with the same access rules
 //! as any other client.
 //!
 //! | path | content |
 //! |---|---|
 //! | `/` | HTML document |
 //! | `/page.css` | styles |
-//! | `/page.js` | script |
+//! | `/page.js` | script, which starts the modules |
+//! | `/modules/NAME.js` | one module for each panel or job |
 //!
 //! ```text
 //!   fetch /v1/events ─► SSE ─► apply ─► members (a Map) ─► dirty parts ─► one frame ─► map, table, events
@@ -21,7 +22,7 @@
 //! thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send a token.
 //!
 //! **Invariant:** data from a node appears in the document only as text. The content security policy enforces
-//! this: the browser runs only this script, creates no elements from strings, and sends no requests to other
+//! this: the browser runs only these scripts, creates no elements from strings, and sends no requests to other
 //! servers.
 
 use axum::{
@@ -55,23 +56,65 @@ const HEADERS: [(HeaderName, HeaderValue); 5] = [
 /// One of the page's files.
 #[derive(Debug, Clone, Copy)]
 struct File {
+    path: &'static str,
     content_type: &'static str,
     content: &'static [u8],
 }
 
+/// Embeds the script at this path below `page/`.
+macro_rules! script {
+    ($path:literal) => {
+        File {
+            path: concat!("/", $path),
+            content_type: "text/javascript; charset=utf-8",
+            content: include_bytes!(concat!("page/", $path)),
+        }
+    };
+}
+
 const DOCUMENT: File =
-    File { content_type: "text/html; charset=utf-8", content: include_bytes!("page/index.html") };
-const STYLE: File =
-    File { content_type: "text/css; charset=utf-8", content: include_bytes!("page/page.css") };
-const SCRIPT: File =
-    File { content_type: "text/javascript; charset=utf-8", content: include_bytes!("page/page.js") };
+    File { path: "/", content_type: "text/html; charset=utf-8", content: include_bytes!("page/index.html") };
+const STYLE: File = File {
+    path: "/page.css",
+    content_type: "text/css; charset=utf-8",
+    content: include_bytes!("page/page.css"),
+};
+
+const FILES: &[File] = &[
+    DOCUMENT,
+    STYLE,
+    script!("page.js"),
+    script!("modules/api.js"),
+    script!("modules/banner.js"),
+    script!("modules/cluster.js"),
+    script!("modules/connection.js"),
+    script!("modules/controls.js"),
+    script!("modules/dom.js"),
+    script!("modules/drawer.js"),
+    script!("modules/events.js"),
+    script!("modules/explanation.js"),
+    script!("modules/filter.js"),
+    script!("modules/frame.js"),
+    script!("modules/health.js"),
+    script!("modules/map.js"),
+    script!("modules/plugins.js"),
+    script!("modules/refresh.js"),
+    script!("modules/services.js"),
+    script!("modules/sse.js"),
+    script!("modules/summary.js"),
+    script!("modules/table.js"),
+    script!("modules/text.js"),
+    script!("modules/time.js"),
+    script!("modules/token.js"),
+    script!("modules/topologies.js"),
+    script!("modules/warnings.js"),
+];
 
 /// Returns the page's routes. They need no token, because the files contain no data.
 pub(super) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    Router::new()
-        .route("/", get(async |headers: HeaderMap| DOCUMENT.respond(&headers)))
-        .route("/page.css", get(async |headers: HeaderMap| STYLE.respond(&headers)))
-        .route("/page.js", get(async |headers: HeaderMap| SCRIPT.respond(&headers)))
+    FILES.iter().fold(Router::new(), |router, file| {
+        router.route(file.path, get(async |headers: HeaderMap| file.respond(&headers)))
+    })
 }
 
 impl File {

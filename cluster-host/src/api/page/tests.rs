@@ -1,3 +1,5 @@
+use std::collections::BTreeSet;
+
 use expect_test::expect;
 
 use super::*;
@@ -25,7 +27,7 @@ fn the_document_has_security_headers() {
 
 #[test]
 fn sends_a_file_again_only_if_its_content_has_changed() {
-    for file in [DOCUMENT, STYLE, SCRIPT] {
+    for file in FILES {
         let response = file.respond(&HeaderMap::new());
         let etag = response.headers()[ETAG].to_str().unwrap().to_owned();
         for (known, status) in [
@@ -41,25 +43,44 @@ fn sends_a_file_again_only_if_its_content_has_changed() {
             assert_eq!(response.headers()[ETAG], etag);
         }
     }
-    let tags = [DOCUMENT, STYLE, SCRIPT].map(File::etag);
-    assert!(tags[0] != tags[1] && tags[1] != tags[2]);
+    let tags = BTreeSet::from_iter(FILES.iter().map(|file| file.etag()));
+    assert_eq!(tags.len(), FILES.len());
+}
+
+fn text(file: &File) -> &'static str {
+    str::from_utf8(file.content).unwrap()
+}
+
+#[test]
+fn the_served_modules_are_those_that_are_imported() {
+    let mut imported = BTreeSet::new();
+    for file in FILES {
+        let (directory, _) = file.path.rsplit_once('/').unwrap();
+        for import in text(file).split(" from './").skip(1) {
+            let (name, _) = import.split_once('\'').unwrap();
+            imported.insert(format!("{directory}/{name}"));
+        }
+    }
+
+    let served = FILES.iter().map(|file| file.path.to_owned());
+    assert_eq!(imported, served.filter(|path| path.starts_with("/modules/")).collect());
 }
 
 /// The document has no inline scripts and styles, because the content security policy forbids them.
 #[test]
 fn the_page_is_small_and_loads_nothing_from_other_servers() {
-    let all = [DOCUMENT, STYLE, SCRIPT].map(|file| str::from_utf8(file.content).unwrap());
+    let all = Vec::from_iter(FILES.iter().map(text));
     let bytes: usize = all.iter().map(|text| text.len()).sum();
-    assert!(bytes < 76 * 1024, "{bytes} bytes");
-    for text in all {
+    assert!(bytes < 112 * 1024, "{bytes} bytes");
+    for text in &all {
         // This is the name of an XML namespace. The browser does not load it.
         let text = text.replace("http://www.w3.org/2000/svg", "");
         assert!(!text.contains("//www") && !text.contains("http://") && !text.contains("https://"));
     }
-    let [document, _, script] = all;
+    let document = text(&DOCUMENT);
     assert!(!document.contains("<style") && !document.contains(" style=") && !document.contains("onclick="));
     assert_eq!(document.matches("<script").count(), 1);
     for sink in ["innerHTML", "outerHTML", "insertAdjacentHTML", "document.write", "eval(", "Function("] {
-        assert!(!script.contains(sink), "{sink}");
+        assert!(all.iter().all(|text| !text.contains(sink)), "{sink}");
     }
 }

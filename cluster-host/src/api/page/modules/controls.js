@@ -1,0 +1,88 @@
+// The filter, the switches and the keyboard shortcuts.
+
+import { all, dialogById, id, inputById, isChord, on, root, setAttribute, setText } from './dom.js';
+import { select, selected } from './drawer.js';
+import { shown, wordsOf } from './filter.js';
+import { dirty, draw } from './frame.js';
+import { tileOf } from './map.js';
+import { renderTable, table } from './table.js';
+
+const THEMES = ['system', 'light', 'dark'];
+
+/** @type {Record<string, () => void>} */
+const KEYS = {
+	'/': () => id('filter').focus(),
+	'?': () => dialogById('help').showModal(),
+	m: () => view('map'),
+	t: () => view('table'),
+	p: () => id('pause').click(),
+};
+
+export function bindControls() {
+	on(id('filter'), 'input', applyFilter);
+	on(id('view-map'), 'click', () => view('map'));
+	on(id('view-table'), 'click', () => view('table'));
+	on(id('theme'), 'click', () => theme(THEMES[(THEMES.indexOf(localStorage.getItem('theme') ?? 'system') + 1) % THEMES.length]));
+	on(id('help-open'), 'click', () => dialogById('help').showModal());
+	on(id('drawer-close'), 'click', closeDrawer);
+	on(document, 'keydown', handleKey);
+	theme(THEMES.find((name) => name === localStorage.getItem('theme')) ?? 'system');
+}
+
+function applyFilter() {
+	shown.words = wordsOf(inputById('filter').value);
+	table.sortedAt = 0;
+	dirty.structure = true;
+	draw();
+}
+
+/** @param {string} name */
+function view(name) {
+	shown.view = name;
+	id('map').hidden = name !== 'map';
+	id('table').hidden = name !== 'table';
+	setAttribute(id('view-map'), 'aria-pressed', name === 'map');
+	setAttribute(id('view-table'), 'aria-pressed', name === 'table');
+	renderTable();
+}
+
+/** @param {string} name */
+function theme(name) {
+	if (name === 'system') root.removeAttribute('data-theme');
+	else root.setAttribute('data-theme', name);
+	setText(id('theme'), `Theme: ${name}`);
+	setAttribute(id('theme'), 'aria-label', `Theme: ${name}`);
+	localStorage.setItem('theme', name);
+}
+
+/** @param {KeyboardEvent} event */
+function handleKey(event) {
+	if (isChord(event) || document.querySelector('dialog[open]')) return;
+	const target = /** @type {HTMLElement} */ (event.target);
+	const isTyping = target instanceof HTMLInputElement;
+	if (event.key === 'Escape') {
+		if (isTyping && target.value) {
+			target.value = '';
+			target.dispatchEvent(new Event('input'));
+			event.preventDefault();
+		} else if (selected !== undefined) {
+			closeDrawer();
+		} else {
+			target.blur?.();
+		}
+	} else if (!isTyping && KEYS[event.key]) {
+		event.preventDefault();
+		KEYS[event.key]();
+	} else if (event.key === 'ArrowDown' && target === id('filter')) {
+		event.preventDefault();
+		if (shown.view === 'table') id('table').focus();
+		else all(id('map'), '.tile')[0]?.focus();
+	}
+}
+
+function closeDrawer() {
+	const name = selected;
+	select(undefined);
+	if (shown.view === 'table') id('table').focus();
+	else if (name !== undefined) tileOf(name)?.focus();
+}

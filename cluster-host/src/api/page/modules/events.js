@@ -1,0 +1,101 @@
+// The events panel.
+
+import { request } from './api.js';
+import { closest, id, inputById, make, on, setAttribute, setText } from './dom.js';
+import { select } from './drawer.js';
+import { has, wordsOf } from './filter.js';
+import { dirty, draw } from './frame.js';
+import { sseParser } from './sse.js';
+import { count, num } from './text.js';
+import { clockOrDay, moment } from './time.js';
+
+/** Maximum number of events in memory, after they are trimmed, and in the list. */
+const EVENTS_MAX = 1500, EVENTS_TRIMMED = 1000, EVENT_ROWS_MAX = 200;
+// The daemon always has its last 896 events. Asking for more than it has would return none.
+const EARLIER_EVENTS = 800;
+
+/** @typedef {ReturnType<typeof entryOf>} Entry */
+
+/** @type {Entry[]} The newest comes last. */
+let events = [];
+/** Number of events so far. */
+let received = 0;
+const eventsShown = { words: /** @type {string[]} */ ([]), isPaused: false, drawn: 0 };
+
+/**
+ * Returns the part of an event that the list shows.
+ * @param {Pick<Api.Event | Api.Resync, 'type' | 'at'> & Partial<Omit<Api.Event, 'type'> & Pick<Api.Resync, 'members'>>} event
+ */
+const entryOf = ({ type, at, node, member, members: list, topology, status, reason, changed }) =>
+	({ type, at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: list ? count(list.length, 'member') : '' });
+
+/**
+ * Adds the events from before the first resync to the list. They change no member.
+ * @param {Api.Resync} first
+ */
+async function loadHistory(first) {
+	const since = `${first.epoch}:${Math.max(0, first.revision - EARLIER_EVENTS)}`;
+	const text = await request(`v1/events?follow=false&since=${since}`, { read: (response) => response.text() });
+	/** @type {Entry[]} */
+	const earlier = [];
+	sseParser((event) => event.type !== 'resync' && event.revision <= first.revision && earlier.push(entryOf(event)))(text ?? '');
+	events = [...earlier, ...events].slice(-EVENTS_MAX);
+	received += earlier.length;
+	dirty.rebuildEvents = true;
+	draw();
+}
+
+/** @param {Api.Event | Api.Resync} event */
+export function addEvent(event) {
+	if (event.type === 'resync' && !received) loadHistory(event);
+	events.push(entryOf(event));
+	if (events.length > EVENTS_MAX) events = events.slice(-EVENTS_TRIMMED);
+	received += 1;
+}
+
+export function renderEvents() {
+	setText(id('events-count'), num(received));
+	const waiting = received - eventsShown.drawn;
+	setText(id('pause'), eventsShown.isPaused ? `Resume${waiting ? ` (${num(waiting)} new)` : ''}` : 'Pause');
+	if (eventsShown.isPaused && !dirty.rebuildEvents) return;
+	const list = id('events');
+	/** @param {Entry} entry */
+	const isOne = ({ type, node, topology, state, reason }) =>
+		!eventsShown.words.length || has(`${type} ${node ?? ''} ${topology ?? ''} ${state ?? ''} ${reason}`.toLowerCase(), eventsShown.words);
+	const rows = [];
+	const news = dirty.rebuildEvents ? events.length : Math.min(waiting, events.length);
+	for (let index = events.length - 1; index >= events.length - news && rows.length < EVENT_ROWS_MAX; index -= 1) {
+		if (isOne(events[index])) rows.push(eventRow(events[index]));
+	}
+	if (dirty.rebuildEvents) list.replaceChildren(...rows);
+	else if (rows.length) list.prepend(...rows);
+	while (list.children.length > EVENT_ROWS_MAX) list.lastChild?.remove();
+	eventsShown.drawn = received;
+	dirty.rebuildEvents = false;
+}
+
+/** @param {Entry} entry */
+function eventRow({ type, at, node, changed, state, topology, reason, names }) {
+	const about = node ? make('button.node-name', { 'data-name': node }, node) : names || topology || '';
+	const detail = [node && topology ? topology : '', state && !['node_up', 'node_down'].includes(type) ? state : '', changed && `changed: ${changed.join(', ')}`, reason].filter(Boolean).join(' · ');
+	return make('li', { 'data-kind': type },
+		make('time', { datetime: at, title: moment(at) }, clockOrDay(at)),
+		make('span', 0, make('span.kind', 0, type), ' ', about),
+		make('span.detail', { title: reason }, detail));
+}
+
+on(id('events'), 'click', (event) => {
+	const name = closest(event, '.node-name')?.dataset.name;
+	if (name) select(name);
+});
+on(id('pause'), 'click', () => {
+	eventsShown.isPaused = !eventsShown.isPaused;
+	setAttribute(id('pause'), 'aria-pressed', eventsShown.isPaused);
+	dirty.rebuildEvents = !eventsShown.isPaused;
+	draw();
+});
+on(id('events-filter'), 'input', () => {
+	eventsShown.words = wordsOf(inputById('events-filter').value);
+	dirty.rebuildEvents = true;
+	draw();
+});

@@ -1,0 +1,24 @@
+// The plugins panel.
+
+import { request } from './api.js';
+import { id, make, setText } from './dom.js';
+import { LIST_MAX, few, fileName, num } from './text.js';
+
+export async function refreshPlugins() {
+	/** @type {Api.Plugins | undefined} */
+	const response = await request('v1/plugins');
+	const list = response?.plugins;
+	id('plugins-panel').hidden = !Array.isArray(list);
+	if (!Array.isArray(list)) return;
+	const rejections = list.filter(({ rejected }) => rejected).length;
+	setText(id('plugins-count'), num(list.length) + (rejections ? `, ${num(rejections)} rejected` : ''));
+	if (rejections) id('plugins-panel').toggleAttribute('open', true);
+	id('plugins').replaceChildren(...list.slice(0, LIST_MAX).map((plugin) => {
+		const { file, rejected } = plugin;
+		const use = plugin.used_by?.length ? `used by ${few(plugin.used_by, 8)}` : '';
+		const offers = [...plugin.strategies ?? [], ...plugin.connectors ?? []].join(', ');
+		return make('li', 0, make('b', 0, plugin.plugin ?? fileName(file ?? '')), ` ${plugin.version ?? ''} · ${file ? fileName(file) : 'built in'}`,
+			make('div.note', 0, [offers, plugin.trust === 'pinned' && 'pinned', use].filter(Boolean).join(' · ')),
+			rejected && make('div.rejected', 0, `rejected: ${rejected.reason}`));
+	}));
+}

@@ -1,0 +1,92 @@
+// The headline, and the number of members in each state.
+
+import { HEALTHY, STATES, cluster, members } from './cluster.js';
+import { id, make, on, setAttribute, setText } from './dom.js';
+import { shown } from './filter.js';
+import { dirty, draw } from './frame.js';
+import { count, few, num } from './text.js';
+import { clock } from './time.js';
+
+const chips = new Map(STATES.map((state) => {
+	const number = make('b');
+	const chip = make('button', { 'aria-pressed': 'true', 'data-state': state }, make('i.mark', { 'data-state': state }), number, ` ${state}`);
+	on(chip, 'click', () => {
+		if (shown.states.has(state)) shown.states.delete(state);
+		else shown.states.add(state);
+		setAttribute(chip, 'aria-pressed', shown.states.has(state));
+		dirty.structure = true;
+		draw();
+	});
+	id('states').append(chip);
+	return [state, { chip, number }];
+}));
+
+/** @param {string[]} lostServices */
+export function renderSummary(lostServices) {
+	const number = Object.fromEntries(STATES.map((state) => [state, 0]));
+	const notUp = [];
+	let self;
+	for (const member of members.values()) {
+		number[member.state] = (number[member.state] ?? 0) + 1;
+		if (member.state !== 'up') notUp.push(member.name);
+		if (member.self) self = member;
+	}
+	for (const [state, { chip, number: label }] of chips) {
+		setText(label, num(number[state]));
+		setAttribute(chip, 'aria-label', `${count(number[state], 'member')} ${state}`);
+	}
+	setText(id('members-count'), num(members.size));
+	let [status, text] = summaryOf(notUp, lostServices);
+	if (cluster.cursor && !cluster.isLive) [status, text] = ['lost', `Disconnected. Last status: ${text}`];
+	setAttribute(id('badge'), 'data-status', status);
+	setText(id('summary'), text);
+	const symbol = { waiting: '…', healthy: '✓', lost: '?' }[status] ?? '!';
+	document.title = `${symbol} ${text}`.slice(0, 120);
+	renderFacts(self);
+}
+
+/**
+ * @param {string[]} notUp
+ * @param {string[]} lostServices
+ * @returns {[status: string, text: string]}
+ */
+function summaryOf(notUp, lostServices) {
+	if (cluster.cursor === undefined) return ['waiting', 'Connecting …'];
+	const unhealthy = cluster.topologies.filter(({ health }) => !HEALTHY.includes(health));
+	/** @param {Api.Topology} topology */
+	const missingOf = (topology) => topology.missing.filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
+	const withMissing = cluster.topologies.filter((topology) => missingOf(topology).length > 0);
+	const problems = cluster.isIsolated ? ['Isolated: no other member answers, so this machine may be cut off'] : [];
+	if (lostServices.length) problems.push(`no instance of ${few(lostServices, 3)} is up`);
+	if (notUp.length) problems.push(`${num(notUp.length)} of ${count(members.size, 'member')} not up: ${few(notUp, 3)}`);
+	if (unhealthy.length) {
+		const others = unhealthy.length > 1 ? ` and ${unhealthy.length - 1} more` : '';
+		problems.push(`topology ${unhealthy[0].name} is ${unhealthy[0].health}${others}`);
+	}
+	if (withMissing.length) {
+		const missing = withMissing.reduce((sum, topology) => sum + missingOf(topology).length, 0);
+		problems.push(`${count(missing, 'member')} no longer reported by ${few(withMissing.map(({ name }) => name), 2)}`);
+	}
+	const unwatched = [...new Set(cluster.topologies.flatMap((topology) => topology.unwatched ?? []))];
+	if (unwatched.length) problems.push(`not watched by the failure detector: ${few(unwatched, 3)}`);
+	// Advice about the config file doesn't make a cluster unhealthy.
+	const urgent = cluster.warnings.map(({ name }) => name).filter((name) => name !== 'config');
+	if (urgent.length) problems.push(`${count(urgent.length, 'warning')}: ${few([...new Set(urgent)], 3)}`);
+	if (problems.length) {
+		const text = problems.join(' · ');
+		const status = lostServices.length || (notUp.length * 2 >= members.size && notUp.length) ? 'broken' : 'degraded';
+		return [status, text[0].toUpperCase() + text.slice(1)];
+	}
+	if (!cluster.hasTopologies) return ['waiting', 'Loading the topologies …'];
+	const starting = cluster.topologies.find(({ health }) => health === 'starting');
+	if (starting) return ['waiting', `Topology ${starting.name} is starting`];
+	if (members.size === 0) return ['waiting', 'No members yet'];
+	return ['healthy', members.size === 1 ? 'Healthy: 1 member, up' : `Healthy: ${num(members.size)} members, all up`];
+}
+
+/** @param {Api.Member | undefined} self */
+function renderFacts(self) {
+	setText(id('self'), self?.name ?? (cluster.cursor ? 'none' : '–'));
+	setText(id('revision'), `${cluster.revision ?? '–'}`);
+	setText(id('as-of'), cluster.isLive ? 'live' : cluster.asOf ? `as of ${clock(cluster.asOf)}` : '');
+}
