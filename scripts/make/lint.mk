@@ -1,7 +1,7 @@
 # Checks that run no test, and generated files.
 
 .PHONY: lint-all
-lint-all: workflows python-style docs lint check-fuzz ## Run lint and docs, and check the workflows, Python and fuzz targets. Needs micromamba
+lint-all: workflows python-style javascript-style docs lint check-fuzz ## Run lint and docs, and check the workflows, Python, JavaScript and fuzz targets. Needs micromamba
 
 .PHONY: fmt
 fmt:
@@ -65,6 +65,17 @@ python-style:
 	scripts/setup/tests.sh ruff
 	"$(TARGET)/real/ruff/bin/ruff" check --no-cache
 	"$(TARGET)/real/ruff/bin/ruff" format --no-cache --diff
+
+# The page's JSDoc comments use the API's types as `Api.Member` and so on, which come from the OpenAPI document.
+.PHONY: javascript-style
+javascript-style: JAVASCRIPT = "$$TARGET_ROOT"/real/javascript
+javascript-style:
+	scripts/setup/tests.sh javascript
+	export PATH=$(JAVASCRIPT)/bin:$$PATH NODE_PATH=$(JAVASCRIPT)/lib/node_modules; \
+	eslint --max-warnings 0 cluster-host/src/api/page; \
+	types=$$(openapi-typescript cluster-host/src/api/openapi.json --root-types --root-types-no-schema-prefix); \
+	echo "declare namespace Api { $$types }" >$(JAVASCRIPT)/api.d.ts; \
+	tsc --checkJs --noEmit --strict --target es2023 --module es2022 $(JAVASCRIPT)/api.d.ts cluster-host/src/api/page/page.js
 
 .PHONY: reference
 reference: ## Generate configuration.md and cli.md in docs/reference/, and the OpenAPI document

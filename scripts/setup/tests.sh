@@ -104,6 +104,18 @@ sse_clients() {
     echo "${python[*]} $node" >"$prefix/packages"
 }
 
+# Installs Node and the checkers of the web page's scripts in target/real/javascript, unless they are already there.
+javascript_checkers() {
+    local prefix=${tools%/*}/real/javascript
+    local checkers=(eslint@10.17.0 @eslint/js@10.0.1 typescript@5.9.3 openapi-typescript@7.13.0)
+    # ESLint needs a newer Node than Debian 12's.
+    conda_environment javascript nodejs=24.16.0
+    [[ ! -e $prefix/checkers || $(<"$prefix/checkers") != "${checkers[*]}" ]] || return 0
+    PATH=$prefix/bin:$PATH npm install --loglevel=error --no-audit --no-fund --ignore-scripts --global --prefix "$prefix" \
+        "${checkers[@]}"
+    echo "${checkers[*]}" >"$prefix/checkers"
+}
+
 case ${1:-test} in
 test)
     missing=()
@@ -172,6 +184,7 @@ faults) install_packages libfaketime postgresql pgbouncer patroni python3-etcd e
 workflows) conda_environment workflows actionlint=1.7.12 shellcheck=0.11.0 ;;
 docs) conda_environment docs mdbook=0.5.2 ;;
 ruff) conda_environment ruff ruff=0.16.9 ;;
+javascript) javascript_checkers ;;
 deny) conda_environment deny cargo-deny=0.19.0 ;;
 bench)
     install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs \
@@ -180,5 +193,5 @@ bench)
 fuzz) install_packages g++ ;;
 memcheck) install_packages valgrind ;;
 windows) install_packages gcc-mingw-w64-x86-64-win32 python3-venv wine wine64 ;;
-*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, deny, faults, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, javascript, deny, faults, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
 esac
