@@ -14,6 +14,8 @@ use test_support::{
     tied, wait_until,
 };
 
+use super::lab;
+
 /// Options that disable background activity.
 const OPTIONS: [&str; 11] = [
     "--headless",
@@ -58,6 +60,10 @@ impl Browser {
         let driver = Process::start(command.arg(format!("--port={port}")).env("HOME", profile.path()));
         let client = Client::port(port);
         driver.wait_for("chromedriver (package chromium-driver) to listen", || client.get("/status").ok());
+        // Chromium aborts its requests whenever an address appears, even those on loopback.
+        wait_until("the new links' addresses", || {
+            lab::tool("ip", &["-6", "address", "show", "tentative"], "").is_empty()
+        });
         let mut browser = Self { _driver: driver, client, session: String::new(), _profile: profile };
         options.push("--window-size=1440,1000".to_owned());
         let capabilities = json!({ "capabilities": { "alwaysMatch": {
