@@ -35,9 +35,9 @@ enum ListFormat {
 impl MemberList {
     /// Creates the response to `/v1/members`.
     pub(super) fn json(cursor: Cursor, snapshot: Snapshot, local_node: Option<NodeName>) -> Self {
-        let [unconfirmed, unwatched] = [&snapshot.unconfirmed, &snapshot.unwatched].map(|names| {
-            names.iter().filter(|name| snapshot.members.contains_key(name.as_str())).cloned().collect()
-        });
+        // A filter doesn't apply to `unconfirmed`, so that a client can poll it without receiving every member.
+        let unconfirmed = snapshot.unconfirmed.iter().cloned().collect();
+        let unwatched = snapshot.unwatched.iter().filter(|name| snapshot.members.contains_key(name.as_str()));
         let list = Members::builder()
             .epoch(cursor.epoch)
             .revision(cursor.revision)
@@ -45,7 +45,7 @@ impl MemberList {
             .complete(snapshot.is_complete())
             .isolated(snapshot.is_isolated)
             .unconfirmed(unconfirmed)
-            .unwatched(unwatched)
+            .unwatched(unwatched.cloned().collect())
             .members(Vec::new())
             .build();
         Self::between(&list, snapshot)

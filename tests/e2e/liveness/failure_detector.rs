@@ -194,6 +194,7 @@ fn long_saved_members_do_not_count_after_a_power_cut() {
         let (code, text, _) = outcome(&first.cli("wait --members 2 --timeout 2s"));
         assert!(code == Some(1) && text.contains("has not answered since the daemon restarted"), "{text}");
         assert_eq!(first.members()["unconfirmed"], serde_json::json!([nodes[1]]));
+        assert_eq!(first.get("/v1/members?state=leaving")["unconfirmed"], serde_json::json!([nodes[1]]));
 
         first.kill();
         std::fs::write(first.config_file(), config).unwrap();
