@@ -5,10 +5,14 @@
 //! requests away. On other ports, a browser sends its client certificate on behalf of any page, and only `Origin`
 //! reveals which.
 
-use std::net::{IpAddr, Ipv6Addr};
+use std::{
+    io,
+    net::{IpAddr, Ipv6Addr},
+};
 
 use axum::{
     Extension,
+    body::Body,
     extract::{Request, State},
     http::{
         HeaderMap, Method, Uri,
@@ -17,10 +21,12 @@ use axum::{
     middleware::Next,
     response::Response,
 };
+use futures_util::StreamExt as _;
 
 use super::{
     connections::{Client, Standing},
     problem::{Problem, ProblemKind},
+    response::is_event_stream,
 };
 use crate::{clock, net::Access};
 
@@ -55,10 +61,28 @@ pub(super) async fn authorize(
     } else {
         Standing::Admitted(clock::now().instant)
     };
-    Ok(next.run(request).await)
+    if guard.access.token.is_none() {
+        return Ok(next.run(request).await);
+    }
+
+    let headers = request.headers().clone();
+    let response = next.run(request).await;
+    if is_event_stream(&response) {
+        return Ok(response.map(|stream| guard.until_revoked(headers, stream)));
+    }
+    Ok(response)
 }
 
 impl Guard {
+    /// Checks the request's token again before each chunk of a stream. Keep-alives are chunks too, so an idle stream
+    /// ends as well. It ends with an error, so that the client can't mistake it for a complete response.
+    fn until_revoked(self, headers: HeaderMap, stream: Body) -> Body {
+        Body::from_stream(stream.into_data_stream().map(move |chunk| match self.check_token(&headers) {
+            Ok(()) => chunk,
+            Err(_refusal) => Err(axum::Error::new(io::Error::other("the token is no longer valid"))),
+        }))
+    }
+
     fn check_permission(&self, method: &Method, headers: &HeaderMap) -> Result<(), Problem> {
         self.check_token(headers)?;
         if method == Method::GET || method == Method::HEAD || self.access.allow_writes {

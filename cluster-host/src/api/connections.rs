@@ -16,10 +16,7 @@ use std::{
 
 use axum::{
     Router,
-    http::{
-        HeaderValue, Request,
-        header::{CONNECTION, CONTENT_TYPE},
-    },
+    http::{HeaderValue, Request, header::CONNECTION},
     response::{IntoResponse, Response},
 };
 use hyper::{
@@ -41,7 +38,7 @@ use tokio::{
 
 use super::{
     problem::{Problem, ProblemKind},
-    response::EVENT_STREAM,
+    response::is_event_stream,
 };
 use crate::{
     clock,
@@ -340,7 +337,7 @@ async fn respond(
     request.extensions_mut().insert(Arc::clone(&client));
     let mut response = TowerToHyperService::new(router).call(request).await?;
 
-    let is_stream = response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENT_STREAM);
+    let is_stream = is_event_stream(&response);
     let mut standing = client.lock();
     match *standing {
         Standing::Anonymous(_) => {}

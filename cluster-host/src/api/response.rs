@@ -28,6 +28,10 @@ pub(super) fn respond(content_type: &'static str, body: impl Into<Body>) -> Resp
     (headers, body.into()).into_response()
 }
 
+pub(super) fn is_event_stream(response: &Response) -> bool {
+    response.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENT_STREAM)
+}
+
 /// Creates a JSON response.
 pub(super) fn respond_json(value: &impl Serialize) -> Result<Response, Problem> {
     let body = serde_json::to_vec(value).map_err(|error| Problem::of(ProblemKind::InternalError, error))?;

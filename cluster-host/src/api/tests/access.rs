@@ -191,6 +191,47 @@ async fn requests_need_a_token_of_the_file() {
     assert_eq!((succeeded, rejected, denied, failed), (5, 1, 10, 2));
 }
 
+/// Opens a stream, and returns it once the server has responded.
+async fn stream_with_token(server: &Server, path: &str, token: &str) -> BoxedStream {
+    let head = format!("GET {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {token}\r\n\r\n");
+    let mut stream = connected(server, &head).await;
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+    stream
+}
+
+#[tokio::test]
+async fn a_revoked_token_gets_no_further_event_and_other_streams_go_on() {
+    let files = Files::new();
+    let token_file = Some(files.token(&format!("{TOKEN}\n{OTHER}\n")));
+    let server = Server::start_with_access(fake(), &AccessConfig { token_file, ..AccessConfig::default() });
+    let revoked = stream_with_token(&server, "/v1/events", TOKEN).await;
+    let valid = stream_with_token(&server, "/v1/events", OTHER).await;
+
+    files.token(OTHER);
+    publish_up(&server);
+
+    assert!(!read_until(revoked, "event: node_up").await);
+    assert!(read_until(valid, "event: node_up").await);
+}
+
+#[tokio::test]
+async fn idle_streams_close_when_their_token_is_revoked() {
+    let files = Files::new();
+    let limits = Limits { keep_alive_interval: Duration::from_millis(20), ..Limits::default() };
+
+    for path in ["/v1/events", "/v1/endpoints/web?follow=true"] {
+        let access = AccessConfig { token_file: Some(files.token(TOKEN)), ..AccessConfig::default() };
+        let server = Server::start_with_access_and_limits(fake(), &access, limits);
+        let stream = stream_with_token(&server, path, TOKEN).await;
+
+        files.token(OTHER);
+        let rest = read_all(stream).await;
+        assert!(!rest.ends_with("\r\n0\r\n\r\n"), "{path} looks like a complete response");
+    }
+}
+
 #[tokio::test]
 async fn writing_needs_a_token_and_allow_writes() {
     let files = Files::new();
