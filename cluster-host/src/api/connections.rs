@@ -320,10 +320,26 @@ impl Connection {
     }
 
     async fn serve_tls(self, tls: Arc<Tls>, socket: BoxedStream) {
+        let verified_with = tls.client_ca_version();
         let accepted = tokio::time::timeout(self.limits.header_read_timeout, tls.accept(socket)).await;
-        match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(socket) => self.serve(socket).await,
-            Err(error) => tracing::debug!(err = %error, "TLS handshake with an API client failed"),
+        let socket = match accepted.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(socket) => socket,
+            Err(error) => return tracing::debug!(err = %error, "TLS handshake with an API client failed"),
+        };
+        if !tls.requires_client_certificates() {
+            return self.serve(socket).await;
+        }
+
+        // Only a handshake verifies a certificate, so a client whose CA was removed could otherwise stay forever.
+        let interval = self.limits.keep_alive_interval;
+        let client_ca_changed = async {
+            while tls.client_ca_version() == verified_with {
+                tokio::time::sleep(interval).await;
+            }
+        };
+        tokio::select! {
+            () = self.serve(socket) => {}
+            () = client_ca_changed => tracing::debug!("closing an API connection, because client_ca has changed"),
         }
     }
 }

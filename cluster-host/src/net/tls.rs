@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use rustls::{
     RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -29,6 +29,8 @@ pub(crate) struct Tls {
 struct LoadedServer {
     files: [Option<FileId>; 3],
     server: Arc<ServerConfig>,
+    /// The version of `client_ca` that `server` trusts.
+    client_ca: Option<FileId>,
 }
 
 impl Tls {
@@ -36,7 +38,8 @@ impl Tls {
     pub(crate) fn load(config: TlsConfig) -> Result<Self, CredentialFileError> {
         let files = file_ids(&config);
         let server = Arc::new(server(&config)?);
-        Ok(Self { config, loaded: Mutex::new(LoadedServer { files, server }) })
+        let [.., client_ca] = files;
+        Ok(Self { config, loaded: Mutex::new(LoadedServer { files, server, client_ca }) })
     }
 
     pub(crate) fn requires_client_certificates(&self) -> bool {
@@ -45,16 +48,25 @@ impl Tls {
 
     /// Performs the handshake with a client. If the files have become invalid, their previous content is used.
     pub(crate) async fn accept(&self, socket: BoxedStream) -> io::Result<BoxedStream> {
-        Ok(Box::new(TlsAcceptor::from(self.server()).accept(socket).await?))
+        let server = Arc::clone(&self.current().server);
+        Ok(Box::new(TlsAcceptor::from(server).accept(socket).await?))
     }
 
-    fn server(&self) -> Arc<ServerConfig> {
+    /// Returns the version of `client_ca` against which new clients are verified.
+    pub(crate) fn client_ca_version(&self) -> Option<FileId> {
+        self.current().client_ca
+    }
+
+    fn current(&self) -> MutexGuard<'_, LoadedServer> {
         let mut loaded = self.loaded.lock();
         let files = file_ids(&self.config);
         if loaded.files != files {
             loaded.files = files;
             match server(&self.config) {
-                Ok(server) => loaded.server = Arc::new(server),
+                Ok(server) => {
+                    let [.., client_ca] = files;
+                    *loaded = LoadedServer { files, server: Arc::new(server), client_ca };
+                }
                 Err(error) => {
                     tracing::warn!(
                         err = %error,
@@ -63,7 +75,7 @@ impl Tls {
                 }
             }
         }
-        Arc::clone(&loaded.server)
+        loaded
     }
 }
 

@@ -361,6 +361,20 @@ async fn with_client_ca_only_clients_with_a_certificate_are_accepted() {
     assert_eq!(status(&refused), 405);
 }
 
+#[tokio::test]
+async fn a_stream_closes_when_the_ca_of_its_client_is_removed() {
+    let (files, hosts, clients) = (Files::new(), Authority::generate(), Authority::generate());
+    let access = AccessConfig { tls: Some(files.tls(&hosts, Some(&clients))), ..AccessConfig::default() };
+    let limits = Limits { keep_alive_interval: Duration::from_millis(20), ..Limits::default() };
+    let server = Server::start_with_access_and_limits(fake(), &access, limits);
+    let client = tls_client(&server, &files.client(&hosts, Some(&clients)));
+    let mut stream = subscribe(&client, None).await.unwrap();
+    assert_eq!(next(&mut stream).await.kind, "resync");
+
+    files.put("clients.pem", 0o444, Authority::generate().pem());
+    assert_eq!(rest(&mut stream).await, []);
+}
+
 #[test]
 fn credentials_are_refused_if_they_are_invalid_or_not_protected() {
     let files = Files::new();
