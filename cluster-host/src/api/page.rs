@@ -11,12 +11,15 @@
 //! | `/modules/NAME.js` | one module for each panel or job |
 //!
 //! ```text
-//!   fetch /v1/events ─► SSE ─► apply ─► members (a Map) ─► dirty parts ─► one frame ─► map, table, events
-//!                        ▲                                      ▲
-//!          Last-Event-ID └── after a lost connection            └── /v1/topologies, after a change of a topology
+//!   /v1/events ─► changes ─► members (a Map) ─► dirty parts ─► one frame ─► map, table, events
+//!                                                   ▲
+//!   /v1/topologies, /v1/status and others ──────────┘  after a change, and every 5 s
 //! ```
 //!
-//! After the first resync, one more request reads the earlier events. They appear only in the event list.
+//! An open connection doesn't show that the data is current. So every second, the page asks for the daemon's cursor,
+//! and it's only live while it has reached a recent one. `connection.js` has that loop.
+//!
+//! After a resync, one more request reads the earlier events. They appear only in the event list.
 //!
 //! Each frame updates only the elements that have changed, and each list is capped, so the page stays fast with
 //! thousands of members. The script reads the events with `fetch`, because an `EventSource` cannot send a token.
@@ -86,6 +89,7 @@ const FILES: &[File] = &[
     script!("page.js"),
     script!("modules/api.js"),
     script!("modules/banner.js"),
+    script!("modules/changes.js"),
     script!("modules/cluster.js"),
     script!("modules/connection.js"),
     script!("modules/controls.js"),
@@ -95,10 +99,12 @@ const FILES: &[File] = &[
     script!("modules/explanation.js"),
     script!("modules/filter.js"),
     script!("modules/frame.js"),
+    script!("modules/freshness.js"),
     script!("modules/health.js"),
     script!("modules/map.js"),
     script!("modules/plugins.js"),
     script!("modules/refresh.js"),
+    script!("modules/refresher.js"),
     script!("modules/services.js"),
     script!("modules/sse.js"),
     script!("modules/summary.js"),

@@ -1,9 +1,9 @@
-//! Intermediaries between a daemon and its API server: a relay with a fixed target, and an HTTP proxy.
+//! Intermediaries between a client and its server: a relay with a fixed target, and an HTTP proxy.
 
 use std::{
-    io::{BufRead as _, BufReader, Write as _, copy},
+    io::{BufRead as _, BufReader, Read, Write as _, copy},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard},
     thread,
 };
 
@@ -11,7 +11,14 @@ use std::{
 pub(crate) struct Relay {
     address: SocketAddr,
     heads: Arc<Mutex<Vec<String>>>,
+    link: Link,
 }
+
+/// Data only passes while nobody holds the write lock.
+type Link = Arc<RwLock<()>>;
+
+/// One direction of a connection, which stalls while its link is broken.
+struct Linked<R>(R, Link);
 
 /// Target of the connections.
 #[derive(Clone, Copy)]
@@ -35,13 +42,16 @@ impl Relay {
 
     fn start(address: &str, target: Target) -> Self {
         let listener = TcpListener::bind((address, 0)).unwrap();
-        let this = Self { address: listener.local_addr().unwrap(), heads: Arc::default() };
+        let this =
+            Self { address: listener.local_addr().unwrap(), heads: Arc::default(), link: Link::default() };
         let heads = Arc::clone(&this.heads);
+        let link = Arc::clone(&this.link);
         thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
                 let heads = Arc::clone(&heads);
+                let link = Arc::clone(&link);
                 // The daemon must handle failed connections, so ignore errors here.
-                thread::spawn(move || forward(stream, target, &heads).unwrap_or_default());
+                thread::spawn(move || forward(stream, target, &heads, link).unwrap_or_default());
             }
         });
         this
@@ -51,13 +61,31 @@ impl Relay {
         self.address
     }
 
+    /// Breaks the link until the result is dropped. As with `ssh -L`, the port still accepts connections, and none closes.
+    pub(crate) fn break_link(&self) -> RwLockWriteGuard<'_, ()> {
+        self.link.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Returns the request head of each connection. For a relay, it is empty.
     pub(crate) fn heads(&self) -> Vec<String> {
         self.heads.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
-fn forward(mut client: TcpStream, mode: Target, heads: &Mutex<Vec<String>>) -> std::io::Result<()> {
+impl<R: Read> Read for Linked<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let read = self.0.read(buffer);
+        drop(self.1.read());
+        read
+    }
+}
+
+fn forward(
+    mut client: TcpStream,
+    mode: Target,
+    heads: &Mutex<Vec<String>>,
+    link: Link,
+) -> std::io::Result<()> {
     let mut reader = BufReader::new(client.try_clone()?);
     let (mut head, mut target) = (String::new(), None);
     if matches!(mode, Target::Requested) {
@@ -76,11 +104,12 @@ fn forward(mut client: TcpStream, mode: Target, heads: &Mutex<Vec<String>>) -> s
     if matches!(mode, Target::Requested) {
         client.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n")?;
     }
-    let (mut responses, mut client_writer) = (server.try_clone()?, client.try_clone()?);
+    let mut responses = Linked(server.try_clone()?, Arc::clone(&link));
+    let mut client_writer = client.try_clone()?;
     thread::spawn(move || {
         copy(&mut responses, &mut client_writer).unwrap_or_default();
         client_writer.shutdown(Shutdown::Both).unwrap_or_default();
     });
-    copy(&mut reader, &mut server)?;
+    copy(&mut Linked(reader, link), &mut server)?;
     server.shutdown(Shutdown::Both)
 }

@@ -1,24 +1,64 @@
 //! The web page in a real browser, which has only the loopback network.
 
+mod freshness;
 mod load;
 mod opening;
 mod safety;
 mod services;
+mod tabs;
 mod token;
 mod visit;
 
+use std::path::PathBuf;
+
 use serde_json::Value;
-use test_support::{free_port, http::Client};
+use tempfile::TempDir;
+use test_support::{free_port, http::Client, write_file};
 
 use crate::harness::{
     browser::Browser,
-    host::{Host, Launch, Plugins},
+    host::{BASIC, Host, Launch, Plugins, private_directory},
 };
 
 /// A daemon whose API listens on a TCP port, so that a browser can open the page.
 struct WebHost {
     host: Host,
     port: u16,
+}
+
+/// A file that lists nodes, and the plugin that reads it.
+struct NodeList {
+    plugins: Plugins,
+    directory: TempDir,
+}
+
+/// Script that tells whether the page calls its data current.
+const IS_LIVE: &str = "document.getElementById('as-of')?.textContent === 'live'";
+
+impl NodeList {
+    fn new(nodes: &Value) -> Self {
+        let list = Self { plugins: Plugins::with(&[BASIC]), directory: private_directory() };
+        list.set(nodes);
+        list
+    }
+
+    fn path(&self) -> PathBuf {
+        self.directory.path().join("nodes.json")
+    }
+
+    fn set(&self, nodes: &Value) {
+        write_file(&self.path(), &nodes.to_string());
+    }
+
+    /// Returns the config of a topology `shop` with these nodes.
+    fn topology(&self) -> String {
+        format!("[topologies.shop]\nstrategy = 'file'\nconnect = 'none'\nconfig.path = {:?}\n", self.path())
+    }
+
+    /// Starts a watcher of these nodes.
+    fn watch(&self) -> WebHost {
+        WebHost::start(&self.plugins, self.topology())
+    }
 }
 
 impl WebHost {
@@ -38,6 +78,15 @@ impl WebHost {
 
     fn address(&self) -> String {
         format!("http://127.0.0.1:{}/", self.port)
+    }
+
+    /// Opens the page in a new browser, and waits for its verdict.
+    #[track_caller]
+    fn open(&self, summary: &str) -> Browser {
+        let browser = Browser::start();
+        browser.open(&self.address());
+        browser.wait_text("#summary", summary);
+        browser
     }
 
     fn try_get(&self, path: &str) -> Option<Value> {

@@ -34,19 +34,18 @@ fn long_the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
         web_host.host.wait_for("the error", || web_host.host.log().contains("does not exist").then_some(()));
 
         let browser = Browser::start();
-        // The status would also replace the summary, with a warning that a new daemon isn't ready yet.
-        browser.block(&["*/v1/topologies", "*/v1/status"]);
+        browser.block(&["*/v1/topologies"]);
         browser.open(&web_host.address());
         browser.wait_text(".tile", "a@h");
-        assert_eq!(browser.text("#summary"), "Loading the topologies …");
-        browser.wait_text("#events li[data-kind=node_up]", "a@h");
-        browser.wait_text("#events li[data-kind=topology_changed]", "degraded");
-        assert_eq!(browser.count("#events li"), web_host.revision() + 1, "each event once, and the resync");
-        assert_eq!(browser.text(".side > :not([hidden]) h2").split(' ').next(), Some("Events"));
+        browser.wait_text("#summary", "Disconnected");
+        assert!(!browser.text("#summary").contains("Healthy"));
         browser.save_screenshot("opening-loading");
 
         browser.block(&[]);
         browser.wait_text("#summary", "Topology shop is degraded");
+        browser.wait_text("#events li[data-kind=node_up]", "a@h");
+        browser.wait_text("#events li[data-kind=topology_changed]", "degraded");
+        assert_eq!(browser.count("#events li"), web_host.revision() + 1, "each event once, and the resync");
         browser.save_screenshot("opening-degraded");
         write_file(&file, "a@h\n");
         browser.wait_text("#summary", "Topology cache is starting");

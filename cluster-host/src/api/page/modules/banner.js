@@ -1,35 +1,47 @@
-// The banner that says that the daemon is out of reach.
+// The banner and the gray colors, which say that the data isn't current.
 
-import { cluster } from './cluster.js';
 import { id, root, setText } from './dom.js';
-import { clock } from './time.js';
+import { freshness, isLive } from './freshness.js';
+import { clockOrMoment } from './time.js';
+
+export function renderBanner() {
+	const { phase, why, confirmedAt } = freshness;
+	const hasProblem = phase === 'waiting' || phase === 'lost';
+	root.classList.toggle('stale', !isLive());
+	root.classList.toggle('lost', hasProblem);
+	id('banner').hidden = !hasProblem;
+	if (!hasProblem) return;
+
+	const lost = confirmedAt ? 'Disconnected from cluster-host.' : 'Cannot reach cluster-host.';
+	const what = phase === 'lost' ? lost : 'Waiting for cluster-host.';
+	setText(id('banner-what'), confirmedAt ? `${what} This page shows the state of ${clockOrMoment(confirmedAt)}.` : what);
+	setText(id('banner-why'), `${why}.`);
+	id('banner-again').hidden = phase !== 'lost';
+}
 
 /**
- * Shows the error, and waits until the next attempt.
- * @param {string} why
+ * Counts down to the next attempt, unless the user asks for it sooner, or returns to the tab.
  * @param {number} wait
  * @returns {Promise<void>}
  */
-export function lost(why, wait) {
-	root.classList.add('lost');
-	id('banner').hidden = false;
-	setText(id('banner-what'), cluster.cursor ? `Disconnected from cluster-host. This page shows the state of ${clock(cluster.asOf)}.` : 'Cannot reach cluster-host.');
-	setText(id('banner-why'), `${why}.`);
-	const until = Date.now() + wait;
+export function countDown(wait) {
+	const until = performance.now() + wait;
 	return new Promise((resolve) => {
 		const show = () => {
-			const left = until - Date.now();
-			setText(id('banner-when'), left > 0 ? `Next attempt in ${Math.ceil(left / 1000)} s` : 'Connecting …');
+			const left = until - performance.now();
+			setText(id('banner-when'), `Next attempt in ${Math.ceil(left / 1000)} s`);
 			if (left <= 0) go();
 		};
 		const go = () => {
 			clearInterval(timer);
 			setText(id('banner-when'), 'Connecting …');
 			id('banner-now').onclick = null;
+			document.removeEventListener('visibilitychange', go);
 			resolve();
 		};
 		const timer = setInterval(show, 250);
 		id('banner-now').onclick = go;
+		document.addEventListener('visibilitychange', go);
 		show();
 	});
 }

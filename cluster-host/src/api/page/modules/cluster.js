@@ -7,24 +7,18 @@ export const HEALTHY = ['running', 'starting'];
 export const members = new Map();
 
 export const cluster = {
-	/** @type {string | undefined} */
-	cursor: undefined,
-	/** @type {number | undefined} */
-	revision: undefined,
+	/** With `revision`, the cursor of the last event. It's empty until the first one. */
+	epoch: '',
+	revision: 0,
 	isIsolated: false,
 	/** @type {Api.Topology[]} */
 	topologies: [],
-	/** Whether the topologies were received since the page last connected. */
-	hasTopologies: false,
 	/** @type {Record<string, string>} The daemons' versions, by member. */
 	versions: {},
 	/** @type {Map<string, Api.Service>} What proxies receive for each service. */
 	served: new Map(),
 	/** @type {Api.StatusCheck[]} */
 	warnings: [],
-	isLive: false,
-	/** When the last data arrived. */
-	asOf: 0,
 };
 
 /**

@@ -1,121 +1,138 @@
-// Follows the daemon's events, and reconnects when they end.
+// Keeps the page's data current, and reconnects when that fails.
 
-import { RequestError, headers } from './api.js';
-import { lost } from './banner.js';
-import { cluster, members } from './cluster.js';
-import { id, root } from './dom.js';
-import { refreshExplanation, selected } from './drawer.js';
-import { addEvent } from './events.js';
-import { dirty, draw } from './frame.js';
-import { sectionsOf } from './map.js';
-import { refreshPlugins } from './plugins.js';
-import { refreshStatus, refreshTopologies } from './refresh.js';
-import { sseParser } from './sse.js';
-import { setDaemonTime, span } from './time.js';
+import { endSession, request, requestEvents, startSession } from './api.js';
+import { countDown } from './banner.js';
+import { applyEvent, applyOverview } from './changes.js';
+import { cluster } from './cluster.js';
+import { CONFIRMED_MAX_MS, confirmAsOf, freshness, setPhase } from './freshness.js';
+import { refreshAll } from './refresh.js';
 import { askForToken } from './token.js';
 
-/** The daemon sends a comment every 3 s. After this time without any data, the connection is lost. */
-const SILENCE_MAX_MS = 40_000;
+/** Pause between two requests for the overview. */
+const POLL_MS = 1_000;
+/** Interval of requests for the data that no event contains. */
+const REFRESH_MS = 5_000;
 const RETRY_FIRST_MS = 500, RETRY_MAX_MS = 10_000;
-/** Longest time to process events before a frame can be drawn. */
-const SLICE_MS = 8;
+/** How often to look whether the stream has delivered the events that the overview mentions. */
+const CATCH_UP_MS = 20;
+/** The member list without its members, since no service has an empty name. It's cheap in a cluster of any size. */
+const OVERVIEW = 'v1/members?service=';
+const HIDDEN = 'The tab is hidden';
 
-export async function live() {
-	for (let wait = RETRY_FIRST_MS;;) {
-		try {
-			await follow(() => {
-				wait = RETRY_FIRST_MS;
-				cluster.isLive = true;
-				cluster.hasTopologies = false;
-				root.classList.remove('lost');
-				id('banner').hidden = true;
-				dirty.summary = true;
-				refreshTopologies();
-				refreshPlugins();
-				refreshExplanation();
-				draw();
-			});
-		} catch (error) {
-			cluster.isLive = false;
-			dirty.summary = true;
-			draw();
-			if (error instanceof RequestError && error.status === 401) {
-				await askForToken(error.message);
-				continue;
-			}
-			// Browsers throw the same TypeError for every failure below HTTP.
-			const why = error instanceof TypeError ? 'No process listens at its address' : /** @type {Error} */ (error).message;
-			await lost(why, wait);
+export async function stayConnected() {
+	document.addEventListener('visibilitychange', followVisibility);
+	followVisibility();
+
+	for (let wait = RETRY_FIRST_MS; ;) {
+		while (document.hidden) await new Promise((resolve) => document.addEventListener('visibilitychange', resolve, { once: true }));
+
+		const { confirmedAt } = freshness;
+		const session = startSession();
+		await watch(session);
+		if (freshness.confirmedAt !== confirmedAt) wait = RETRY_FIRST_MS;
+		if (document.hidden || session.reason.why === HIDDEN) continue;
+
+		/** @type {import('./api.js').Failure} */
+		const { status, why } = session.reason;
+		setPhase('lost', why);
+		if (status === 401) {
+			await askForToken(why);
+		} else {
+			await countDown(wait);
 			wait = Math.min(wait * 2, RETRY_MAX_MS);
 		}
 	}
 }
 
+/** A browser may freeze a hidden tab at any time, with an old verdict in its title. So a hidden tab gives none. */
+function followVisibility() {
+	if (document.hidden) endSession(HIDDEN);
+	setPhase(document.hidden ? 'paused' : 'connecting');
+}
+
 /**
- * Receives the events after the last one, until the stream ends.
- * @param {() => void} connected
+ * Asks the daemon where its event log is, catches up with that, and repeats this until the session ends.
+ * @param {AbortSignal} session
  */
-async function follow(connected) {
-	const stop = new AbortController();
-	let watchdog = 0;
-	const alive = () => {
-		clearTimeout(watchdog);
-		watchdog = setTimeout(() => stop.abort(new Error(`The daemon sent nothing for ${span(SILENCE_MAX_MS)}`)), SILENCE_MAX_MS);
-	};
-	alive();
-	try {
-		const requestHeaders = headers(cluster.cursor ? { accept: 'text/event-stream', 'last-event-id': cluster.cursor } : { accept: 'text/event-stream' });
-		const response = await fetch('v1/events', { headers: requestHeaders, cache: 'no-store', signal: stop.signal });
-		if (!response.ok || !response.body) {
-			const problem = await response.json().catch(() => ({}));
-			throw new RequestError(response.status, problem.detail ?? `The daemon responded with ${response.status}`);
+async function watch(session) {
+	let isStreaming = false;
+	let refreshedAt = 0;
+
+	while (!session.aborted) {
+		const askedAt = Date.now();
+		/** @type {Api.Members | undefined} */
+		const overview = await request(OVERVIEW);
+		if (!overview) return;
+
+		if (cluster.epoch && overview.epoch !== cluster.epoch) {
+			setPhase('waiting', 'It has restarted, and has not sent its members yet');
+			refreshedAt = 0;
 		}
-		connected();
-		const parse = sseParser(apply);
-		const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-		for (let began = performance.now();;) {
-			const { done, value } = await reader.read();
-			if (done) throw new Error('The daemon ended the connection');
-			alive();
-			cluster.asOf = Date.now();
-			parse(value);
-			if (performance.now() - began > SLICE_MS) {
-				await new Promise((resolve) => setTimeout(resolve));
-				began = performance.now();
-			}
+
+		if (isStreaming) {
+			const deadline = performance.now() + CONFIRMED_MAX_MS;
+			while (!hasReached(overview) && !session.aborted && performance.now() < deadline) await sleep(CATCH_UP_MS, session);
+		} else {
+			if (overview.epoch !== cluster.epoch || overview.revision !== cluster.revision) await receiveEvents(false);
+			isStreaming = await tryToStream(session);
 		}
-	} finally {
-		clearTimeout(watchdog);
-		stop.abort();
+
+		if (Math.abs(Date.now() - refreshedAt) >= REFRESH_MS) {
+			await refreshAll();
+			refreshedAt = Date.now();
+		}
+
+		if (hasReached(overview) && !session.aborted) {
+			applyOverview(overview);
+			confirmAsOf(askedAt);
+		}
+		await sleep(Math.min(POLL_MS, askedAt + POLL_MS - Date.now()), session);
 	}
 }
 
-/** @param {Api.Event | Api.Resync} event */
-function apply(event) {
-	cluster.cursor = event.cursor;
-	cluster.revision = event.revision;
-	cluster.isIsolated = event.isolated === true;
-	cluster.asOf = Date.now();
-	if (event.type === 'resync') {
-		setDaemonTime(event.at);
-		members.clear();
-		for (const member of event.members) members.set(member.name, member);
-		dirty.structure = true;
-	} else if (event.node) {
-		const before = members.get(event.node);
-		if (event.member) members.set(event.node, event.member);
-		else members.delete(event.node);
-		if (!before || !event.member || `${sectionsOf(before)}` !== `${sectionsOf(event.member)}`) dirty.structure = true;
-		dirty.names.add(event.node);
-		if (event.type === 'node_discovered' || event.type === 'node_left') refreshTopologies();
-		if (event.node === selected) refreshExplanation();
-	} else if (event.topology) {
-		const topology = cluster.topologies.find(({ name }) => name === event.topology);
-		if (topology && event.status) Object.assign(topology, { help: null }, event.status);
-		refreshTopologies();
-	}
-	addEvent(event);
-	refreshStatus();
-	dirty.summary = true;
-	draw();
+/** @param {Api.Members} overview */
+const hasReached = ({ epoch, revision }) => epoch === cluster.epoch && revision <= cluster.revision;
+
+/**
+ * Opens a stream of events, unless another tab has one, and returns whether it did.
+ *
+ * A browser has only six connections to a server, which all its tabs share. So one tab streams, and the others fetch the
+ * events that an overview mentions. Without HTTPS or loopback, there are no locks, and every tab does that.
+ * @param {AbortSignal} session
+ * @returns {Promise<boolean>}
+ */
+function tryToStream(session) {
+	if (!navigator.locks) return Promise.resolve(false);
+	return new Promise((resolve) => {
+		navigator.locks.request('events', { ifAvailable: true }, async (lock) => {
+			resolve(lock !== null);
+			if (!lock || session.aborted) return;
+			await receiveEvents(true);
+			if (!session.aborted) endSession('It closed the connection');
+		});
+	});
+}
+
+/** @param {boolean} follow */
+function receiveEvents(follow) {
+	const since = cluster.epoch ? `&since=${cluster.epoch}:${cluster.revision}` : '';
+	return requestEvents(`v1/events?follow=${follow}${since}`, applyEvent);
+}
+
+/**
+ * Waits for a time, or until the session ends.
+ * @param {number} ms
+ * @param {AbortSignal} session
+ * @returns {Promise<void>}
+ */
+function sleep(ms, session) {
+	return new Promise((resolve) => {
+		const wake = () => {
+			clearTimeout(timer);
+			session.removeEventListener('abort', wake);
+			resolve();
+		};
+		const timer = setTimeout(wake, session.aborted ? 0 : ms);
+		session.addEventListener('abort', wake);
+	});
 }

@@ -3,13 +3,11 @@
 import { request } from './api.js';
 import { id, make, setText } from './dom.js';
 import { explanation } from './explanation.js';
-
-/** Pause that collects several changes into one request. */
-const EXPLANATION_MS = 200;
+import { refresher } from './refresher.js';
 
 /** @type {string | undefined} */
 export let selected;
-let explanationTimer = 0, explained = '';
+let explained = '';
 /** @type {(() => void)[]} */
 const listeners = [];
 
@@ -32,20 +30,19 @@ export function select(name) {
 	explained = '';
 	id('drawer-body').replaceChildren(make('p.note', 0, 'Loading …'));
 	id('drawer-body').scrollTop = 0;
-	refreshExplanation();
+	refreshExplanation.soon(0);
 }
 
-export function refreshExplanation() {
-	explanationTimer ||= setTimeout(async () => {
-		explanationTimer = 0;
-		const name = selected;
-		if (name === undefined) return;
-		/** @type {Api.Explanation | Api.Problem | undefined} */
-		const response = await request(`v1/members/${encodeURIComponent(name)}`, { acceptsNotFound: true });
-		const text = JSON.stringify(response);
-		// An unchanged text is not replaced, so that the user can select and copy it.
-		if (name !== selected || text === explained || response === undefined) return;
-		explained = text;
-		id('drawer-body').replaceChildren(...('detail' in response ? [make('p.note', 0, response.detail)] : explanation(response)));
-	}, explained ? EXPLANATION_MS : 0);
+export const refreshExplanation = refresher(loadExplanation);
+
+async function loadExplanation() {
+	const name = selected;
+	if (name === undefined) return;
+	/** @type {Api.Explanation | Api.Problem | undefined} */
+	const response = await request(`v1/members/${encodeURIComponent(name)}`, [400, 404]);
+	const text = JSON.stringify(response);
+	// An unchanged text is not replaced, so that the user can select and copy it.
+	if (name !== selected || text === explained || response === undefined) return;
+	explained = text;
+	id('drawer-body').replaceChildren(...('detail' in response ? [make('p.note', 0, response.detail)] : explanation(response)));
 }

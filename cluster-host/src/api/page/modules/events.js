@@ -1,11 +1,11 @@
 // The events panel.
 
-import { request } from './api.js';
+import { requestEvents } from './api.js';
+import { cluster } from './cluster.js';
 import { closest, id, inputById, make, on, setAttribute, setText } from './dom.js';
 import { select } from './drawer.js';
 import { has, wordsOf } from './filter.js';
 import { dirty, draw } from './frame.js';
-import { sseParser } from './sse.js';
 import { count, num } from './text.js';
 import { clockOrDay, moment } from './time.js';
 
@@ -20,6 +20,11 @@ const EARLIER_EVENTS = 800;
 let events = [];
 /** Number of events so far. */
 let received = 0;
+/**
+ * The revisions that the list lacks, because the page wasn't open or had fallen behind.
+ * @type {{ epoch: string, after: number, until: number, resync: Entry } | undefined}
+ */
+let gap;
 const eventsShown = { words: /** @type {string[]} */ ([]), isPaused: false, drawn: 0 };
 
 /**
@@ -29,26 +34,36 @@ const eventsShown = { words: /** @type {string[]} */ ([]), isPaused: false, draw
 const entryOf = ({ type, at, node, member, members: list, topology, status, reason, changed }) =>
 	({ type, at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: list ? count(list.length, 'member') : '' });
 
-/**
- * Adds the events from before the first resync to the list. They change no member.
- * @param {Api.Resync} first
- */
-async function loadHistory(first) {
-	const since = `${first.epoch}:${Math.max(0, first.revision - EARLIER_EVENTS)}`;
-	const text = await request(`v1/events?follow=false&since=${since}`, { read: (response) => response.text() });
+/** Adds the events that the last resync has replaced to the list. They change no member. */
+export async function loadHistory() {
+	if (!gap) return;
+	const { epoch, after, until, resync } = gap;
 	/** @type {Entry[]} */
 	const earlier = [];
-	sseParser((event) => event.type !== 'resync' && event.revision <= first.revision && earlier.push(entryOf(event)))(text ?? '');
-	events = [...earlier, ...events].slice(-EVENTS_MAX);
+	const isComplete = await requestEvents(`v1/events?follow=false&since=${epoch}:${after}`, (event) => {
+		if (event.type !== 'resync' && event.revision <= until) earlier.push(entryOf(event));
+	});
+	if (!isComplete) return;
+
+	if (gap.resync === resync) gap = undefined;
+	if (!events.includes(resync)) return;
+	events = events.toSpliced(events.indexOf(resync), 0, ...earlier).slice(-EVENTS_MAX);
 	received += earlier.length;
 	dirty.rebuildEvents = true;
 	draw();
 }
 
-/** @param {Api.Event | Api.Resync} event */
+/**
+ * Adds an event that the page has not applied yet.
+ * @param {Api.Event | Api.Resync} event
+ */
 export function addEvent(event) {
-	if (event.type === 'resync' && !received) loadHistory(event);
-	events.push(entryOf(event));
+	const entry = entryOf(event);
+	if (event.type === 'resync' && (!cluster.epoch || cluster.epoch === event.epoch)) {
+		const after = Math.max(cluster.revision, event.revision - EARLIER_EVENTS);
+		gap = { epoch: event.epoch, after, until: event.revision, resync: entry };
+	}
+	events.push(entry);
 	if (events.length > EVENTS_MAX) events = events.slice(-EVENTS_TRIMMED);
 	received += 1;
 }

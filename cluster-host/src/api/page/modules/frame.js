@@ -14,6 +14,8 @@ export function onFrame(act) {
 }
 
 export function draw() {
+	// A hidden tab gets no frames, but its title is visible.
+	if (document.hidden) return render();
 	frame ||= requestAnimationFrame(() => {
 		frame = 0;
 		render();

@@ -63,7 +63,7 @@ export function renderMap() {
 	}
 	const empty = id('empty');
 	empty.hidden = matches > 0;
-	setText(empty, cluster.cursor === undefined ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. The topologies show why.');
+	setText(empty, !cluster.epoch ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. The topologies show why.');
 	let place = null;
 	for (const name of [...groups.keys()].sort(collator.compare).reverse()) {
 		const section = sections.get(name) ?? addSection(name);

@@ -4,12 +4,18 @@ import { request } from './api.js';
 import { id, make, setText } from './dom.js';
 import { LIST_MAX, few, fileName, num } from './text.js';
 
-export async function refreshPlugins() {
+let listed = '';
+
+export async function loadPlugins() {
 	/** @type {Api.Plugins | undefined} */
 	const response = await request('v1/plugins');
-	const list = response?.plugins;
-	id('plugins-panel').hidden = !Array.isArray(list);
-	if (!Array.isArray(list)) return;
+	const text = JSON.stringify(response);
+	// An unchanged list is not replaced, so that the user can select its text, or close the panel.
+	if (!response || text === listed) return;
+	listed = text;
+
+	const list = response.plugins;
+	id('plugins-panel').hidden = false;
 	const rejections = list.filter(({ rejected }) => rejected).length;
 	setText(id('plugins-count'), num(list.length) + (rejections ? `, ${num(rejections)} rejected` : ''));
 	if (rejections) id('plugins-panel').toggleAttribute('open', true);

@@ -87,8 +87,12 @@ export const refreshEndpoints = () => Promise.all([...serviceRows].map(([name, r
  * @param {ServiceRow} row
  */
 async function showEndpoints(name, row) {
-	if (!row.details.open) return;
-	/** @type {Api.Endpoints | undefined} */
-	const result = await request(`v1/endpoints/${encodeURIComponent(name)}`);
-	setText(row.addresses, few(result?.endpoints.map(({ address }) => address) ?? [], LIST_MAX).replaceAll(', ', '\n'));
+	// A closed list isn't refreshed, so it would be out of date when it's opened again.
+	if (!row.details.open) return setText(row.addresses, '');
+
+	/** @type {Api.Endpoints | Api.Problem | undefined} */
+	const result = await request(`v1/endpoints/${encodeURIComponent(name)}`, [400, 404, 503]);
+	if (!result) return;
+	const addresses = 'endpoints' in result ? result.endpoints.map(({ address }) => address) : [];
+	setText(row.addresses, few(addresses, LIST_MAX).replaceAll(', ', '\n'));
 }

@@ -4,8 +4,9 @@ import { HEALTHY, STATES, cluster, members } from './cluster.js';
 import { id, make, on, setAttribute, setText } from './dom.js';
 import { shown } from './filter.js';
 import { dirty, draw } from './frame.js';
+import { freshness, isLive } from './freshness.js';
 import { count, few, num } from './text.js';
-import { clock } from './time.js';
+import { clockOrMoment } from './time.js';
 
 const chips = new Map(STATES.map((state) => {
 	const number = make('b');
@@ -20,6 +21,8 @@ const chips = new Map(STATES.map((state) => {
 	id('states').append(chip);
 	return [state, { chip, number }];
 }));
+
+let lastLiveText = '';
 
 /** @param {string[]} lostServices */
 export function renderSummary(lostServices) {
@@ -36,13 +39,23 @@ export function renderSummary(lostServices) {
 		setAttribute(chip, 'aria-label', `${count(number[state], 'member')} ${state}`);
 	}
 	setText(id('members-count'), num(members.size));
-	let [status, text] = summaryOf(notUp, lostServices);
-	if (cluster.cursor && !cluster.isLive) [status, text] = ['lost', `Disconnected. Last status: ${text}`];
+	const [status, text] = isLive() ? summaryOf(notUp, lostServices) : notLiveSummary();
+	if (isLive()) lastLiveText = text;
 	setAttribute(id('badge'), 'data-status', status);
 	setText(id('summary'), text);
 	const symbol = { waiting: '…', healthy: '✓', lost: '?' }[status] ?? '!';
 	document.title = `${symbol} ${text}`.slice(0, 120);
 	renderFacts(self);
+}
+
+/** @returns {[status: string, text: string]} */
+function notLiveSummary() {
+	const { phase } = freshness;
+	if (phase === 'paused') return ['waiting', 'Paused while this tab is hidden'];
+	if (phase === 'connecting') return ['waiting', 'Connecting …'];
+	const what = phase === 'lost' ? 'Disconnected' : 'Out of date';
+	if (lastLiveText) return ['lost', `${what}. Last status: ${lastLiveText}`];
+	return phase === 'lost' ? ['lost', what] : ['waiting', 'Connecting …'];
 }
 
 /**
@@ -51,7 +64,6 @@ export function renderSummary(lostServices) {
  * @returns {[status: string, text: string]}
  */
 function summaryOf(notUp, lostServices) {
-	if (cluster.cursor === undefined) return ['waiting', 'Connecting …'];
 	const unhealthy = cluster.topologies.filter(({ health }) => !HEALTHY.includes(health));
 	/** @param {Api.Topology} topology */
 	const missingOf = (topology) => topology.missing.filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
@@ -77,7 +89,6 @@ function summaryOf(notUp, lostServices) {
 		const status = lostServices.length || (notUp.length * 2 >= members.size && notUp.length) ? 'broken' : 'degraded';
 		return [status, text[0].toUpperCase() + text.slice(1)];
 	}
-	if (!cluster.hasTopologies) return ['waiting', 'Loading the topologies …'];
 	const starting = cluster.topologies.find(({ health }) => health === 'starting');
 	if (starting) return ['waiting', `Topology ${starting.name} is starting`];
 	if (members.size === 0) return ['waiting', 'No members yet'];
@@ -86,7 +97,7 @@ function summaryOf(notUp, lostServices) {
 
 /** @param {Api.Member | undefined} self */
 function renderFacts(self) {
-	setText(id('self'), self?.name ?? (cluster.cursor ? 'none' : '–'));
-	setText(id('revision'), `${cluster.revision ?? '–'}`);
-	setText(id('as-of'), cluster.isLive ? 'live' : cluster.asOf ? `as of ${clock(cluster.asOf)}` : '');
+	setText(id('self'), self?.name ?? (cluster.epoch ? 'none' : '–'));
+	setText(id('revision'), cluster.epoch ? `${cluster.revision}` : '–');
+	setText(id('as-of'), isLive() ? 'live' : freshness.confirmedAt ? `as of ${clockOrMoment(freshness.confirmedAt)}` : '');
 }

@@ -28,14 +28,18 @@ const age = (at) => span(daemonNow() - Date.parse(at));
 /** @param {string | number} at */
 export const clock = (at) => new Date(at).toLocaleTimeString('en-GB');
 
+/** @param {string | number} at */
+const isToday = (at) => new Date(at).toDateString() === new Date(daemonNow()).toDateString();
+
 /**
  * Returns the time if it is today, and otherwise the day.
  * @param {string} at
  */
-export const clockOrDay = (at) => new Date(at).toDateString() === new Date(daemonNow()).toDateString() ? clock(at)
-	: new Date(at).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' });
-/** @param {string} at */
+export const clockOrDay = (at) => isToday(at) ? clock(at) : new Date(at).toLocaleDateString('en-GB', { day: 'numeric', month: 'short' });
+/** @param {string | number} at */
 export const moment = (at) => new Date(at).toLocaleString('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
+/** @param {number} at */
+export const clockOrMoment = (at) => isToday(at) ? clock(at) : moment(at);
 
 /**
  * Creates a text with a relative time, which is updated every second.
