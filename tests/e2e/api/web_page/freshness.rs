@@ -6,7 +6,7 @@ use rustix::process::Signal;
 use serde_json::json;
 use test_support::{now, write_file};
 
-use super::{IS_LIVE, NodeList};
+use super::{IS_LIVE, NodeList, WebHost};
 use crate::harness::{browser::Browser, lab, relay::Relay};
 
 /// How soon the page has to notice a silent daemon: after six missed keep-alives.
@@ -60,6 +60,36 @@ fn long_old_members_are_not_live_after_a_restart_with_others() {
 
         browser.wait(&format!("{IS_LIVE} && document.querySelector('.tile[data-name^=new]')"));
         assert_nothing_forbidden(&browser);
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_a_restored_member_is_not_healthy_until_it_answers() {
+    lab::run(0, |_| {
+        let list = NodeList::new(&json!(["app@127.0.0.1", "app@127.0.0.2"]));
+        let mut peer = list.start_peer("127.0.0.2");
+        peer.members();
+        let mut web_host = WebHost::start(&list.plugins, list.member("127.0.0.1"));
+        let browser = web_host.open("Healthy: 2 members");
+        web_host.host.terminate();
+        peer.kill();
+        browser.wait_text("#summary", "Disconnected");
+        forbid(&browser, "document.getElementById('summary').textContent.startsWith('Healthy')");
+
+        web_host.host.restart_with_state();
+        browser.wait(IS_LIVE);
+        assert_eq!(web_host.try_get("/v1/members").unwrap()["unconfirmed"], json!(["app@127.0.0.2"]));
+        browser.wait_text("#summary", "1 of 2 members unconfirmed: app@127.0.0.2");
+        assert_eq!(browser.count(".tile[data-name='app@127.0.0.2'][data-state=up]"), 0);
+        browser.click(".tile[data-name='app@127.0.0.2']");
+        browser.wait_text("#drawer-body .lead", "unconfirmed");
+        browser.save_screenshot("unconfirmed");
+        assert_nothing_forbidden(&browser);
+
+        peer.restart_with_state();
+        browser.wait_text("#summary", "Healthy: 2 members");
+        browser.wait_text("#drawer-body .lead", "up for");
     });
 }
 

@@ -55,6 +55,21 @@ impl NodeList {
         format!("[topologies.shop]\nstrategy = 'file'\nconnect = 'none'\nconfig.path = {:?}\n", self.path())
     }
 
+    /// Returns the config of the member `app@HOST`, whose failure detector waits 10 minutes for an answer.
+    fn member(&self, host: &str) -> String {
+        let detector = format!("{{ secret = 's', bind = '{host}', timeout = '10m' }}");
+        format!("node.name = 'app@{host}'\nfailure_detector = {detector}\n{}", self.topology())
+    }
+
+    /// Starts a member without a web page.
+    fn start_peer(&self, host: &str) -> Host {
+        Host::start(Launch {
+            config: self.member(host),
+            plugins: self.plugins.path().to_owned(),
+            ..Launch::default()
+        })
+    }
+
     /// Starts a watcher of these nodes.
     fn watch(&self) -> WebHost {
         WebHost::start(&self.plugins, self.topology())

@@ -61,10 +61,19 @@ function applyToTopology(event) {
  * @param {Api.Members} overview
  */
 export function applyOverview(overview) {
-	// Otherwise, a later event has told us already.
-	if (overview.revision === cluster.revision && overview.isolated !== cluster.isIsolated) {
-		cluster.isIsolated = overview.isolated;
+	// A later event knows better.
+	const isIsolated = overview.revision === cluster.revision ? overview.isolated : cluster.isIsolated;
+	if (isIsolated !== cluster.isIsolated || overview.complete !== cluster.isComplete) dirty.summary = true;
+	cluster.isIsolated = isIsolated;
+	cluster.isComplete = overview.complete;
+
+	const before = cluster.unconfirmed;
+	cluster.unconfirmed = new Set(overview.unconfirmed);
+	for (const name of [...before, ...cluster.unconfirmed]) {
+		if (before.has(name) === cluster.unconfirmed.has(name)) continue;
+		dirty.names.add(name);
 		dirty.summary = true;
+		if (name === selected) refreshExplanation.soon(0);
 	}
 	draw();
 }

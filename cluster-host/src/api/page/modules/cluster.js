@@ -1,6 +1,7 @@
 // What the page knows about the cluster.
 
-export const STATES = ['up', 'discovered', 'down', 'leaving'];
+/** The API's states, and `unconfirmed`: see `stateOf`. */
+export const STATES = ['up', 'unconfirmed', 'discovered', 'down', 'leaving'];
 export const HEALTHY = ['running', 'starting'];
 
 /** @type {Map<string, Api.Member>} */
@@ -11,6 +12,10 @@ export const cluster = {
 	epoch: '',
 	revision: 0,
 	isIsolated: false,
+	/** Whether every topology has answered. */
+	isComplete: false,
+	/** @type {Set<string>} Members that are only up because they were before the daemon's restart or reload. */
+	unconfirmed: new Set(),
 	/** @type {Api.Topology[]} */
 	topologies: [],
 	/** @type {Record<string, string>} The daemons' versions, by member. */
@@ -27,6 +32,14 @@ export const cluster = {
  */
 export const serviceOf = (member) => member.attributes.service?.toLowerCase();
 
+/**
+ * Returns the state to show, which is only `up` if the daemon has confirmed that.
+ * @param {Api.Member} member
+ */
+export const stateOf = ({ name, state }) => state === 'up' && cluster.unconfirmed.has(name) ? 'unconfirmed' : state;
+
 /** @param {Api.Member} member */
-export const reasonOf = (member) => member.reason
-	?? member.topologies.filter(({ reason }) => reason).map(({ name, reason }) => `${name}: ${reason}`).join('; ');
+export function reasonOf(member) {
+	if (stateOf(member) === 'unconfirmed') return 'it was up before the daemon restarted or reloaded';
+	return member.reason ?? member.topologies.filter(({ reason }) => reason).map(({ name, reason }) => `${name}: ${reason}`).join('; ');
+}

@@ -1,6 +1,7 @@
 // The panel with the details of the selected member.
 
 import { request } from './api.js';
+import { cluster } from './cluster.js';
 import { id, make, setText } from './dom.js';
 import { explanation } from './explanation.js';
 import { refresher } from './refresher.js';
@@ -40,7 +41,7 @@ async function loadExplanation() {
 	if (name === undefined) return;
 	/** @type {Api.Explanation | Api.Problem | undefined} */
 	const response = await request(`v1/members/${encodeURIComponent(name)}`, [400, 404]);
-	const text = JSON.stringify(response);
+	const text = JSON.stringify([response, cluster.unconfirmed.has(name)]);
 	// An unchanged text is not replaced, so that the user can select and copy it.
 	if (name !== selected || text === explained || response === undefined) return;
 	explained = text;

@@ -1,6 +1,6 @@
 // Explains why a node is or is not a member.
 
-import { reasonOf } from './cluster.js';
+import { reasonOf, stateOf } from './cluster.js';
 import { make } from './dom.js';
 import { LIST_MAX } from './text.js';
 import { clock, moment, ticking } from './time.js';
@@ -9,6 +9,15 @@ import { missingText } from './topologies.js';
 /** @param {[string, import('./dom.js').Child][]} list */
 const pairs = (list) => make('dl.pairs', 0, ...list.filter(([, value]) => value !== undefined && value !== null && value !== '')
 	.flatMap(([name, value]) => [make('dt', 0, name), make('dd', 0, value)]));
+
+/**
+ * Returns a member's state, and how long it has lasted. An unconfirmed member's `since` says when it came up.
+ * @param {Api.Member} member
+ */
+export function stateText(member) {
+	const state = stateOf(member);
+	return state === 'unconfirmed' ? [state] : [state, ' ', ticking(member.since, 'for')];
+}
 
 /** Meaning of each result of the failure detector. */
 const LIVENESS = {
@@ -33,7 +42,8 @@ function failureDetector({ failure_detector: result, failure_detector_address: a
 export function explanation({ member, reported_by: reports, connections, ...detector }) {
 	const parts = [];
 	if (member) {
-		parts.push(make('p.lead', 0, make('i.mark', { 'data-state': member.state }), make('b', 0, member.state), ' ', ticking(member.since, 'for'), member.self ? ' · this node' : ''));
+		const [state, ...duration] = stateText(member);
+		parts.push(make('p.lead', 0, make('i.mark', { 'data-state': stateOf(member) }), make('b', 0, state), ...duration, member.self ? ' · this node' : ''));
 		parts.push(pairs([['reason', reasonOf(member)], ['addresses', member.addresses.join(' ')], ['incarnation', member.incarnation === null ? '' : String(member.incarnation)],
 			...Object.entries(member.attributes).slice(0, LIST_MAX)]));
 	} else {

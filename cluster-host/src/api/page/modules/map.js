@@ -1,14 +1,15 @@
 // The map, which shows each member as a tile.
 
-import { cluster, members, reasonOf, serviceOf } from './cluster.js';
+import { cluster, members, reasonOf, serviceOf, stateOf } from './cluster.js';
 import { all, closest, id, isChord, make, on, setAttribute, setText } from './dom.js';
 import { onSelect, select, selected } from './drawer.js';
+import { stateText } from './explanation.js';
 import { isShown } from './filter.js';
 import { dirty } from './frame.js';
 import { healthMark, showHealth } from './health.js';
 import { serviceState, services } from './services.js';
 import { collator, count, num } from './text.js';
-import { moment, ticking } from './time.js';
+import { moment } from './time.js';
 import { waysOf } from './topologies.js';
 
 /** Maximum number of tiles of one topology. */
@@ -108,7 +109,7 @@ function fillSection(section, list) {
 	section.isSelf = list.every((member) => member.self);
 	if (list.length > TILES_MAX) {
 		/** @param {Api.Member} member */
-		const isUp = (member) => member.state === 'up';
+		const isUp = (member) => stateOf(member) === 'up';
 		list = [...list.filter((member) => !isUp(member)), ...list.filter(isUp)].slice(0, TILES_MAX);
 	}
 	const left = section.shown - list.length;
@@ -201,23 +202,24 @@ function fillTile(section, tile, member) {
 	const connection = topology?.connection ?? 'none';
 	const [form, name, meta, why] = all(tile, ':scope > *');
 	const isCard = section.box.dataset.size === 'cards';
+	const state = stateOf(member);
 	const reason = reasonOf(member);
-	setAttribute(tile, 'data-state', member.state);
+	setAttribute(tile, 'data-state', state);
 	setAttribute(tile, 'data-connection', connection);
 	setAttribute(tile, 'data-self', member.self ? 'self' : '');
 	setAttribute(tile, 'aria-selected', member.name === selected);
-	setAttribute(form, 'data-state', member.state);
+	setAttribute(form, 'data-state', state);
 	const short = isCard ? member.name : section.shorten(member.name);
 	setText(name, short);
-	setAttribute(tile, 'title', isCard ? '' : `${member.name}\n${member.state} since ${moment(member.since)}${reason ? `\n${reason}` : ''}`);
-	setAttribute(tile, 'aria-label', [member.name, member.self ? 'this node' : '', member.state, connection === 'none' ? '' : `connection ${connection}`, member.state === 'up' ? '' : reason].filter(Boolean).join(', '));
+	setAttribute(tile, 'title', isCard ? '' : `${member.name}\n${state} since ${moment(member.since)}${reason ? `\n${reason}` : ''}`);
+	setAttribute(tile, 'aria-label', [member.name, member.self ? 'this node' : '', state, connection === 'none' ? '' : `connection ${connection}`, state === 'up' ? '' : reason].filter(Boolean).join(', '));
 	if (isCard) {
-		if (meta.dataset.of !== `${member.state} ${member.since} ${connection} ${member.self}`) {
-			meta.dataset.of = `${member.state} ${member.since} ${connection} ${member.self}`;
+		if (meta.dataset.of !== `${state} ${member.since} ${connection} ${member.self}`) {
+			meta.dataset.of = `${state} ${member.since} ${connection} ${member.self}`;
 			const rest = [connection === 'none' ? '' : ` · connection ${connection}`, member.self ? ' · this node' : ''].join('');
-			meta.replaceChildren(`${member.state} `, ticking(member.since, 'for'), rest);
+			meta.replaceChildren(...stateText(member), rest);
 		}
-		setText(why, member.state === 'up' ? '' : reason);
+		setText(why, state === 'up' ? '' : reason);
 	} else if (meta.firstChild) {
 		meta.replaceChildren();
 		delete meta.dataset.of;
@@ -237,7 +239,7 @@ export function renderTiles() {
 			const tile = section?.tiles.get(name);
 			if (!section || !tile) {
 				// The member has no tile, because there are too many. If it is not up, it replaces another one.
-				if (section && member.state !== 'up') return renderMap();
+				if (section && stateOf(member) !== 'up') return renderMap();
 				continue;
 			}
 			fillTile(section, tile, member);

@@ -1,11 +1,11 @@
 // The services panel.
 
 import { request } from './api.js';
-import { cluster, members, serviceOf } from './cluster.js';
+import { cluster, members, serviceOf, stateOf } from './cluster.js';
 import { id, make, on, setAttribute, setText } from './dom.js';
 import { LIST_MAX, collator, count, few, num } from './text.js';
 
-/** @typedef {{ name: string, up: number, all: number }} Service */
+/** @typedef {{ name: string, up: number, unconfirmed: number, all: number }} Service */
 /** @typedef {Record<'element' | 'mark' | 'instances' | 'served' | 'addresses', HTMLElement> & { details: HTMLDetailsElement }} ServiceRow */
 
 /**
@@ -21,7 +21,10 @@ export const services = new Map();
 const serviceRows = new Map();
 
 /** @param {Service} service */
-export const serviceState = ({ up, all }) => up === all ? 'up' : up ? 'degraded' : 'down';
+export function serviceState({ up, unconfirmed, all }) {
+	if (up + unconfirmed === all) return unconfirmed ? 'unconfirmed' : 'up';
+	return up + unconfirmed ? 'degraded' : 'down';
+}
 
 /** Lists the services, those with the smallest share of working instances first. Returns the names of those without one. */
 export function renderServices() {
@@ -29,10 +32,11 @@ export function renderServices() {
 	for (const member of members.values()) {
 		const name = serviceOf(member);
 		if (!name) continue;
-		const service = services.get(name) ?? { name, up: 0, all: 0 };
+		const service = services.get(name) ?? { name, up: 0, unconfirmed: 0, all: 0 };
 		services.set(name, service);
 		service.all += 1;
-		if (member.state === 'up') service.up += 1;
+		const state = stateOf(member);
+		if (state === 'up' || state === 'unconfirmed') service[state] += 1;
 	}
 
 	const list = [...services.values()].sort((a, b) => a.up / a.all - b.up / b.all || collator.compare(a.name, b.name));
@@ -49,7 +53,7 @@ export function renderServices() {
 	});
 	id('services-panel').hidden = !list.length;
 	setText(id('services-count'), num(list.length));
-	return list.filter(({ up }) => !up).map(({ name }) => name);
+	return list.filter((service) => serviceState(service) === 'down').map(({ name }) => name);
 }
 
 /** @param {Service} service */

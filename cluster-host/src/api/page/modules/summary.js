@@ -1,6 +1,6 @@
 // The headline, and the number of members in each state.
 
-import { HEALTHY, STATES, cluster, members } from './cluster.js';
+import { HEALTHY, STATES, cluster, members, stateOf } from './cluster.js';
 import { id, make, on, setAttribute, setText } from './dom.js';
 import { shown } from './filter.js';
 import { dirty, draw } from './frame.js';
@@ -30,11 +30,13 @@ export function renderSummary(lostServices) {
 	const notUp = [];
 	let self;
 	for (const member of members.values()) {
-		number[member.state] = (number[member.state] ?? 0) + 1;
+		const state = stateOf(member);
+		number[state] = (number[state] ?? 0) + 1;
 		if (member.state !== 'up') notUp.push(member.name);
 		if (member.self) self = member;
 	}
 	for (const [state, { chip, number: label }] of chips) {
+		chip.hidden = state === 'unconfirmed' && !number[state];
 		setText(label, num(number[state]));
 		setAttribute(chip, 'aria-label', `${count(number[state], 'member')} ${state}`);
 	}
@@ -84,13 +86,17 @@ function summaryOf(notUp, lostServices) {
 	// Advice about the config file doesn't make a cluster unhealthy.
 	const urgent = cluster.warnings.map(({ name }) => name).filter((name) => name !== 'config');
 	if (urgent.length) problems.push(`${count(urgent.length, 'warning')}: ${few([...new Set(urgent)], 3)}`);
+	const unconfirmed = [...members.values()].filter((member) => stateOf(member) === 'unconfirmed').map(({ name }) => name);
+	const doubts = unconfirmed.length ? [`${num(unconfirmed.length)} of ${count(members.size, 'member')} unconfirmed: ${few(unconfirmed, 3)}`] : [];
 	if (problems.length) {
-		const text = problems.join(' · ');
+		const text = [...problems, ...doubts].join(' · ');
 		const status = lostServices.length || (notUp.length * 2 >= members.size && notUp.length) ? 'broken' : 'degraded';
 		return [status, text[0].toUpperCase() + text.slice(1)];
 	}
+	if (doubts.length) return ['waiting', doubts[0]];
 	const starting = cluster.topologies.find(({ health }) => health === 'starting');
 	if (starting) return ['waiting', `Topology ${starting.name} is starting`];
+	if (!cluster.isComplete) return ['waiting', 'Members may be missing, because a topology has not answered yet'];
 	if (members.size === 0) return ['waiting', 'No members yet'];
 	return ['healthy', members.size === 1 ? 'Healthy: 1 member, up' : `Healthy: ${num(members.size)} members, all up`];
 }

@@ -1,6 +1,6 @@
 // The table of members. Only its visible rows have elements.
 
-import { STATES, cluster, members, reasonOf } from './cluster.js';
+import { STATES, cluster, members, reasonOf, stateOf } from './cluster.js';
 import { closest, id, isChord, make, on, setAttribute, setText } from './dom.js';
 import { onSelect, select, selected } from './drawer.js';
 import { isShown, shown } from './filter.js';
@@ -13,7 +13,7 @@ const ROW_PX = 33;
 
 /** @type {{ title: string, key: (member: Api.Member) => string | number }[]} */
 const COLUMNS = [
-	{ title: 'State', key: (member) => STATES.indexOf(member.state) },
+	{ title: 'State', key: (member) => STATES.indexOf(stateOf(member)) },
 	{ title: 'Name', key: (member) => member.name },
 	{ title: 'Since', key: (member) => -Date.parse(member.since) },
 	{ title: 'Connections', key: (member) => connectionsOf(member) },
@@ -114,8 +114,8 @@ function fillRow({ element, cells, form, state, name, self }, member, index) {
 	setAttribute(element, 'aria-selected', member.name === selected);
 	setAttribute(element, 'data-name', member.name);
 	element.classList.toggle('current', index === table.current);
-	setAttribute(form, 'data-state', member.state);
-	setText(state, member.state);
+	setAttribute(form, 'data-state', stateOf(member));
+	setText(state, stateOf(member));
 	setText(name, member.name);
 	setText(self, member.self ? 'this node' : '');
 	if (cells[2].firstElementChild?.getAttribute('datetime') !== member.since) cells[2].replaceChildren(ticking(member.since, 'age'));
