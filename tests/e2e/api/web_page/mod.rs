@@ -88,7 +88,7 @@ impl WebHost {
     }
 
     fn wait_ready(&self) {
-        self.host.wait_for("the API to respond", || self.try_get("/v1/topologies"));
+        self.host.wait_for("the API to respond", || Client::port(self.port).get("/v1/topologies").ok());
     }
 
     fn address(&self) -> String {

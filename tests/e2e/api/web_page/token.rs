@@ -1,12 +1,17 @@
-//! The web page of a daemon that requires a token. Here, a proxy in front of the daemon checks the token.
+//! The web page of a daemon that requires a token.
 
 use std::{
+    fs::{self, Permissions},
     io::{self, BufRead as _, BufReader, Write as _},
     net::{TcpListener, TcpStream},
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
     thread,
 };
 
-use super::WebHost;
+use serde_json::json;
+
+use super::{IS_LIVE, NodeList, WebHost};
 use crate::harness::{
     browser::{Browser, key},
     host::Plugins,
@@ -40,7 +45,8 @@ fn forward(mut browser: TcpStream, port: u16) -> io::Result<()> {
     io::copy(&mut host, &mut browser).map(drop)
 }
 
-/// The page requests the token until it is correct, and keeps it when the tab is reloaded.
+/// The page requests the token until it is correct, and keeps it when the tab is reloaded. Here, a proxy in front of
+/// the daemon checks it.
 #[test]
 #[ignore = "make test-long"]
 fn long_requests_the_token_until_it_is_correct() {
@@ -74,6 +80,67 @@ fn long_requests_the_token_until_it_is_correct() {
         browser.open(&address);
         browser.wait_text("#summary", "Healthy: 1 member, up");
         assert_eq!(browser.value("document.getElementById('token').open"), false);
+        assert_eq!(browser.errors(), [""; 0]);
+    });
+}
+
+const FIRST: &str = "0123456789abcdef";
+const SECOND: &str = "fedcba9876543210";
+
+fn write_token(file: &Path, token: &str) {
+    let new = file.with_extension("new");
+    fs::write(&new, token).unwrap();
+    fs::set_permissions(&new, Permissions::from_mode(0o400)).unwrap();
+    fs::rename(new, file).unwrap();
+}
+
+/// Starts a daemon that requires the token [`FIRST`], and opens its page.
+fn open_protected(list: &NodeList, file: &Path) -> (WebHost, Browser) {
+    write_token(file, FIRST);
+    let web_host = WebHost::start(&list.plugins, format!("api.token_file = {file:?}\n{}", list.topology()));
+    let browser = Browser::start();
+    browser.open(&web_host.address());
+    (web_host, browser)
+}
+
+/// Waits for the dialog with this message, and pastes a text into it.
+#[track_caller]
+fn paste(browser: &Browser, message: &str, text: &str) {
+    browser.wait_text("#token[open] #token-why", message);
+    browser.run(&format!("document.getElementById('token-value').value = {}", json!(text)));
+    browser.press(key::ENTER);
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_the_page_asks_again_when_its_token_is_revoked() {
+    lab::run(0, |_| {
+        let list = NodeList::new(&json!(["a@h"]));
+        let file = list.directory.path().join("token");
+        let (_web_host, browser) = open_protected(&list, &file);
+        paste(&browser, "no token", FIRST);
+        browser.wait(IS_LIVE);
+
+        write_token(&file, SECOND);
+        browser.wait(&format!("document.getElementById('token').open && !({IS_LIVE})"));
+        paste(&browser, "the token is invalid", SECOND);
+        browser.wait(IS_LIVE);
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_a_text_that_cannot_be_a_token_gets_a_message_and_another_try() {
+    lab::run(0, |_| {
+        let list = NodeList::new(&json!(["a@h"]));
+        let (_web_host, browser) = open_protected(&list, &list.directory.path().join("token"));
+
+        paste(&browser, "no token", &format!("“{FIRST}”"));
+        paste(&browser, "curly quotes", &"x".repeat(20_000));
+        // Unlike a curly quote, a browser would send this character, and the daemon would refuse the header.
+        paste(&browser, "too long", &format!("«{FIRST}»"));
+        paste(&browser, "only ASCII", FIRST);
+        browser.wait(IS_LIVE);
         assert_eq!(browser.errors(), [""; 0]);
     });
 }
