@@ -103,6 +103,7 @@ const FILES: &[File] = &[
     script!("modules/health.js"),
     script!("modules/map.js"),
     script!("modules/plugins.js"),
+    script!("modules/query.js"),
     script!("modules/refresh.js"),
     script!("modules/refresher.js"),
     script!("modules/services.js"),

@@ -1,5 +1,6 @@
 //! The web page in a real browser, which has only the loopback network.
 
+mod filter;
 mod freshness;
 mod load;
 mod opening;

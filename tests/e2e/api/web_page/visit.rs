@@ -113,7 +113,7 @@ fn joins_and_leaves(browser: &Browser, lan: &Lan, bob: &mut Node) {
 
 /// After `/`, typed text goes to the filter. Escape clears the filter.
 fn filter(browser: &Browser) {
-    browser.press("/carol zone=eu");
+    browser.press("/carol zone=eu-1");
     assert_eq!(browser.value("document.activeElement.id"), "filter");
     browser.wait("document.querySelectorAll('.tile').length === 1");
     assert_eq!(browser.value("document.querySelector('.tile').dataset.name"), CAROL);

@@ -2,9 +2,10 @@
 
 import { all, dialogById, id, inputById, isChord, on, root, setAttribute, setText } from './dom.js';
 import { select, selected } from './drawer.js';
-import { shown, wordsOf } from './filter.js';
+import { shown } from './filter.js';
 import { dirty, draw } from './frame.js';
 import { tileOf } from './map.js';
+import { parseQuery } from './query.js';
 import { renderTable, table } from './table.js';
 
 const THEMES = ['system', 'light', 'dark'];
@@ -30,7 +31,7 @@ export function bindControls() {
 }
 
 function applyFilter() {
-	shown.words = wordsOf(inputById('filter').value);
+	shown.terms = parseQuery(inputById('filter').value);
 	table.sortedAt = 0;
 	dirty.structure = true;
 	draw();

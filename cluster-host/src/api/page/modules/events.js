@@ -4,8 +4,8 @@ import { requestEvents } from './api.js';
 import { cluster } from './cluster.js';
 import { closest, id, inputById, make, on, setAttribute, setText } from './dom.js';
 import { select } from './drawer.js';
-import { has, wordsOf } from './filter.js';
 import { dirty, draw } from './frame.js';
+import { matches, parseQuery } from './query.js';
 import { count, num } from './text.js';
 import { clockOrDay, moment } from './time.js';
 
@@ -25,7 +25,7 @@ let received = 0;
  * @type {{ epoch: string, after: number, until: number, resync: Entry } | undefined}
  */
 let gap;
-const eventsShown = { words: /** @type {string[]} */ ([]), isPaused: false, drawn: 0 };
+const eventsShown = { terms: /** @type {import('./query.js').Term[]} */ ([]), isPaused: false, drawn: 0 };
 
 /**
  * Returns the part of an event that the list shows.
@@ -74,19 +74,23 @@ export function renderEvents() {
 	setText(id('pause'), eventsShown.isPaused ? `Resume${waiting ? ` (${num(waiting)} new)` : ''}` : 'Pause');
 	if (eventsShown.isPaused && !dirty.rebuildEvents) return;
 	const list = id('events');
-	/** @param {Entry} entry */
-	const isOne = ({ type, node, topology, state, reason }) =>
-		!eventsShown.words.length || has(`${type} ${node ?? ''} ${topology ?? ''} ${state ?? ''} ${reason}`.toLowerCase(), eventsShown.words);
 	const rows = [];
 	const news = dirty.rebuildEvents ? events.length : Math.min(waiting, events.length);
 	for (let index = events.length - 1; index >= events.length - news && rows.length < EVENT_ROWS_MAX; index -= 1) {
-		if (isOne(events[index])) rows.push(eventRow(events[index]));
+		if (matches(subjectOf(events[index]), eventsShown.terms)) rows.push(eventRow(events[index]));
 	}
 	if (dirty.rebuildEvents) list.replaceChildren(...rows);
 	else if (rows.length) list.prepend(...rows);
 	while (list.children.length > EVENT_ROWS_MAX) list.lastChild?.remove();
 	eventsShown.drawn = received;
 	dirty.rebuildEvents = false;
+}
+
+/** @param {Entry} entry */
+function subjectOf({ type, node, topology, state = '', reason }) {
+	const fields = Object.entries({ type, node, topology, state }).filter(([, value]) => value);
+	const text = [...fields.map(([, value]) => value), reason].join(' ').toLowerCase();
+	return { state, text, pairs: fields.map(([key, value]) => `${key}=${value}`.toLowerCase()) };
 }
 
 /** @param {Entry} entry */
@@ -110,7 +114,7 @@ on(id('pause'), 'click', () => {
 	draw();
 });
 on(id('events-filter'), 'input', () => {
-	eventsShown.words = wordsOf(inputById('events-filter').value);
+	eventsShown.terms = parseQuery(inputById('events-filter').value);
 	dirty.rebuildEvents = true;
 	draw();
 });

@@ -1,31 +1,29 @@
-// Decides which members and events match a filter.
+// Decides which members are shown.
 
 import { STATES, reasonOf, stateOf } from './cluster.js';
+import { matches } from './query.js';
 
-export const shown = { words: /** @type {string[]} */ ([]), states: new Set(STATES), view: 'map' };
-/** @type {WeakMap<Api.Member, string>} */
-const haystacks = new WeakMap();
+export const shown = { terms: /** @type {import('./query.js').Term[]} */ ([]), states: new Set(STATES), view: 'map' };
+
+/** @type {WeakMap<Api.Member, import('./query.js').Subject>} */
+const subjects = new WeakMap();
 
 /** @param {Api.Member} member */
-function haystack(member) {
-	let text = haystacks.get(member);
-	if (text === undefined) {
-		const attributes = Object.entries(member.attributes).map(([key, value]) => `${key}=${value}`);
-		const connections = member.topologies.map(({ name, connection }) => `${name}=${connection}`);
-		text = [member.name, member.self ? 'self' : '', ...connections, ...member.addresses, ...attributes].join(' ').toLowerCase();
-		haystacks.set(member, text);
-	}
-	return text;
+export const isShown = (member) => shown.states.has(stateOf(member)) && (!shown.terms.length || matches(subjectOf(member), shown.terms));
+export const isFiltered = () => shown.terms.length > 0 || shown.states.size < STATES.length;
+
+/** @param {Api.Member} member */
+function subjectOf(member) {
+	const state = stateOf(member);
+	// An event replaces the member, but a confirmation only changes its state.
+	const known = subjects.get(member);
+	if (known?.state === state) return known;
+
+	const attributes = Object.entries(member.attributes).map(([key, value]) => `${key}=${value}`);
+	const connections = member.topologies.map(({ name, connection }) => `${name}=${connection}`);
+	const pairs = [...connections, ...attributes].map((pair) => pair.toLowerCase());
+	const text = [member.name, state, member.self ? 'self' : '', ...pairs, ...member.addresses, reasonOf(member)].join(' ').toLowerCase();
+	const subject = { state, text, pairs: [`state=${state}`, ...pairs] };
+	subjects.set(member, subject);
+	return subject;
 }
-
-/** @param {string} text */
-export const wordsOf = (text) => text.toLowerCase().split(/\s+/).filter((word) => word && word !== '-');
-
-/**
- * @param {string} text
- * @param {string[]} words
- */
-export const has = (text, words) => words.every((word) => word.startsWith('-') ? !text.includes(word.slice(1)) : text.includes(word));
-/** @param {Api.Member} member */
-export const isShown = (member) => shown.states.has(stateOf(member)) && (!shown.words.length || has(`${haystack(member)} ${stateOf(member)} ${reasonOf(member).toLowerCase()}`, shown.words));
-export const isFiltered = () => shown.words.length > 0 || shown.states.size < STATES.length;

@@ -52,10 +52,10 @@ export function renderMap() {
 	const map = id('map');
 	const groups = new Map();
 	const totals = new Map();
-	let matches = 0;
+	let matching = 0;
 	for (const member of members.values()) {
 		const is = isShown(member);
-		if (is) matches += 1;
+		if (is) matching += 1;
 		for (const name of sectionsOf(member)) {
 			if (!groups.has(name)) groups.set(name, []);
 			totals.set(name, (totals.get(name) ?? 0) + 1);
@@ -63,7 +63,7 @@ export function renderMap() {
 		}
 	}
 	const empty = id('empty');
-	empty.hidden = matches > 0;
+	empty.hidden = matching > 0;
 	setText(empty, !cluster.epoch ? '' : members.size ? 'No member matches the filter. Press Esc in the filter to clear it.' : 'No topology reports any nodes yet. The topologies show why.');
 	let place = null;
 	for (const name of [...groups.keys()].sort(collator.compare).reverse()) {
