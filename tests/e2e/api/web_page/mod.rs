@@ -2,6 +2,7 @@
 
 mod filter;
 mod freshness;
+mod layout;
 mod load;
 mod opening;
 mod safety;

@@ -4,6 +4,9 @@ import { id, root, setText } from './dom.js';
 import { freshness, isLive } from './freshness.js';
 import { clockOrMoment } from './time.js';
 
+// The drawer starts below the banner, because on a phone it would cover all of it.
+new ResizeObserver(() => root.style.setProperty('--banner-height', `${id('banner').offsetHeight}px`)).observe(id('banner'));
+
 export function renderBanner() {
 	const { phase, why, confirmedAt } = freshness;
 	const hasProblem = phase === 'waiting' || phase === 'lost';
