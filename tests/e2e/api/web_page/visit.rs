@@ -145,6 +145,7 @@ fn keyboard(browser: &Browser) {
     assert_eq!(focused(), BOB);
     browser.press(key::ENTER);
     browser.wait_text("#drawer-name", BOB);
+    assert_eq!(browser.count("#drawer:focus-within"), 1);
     browser.wait_text("#drawer-body", "Reported by");
     browser.wait_text("#drawer-body .fact-box", "lan");
     browser.wait_text("#drawer-body", "tcp: up");
@@ -154,10 +155,16 @@ fn keyboard(browser: &Browser) {
     browser.wait_text("#drawer-name", CAROL);
     browser.press(key::ESCAPE);
     browser.wait("document.getElementById('drawer').hidden");
-    assert_eq!(focused(), CAROL, "the same member keeps the focus");
+    assert_eq!(focused(), CAROL, "the focus returns to the member");
     // Each group of members is one tab stop, so Tab moves to the next panel.
     browser.press(key::TAB);
     assert_ne!(browser.value("document.activeElement.className"), "tile");
+
+    browser.run("globalThis.link = document.querySelector('#events .node-name'); link.focus()");
+    browser.press(key::ENTER);
+    assert_eq!(browser.count("#drawer:focus-within"), 1);
+    browser.press(key::ESCAPE);
+    assert_eq!(browser.value("document.activeElement === link"), true, "the focus returns to the event");
 
     browser.press("?");
     browser.wait("document.getElementById('help').open");
@@ -182,8 +189,12 @@ fn table(browser: &Browser) {
     browser.run("document.getElementById('table').focus()");
     browser.press(&[key::HOME, key::DOWN, key::ENTER].concat());
     browser.wait_text("#drawer-name", BOB);
+    assert_eq!(browser.count("#drawer:focus-within"), 1);
     browser.save_screenshot("visit-table");
+    browser.press(key::RIGHT);
+    browser.wait_text("#drawer-name", ALICE);
     browser.press(key::ESCAPE);
+    assert_eq!(browser.value("document.activeElement.id"), "table");
     browser.wait("document.getElementById('drawer').hidden");
     browser.press("m");
     browser.wait("!document.getElementById('map').hidden");

@@ -1,12 +1,12 @@
 // The filter, the switches and the keyboard shortcuts.
 
 import { all, dialogById, id, inputById, isChord, on, root, setAttribute, setText } from './dom.js';
-import { select, selected } from './drawer.js';
+import { closeDrawer, selected } from './drawer.js';
 import { shown } from './filter.js';
 import { dirty, draw } from './frame.js';
-import { tileOf } from './map.js';
+import { stepInMap, tileOf } from './map.js';
 import { parseQuery } from './query.js';
-import { renderTable, table } from './table.js';
+import { renderTable, stepInTable, table } from './table.js';
 
 const THEMES = ['system', 'light', 'dark'];
 
@@ -25,7 +25,8 @@ export function bindControls() {
 	on(id('view-table'), 'click', () => view('table'));
 	on(id('theme'), 'click', () => theme(THEMES[(THEMES.indexOf(localStorage.getItem('theme') ?? 'system') + 1) % THEMES.length]));
 	on(id('help-open'), 'click', () => dialogById('help').showModal());
-	on(id('drawer-close'), 'click', closeDrawer);
+	on(id('drawer-close'), 'click', closeDetails);
+	on(id('drawer'), 'keydown', handleDrawerKey);
 	on(document, 'keydown', handleKey);
 	theme(THEMES.find((name) => name === localStorage.getItem('theme')) ?? 'system');
 }
@@ -67,7 +68,7 @@ function handleKey(event) {
 			target.dispatchEvent(new Event('input'));
 			event.preventDefault();
 		} else if (selected !== undefined) {
-			closeDrawer();
+			closeDetails();
 		} else {
 			target.blur?.();
 		}
@@ -81,9 +82,16 @@ function handleKey(event) {
 	}
 }
 
-function closeDrawer() {
-	const name = selected;
-	select(undefined);
-	if (shown.view === 'table') id('table').focus();
-	else if (name !== undefined) tileOf(name)?.focus();
+/** @param {KeyboardEvent} event */
+function handleDrawerKey(event) {
+	if (isChord(event) || !['ArrowLeft', 'ArrowRight'].includes(event.key)) return;
+	event.preventDefault();
+	const step = event.key === 'ArrowLeft' ? -1 : 1;
+	if (shown.view === 'table') stepInTable(step);
+	else stepInMap(step);
+}
+
+function closeDetails() {
+	const member = shown.view === 'table' ? id('table') : tileOf(selected ?? '');
+	closeDrawer(member ?? id('filter'));
 }

@@ -9,6 +9,8 @@ import { refresher } from './refresher.js';
 /** @type {string | undefined} */
 export let selected;
 let explained = '';
+/** @type {HTMLElement | undefined} The element through which the member was selected. */
+export let origin;
 /** @type {(() => void)[]} */
 const listeners = [];
 
@@ -20,10 +22,34 @@ export function onSelect(listener) {
 	listeners.push(listener);
 }
 
-/** @param {string | undefined} name */
-export function select(name) {
+/**
+ * Shows a member's details, and moves the focus to them.
+ * @param {string} name
+ * @param {HTMLElement} from
+ */
+export function openDrawer(name, from) {
+	select(name, from);
+	id('drawer-body').focus();
+}
+
+/**
+ * Hides the details, and returns the focus to where they were opened.
+ * @param {HTMLElement} fallback Gets the focus if that element is gone or hidden.
+ */
+export function closeDrawer(fallback) {
+	const target = origin?.isConnected && !origin.closest('[hidden]') ? origin : fallback;
+	select(undefined, undefined);
+	target.focus();
+}
+
+/**
+ * @param {string | undefined} name
+ * @param {HTMLElement | undefined} from
+ */
+export function select(name, from) {
 	const isNew = name !== selected;
 	selected = name;
+	origin = from;
 	id('drawer').hidden = name === undefined;
 	for (const listener of listeners) listener();
 	if (name === undefined || !isNew) return;

@@ -3,7 +3,7 @@
 import { requestEvents } from './api.js';
 import { cluster } from './cluster.js';
 import { closest, id, inputById, make, on, setAttribute, setText } from './dom.js';
-import { select } from './drawer.js';
+import { openDrawer } from './drawer.js';
 import { dirty, draw } from './frame.js';
 import { matches, parseQuery } from './query.js';
 import { count, num } from './text.js';
@@ -104,8 +104,8 @@ function eventRow({ type, at, node, changed, state, topology, reason, names }) {
 }
 
 on(id('events'), 'click', (event) => {
-	const name = closest(event, '.node-name')?.dataset.name;
-	if (name) select(name);
+	const button = closest(event, '.node-name');
+	if (button?.dataset.name) openDrawer(button.dataset.name, button);
 });
 on(id('pause'), 'click', () => {
 	eventsShown.isPaused = !eventsShown.isPaused;

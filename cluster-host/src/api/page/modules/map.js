@@ -2,7 +2,7 @@
 
 import { cluster, members, reasonOf, serviceOf, stateOf } from './cluster.js';
 import { all, closest, id, isChord, make, on, setAttribute, setText } from './dom.js';
-import { onSelect, select, selected } from './drawer.js';
+import { onSelect, openDrawer, origin, select, selected } from './drawer.js';
 import { stateText } from './explanation.js';
 import { isShown } from './filter.js';
 import { dirty } from './frame.js';
@@ -291,7 +291,7 @@ on(id('map'), 'keydown', (event) => {
 	const next = moveInMap(tile, event.key);
 	if (!next) return;
 	focusTile(next);
-	if (selected !== undefined) select(next.dataset.name);
+	if (selected !== undefined) select(next.dataset.name, next);
 });
 
 /**
@@ -310,10 +310,24 @@ function focusTile(tile) {
 
 on(id('map'), 'click', (event) => {
 	const tile = closest(event, '.tile');
-	if (!tile) return;
+	if (!tile?.dataset.name) return;
 	focusTile(tile);
-	select(tile.dataset.name);
+	openDrawer(tile.dataset.name, tile);
 });
+
+/**
+ * Selects the previous or the next member, and leaves the focus where it is.
+ * @param {-1 | 1} step
+ */
+export function stepInMap(step) {
+	const tiles = all(id('map'), '.tile');
+	// A member can have a tile in several sections.
+	const current = origin && tiles.includes(origin) ? origin : tiles.find((tile) => tile.dataset.name === selected);
+	const next = current && tiles[tiles.indexOf(current) + step];
+	if (!next) return;
+	next.scrollIntoView({ block: 'nearest' });
+	select(next.dataset.name, next);
+}
 
 onSelect(() => {
 	for (const section of sections.values()) {

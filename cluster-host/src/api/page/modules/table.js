@@ -2,7 +2,7 @@
 
 import { STATES, cluster, members, reasonOf, stateOf } from './cluster.js';
 import { closest, id, isChord, make, on, setAttribute, setText } from './dom.js';
-import { onSelect, select, selected } from './drawer.js';
+import { onSelect, openDrawer, select, selected } from './drawer.js';
 import { isShown, shown } from './filter.js';
 import { collator } from './text.js';
 import { ticking } from './time.js';
@@ -131,7 +131,7 @@ on(id('table'), 'click', (event) => {
 	const name = closest(event, '.rows .row')?.dataset.name;
 	if (name === undefined) return;
 	table.current = table.order.indexOf(name);
-	select(name);
+	openDrawer(name, id('table'));
 });
 on(id('table'), 'keydown', (event) => {
 	if (event.target !== id('table') || isChord(event)) return;
@@ -140,16 +140,28 @@ on(id('table'), 'keydown', (event) => {
 	const to = { ArrowUp: table.current - 1, ArrowDown: table.current + 1, PageUp: table.current - page, PageDown: table.current + page, Home: 0, End: last }[event.key];
 	if (to !== undefined) {
 		event.preventDefault();
-		table.current = Math.min(Math.max(0, to), Math.max(0, last));
-		const top = table.current * ROW_PX, room = box.clientHeight - 2 * ROW_PX;
-		if (top < box.scrollTop) box.scrollTop = top;
-		else if (top > box.scrollTop + room) box.scrollTop = top - room;
-		renderRows();
-		if (selected !== undefined) select(table.order[table.current]);
+		moveTo(to);
 	} else if (event.key === 'Enter' || event.key === ' ') {
 		event.preventDefault();
-		if (table.order[table.current]) select(table.order[table.current]);
+		if (table.order[table.current]) openDrawer(table.order[table.current], box);
 	}
 });
+
+/** @param {-1 | 1} step */
+export const stepInTable = (step) => moveTo(table.current + step);
+
+/**
+ * Makes a row the current one. Open details follow it.
+ * @param {number} index
+ */
+function moveTo(index) {
+	const box = id('table');
+	table.current = Math.max(0, Math.min(index, table.order.length - 1));
+	const top = table.current * ROW_PX, room = box.clientHeight - 2 * ROW_PX;
+	if (top < box.scrollTop) box.scrollTop = top;
+	else if (top > box.scrollTop + room) box.scrollTop = top - room;
+	renderRows();
+	if (selected !== undefined && table.order.length) select(table.order[table.current], box);
+}
 
 onSelect(() => shown.view === 'table' && renderRows());
