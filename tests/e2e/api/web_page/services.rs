@@ -1,9 +1,9 @@
-//! The web page of a large cluster in which one small service has failed.
+//! The web page of a cluster in which instances have failed or are draining.
 
 use serde_json::json;
 use test_support::write_file;
 
-use super::WebHost;
+use super::{NodeList, WebHost};
 use crate::harness::{
     browser::Browser,
     host::{BASIC, Plugins, private_directory},
@@ -43,5 +43,28 @@ fn long_the_page_names_a_service_without_a_working_instance_and_shows_versions()
         browser.press("t");
         browser.wait_text("#rows .row", env!("CARGO_PKG_VERSION"));
         browser.save_screenshot("services");
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_a_drain_does_not_read_as_a_failure() {
+    lab::run(0, |_| {
+        let list = NodeList::new(&json!(["app@127.0.0.1", "app@127.0.0.2"]));
+        let peer = list.start_peer("127.0.0.2");
+        peer.members();
+        let web_host = WebHost::start(&list.plugins, list.member("127.0.0.1"));
+        let browser = web_host.open("Healthy: 2 members");
+
+        assert!(peer.cli("drain").status.success());
+        browser.wait_text("#events", "it is draining");
+
+        let event = "[...document.querySelectorAll('#events li')].findLast((row) => row.textContent.includes('it is draining'))";
+        assert_eq!(browser.value(&format!("{event}.querySelector('.kind').textContent")), "draining");
+        let color = browser.value(&format!("getComputedStyle({event}.querySelector('.kind')).color"));
+        assert_eq!(
+            color,
+            browser.value("getComputedStyle(document.querySelector('.tile[data-state=leaving] .why')).color")
+        );
     });
 }

@@ -28,11 +28,24 @@ let gap;
 const eventsShown = { terms: /** @type {import('./query.js').Term[]} */ ([]), isPaused: false, drawn: 0 };
 
 /**
+ * Returns what the list calls an event. A node that stops serving on purpose has not failed, although the API has the
+ * same types for both.
+ * @param {string} type
+ * @param {Api.ReasonCode | null | undefined} code
+ */
+function kindOf(type, code) {
+	const isPlanned = code === 'draining' || code === 'terminating' || code === 'left';
+	if (isPlanned && type === 'node_down') return code === 'draining' ? 'draining' : 'leaving';
+	if (isPlanned && type === 'node_left') return 'left';
+	return type;
+}
+
+/**
  * Returns the part of an event that the list shows.
  * @param {Pick<Api.Event | Api.Resync, 'type' | 'at'> & Partial<Omit<Api.Event, 'type'> & Pick<Api.Resync, 'members'>>} event
  */
-const entryOf = ({ type, at, node, member, members: list, topology, status, reason, changed }) =>
-	({ type, at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: list ? count(list.length, 'member') : '' });
+const entryOf = ({ type, at, node, member, members: list, topology, status, reason, reason_code: code, changed }) =>
+	({ type, kind: kindOf(type, code), at, node, changed, state: member?.state ?? status?.health, topology, reason: reason ?? '', names: list ? count(list.length, 'member') : '' });
 
 /** Adds the events that the last resync has replaced to the list. They change no member. */
 export async function loadHistory() {
@@ -87,19 +100,19 @@ export function renderEvents() {
 }
 
 /** @param {Entry} entry */
-function subjectOf({ type, node, topology, state = '', reason }) {
+function subjectOf({ type, kind, node, topology, state, reason }) {
 	const fields = Object.entries({ type, node, topology, state }).filter(([, value]) => value);
-	const text = [...fields.map(([, value]) => value), reason].join(' ').toLowerCase();
-	return { state, text, pairs: fields.map(([key, value]) => `${key}=${value}`.toLowerCase()) };
+	const text = [kind, ...fields.map(([, value]) => value), reason].join(' ').toLowerCase();
+	return { state: state ?? '', text, pairs: fields.map(([key, value]) => `${key}=${value}`.toLowerCase()) };
 }
 
 /** @param {Entry} entry */
-function eventRow({ type, at, node, changed, state, topology, reason, names }) {
+function eventRow({ type, kind, at, node, changed, state, topology, reason, names }) {
 	const about = node ? make('button.node-name', { 'data-name': node }, node) : names || topology || '';
 	const detail = [node && topology ? topology : '', state && !['node_up', 'node_down'].includes(type) ? state : '', changed && `changed: ${changed.join(', ')}`, reason].filter(Boolean).join(' · ');
-	return make('li', { 'data-kind': type },
+	return make('li', { 'data-kind': kind },
 		make('time', { datetime: at, title: moment(at) }, clockOrDay(at)),
-		make('span', 0, make('span.kind', 0, type), ' ', about),
+		make('span', 0, make('span.kind', { title: type }, kind), ' ', about),
 		make('span.detail', { title: reason }, detail));
 }
 
