@@ -1,5 +1,7 @@
 //! What matters on the web page is visible, on a phone and on a laptop.
 
+use std::fs;
+
 use serde_json::json;
 
 use super::NodeList;
@@ -35,5 +37,24 @@ fn long_a_members_details_do_not_hide_the_banner() {
             wait_visible(&browser, "#banner");
             wait_visible(&browser, "#drawer-close");
         }
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_the_summary_says_why_a_topology_fails() {
+    lab::run(0, |_| {
+        let list = NodeList::new(&json!(["a@h"]));
+        let web_host = list.watch();
+        let browser = web_host.open("Healthy: 1 member");
+        browser.resize(375, 700);
+
+        fs::remove_file(list.path()).unwrap();
+        browser.wait_text("#summary", "nodes.json: the file does not exist");
+        wait_visible(&browser, "#summary");
+
+        list.set(&json!(["a@h"]));
+        browser.wait_text("#summary", "Healthy: 1 member");
+        assert!(!browser.text("#summary").contains("does not exist"));
     });
 }

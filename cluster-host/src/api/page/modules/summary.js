@@ -8,6 +8,9 @@ import { freshness, isLive } from './freshness.js';
 import { count, few, num } from './text.js';
 import { clockOrMoment } from './time.js';
 
+/** Limits that keep the members on the first screen. The topologies panel has the rest. */
+const CAUSES_MAX = 3, CAUSE_CHARS_MAX = 300;
+
 const chips = new Map(STATES.map((state) => {
 	const number = make('b');
 	const chip = make('button', { 'aria-pressed': 'true', 'data-state': state }, make('i.mark', { 'data-state': state }), number, ` ${state}`);
@@ -44,7 +47,8 @@ export function renderSummary(lostServices) {
 	const [status, text] = isLive() ? summaryOf(notUp, lostServices) : notLiveSummary();
 	if (isLive()) lastLiveText = text;
 	setAttribute(id('badge'), 'data-status', status);
-	setText(id('summary'), text);
+	setText(id('verdict'), text);
+	setText(id('causes'), isLive() ? causes() : '');
 	const symbol = { waiting: '…', healthy: '✓', lost: '?' }[status] ?? '!';
 	document.title = `${symbol} ${text}`.slice(0, 120);
 	renderFacts(self);
@@ -66,7 +70,7 @@ function notLiveSummary() {
  * @returns {[status: string, text: string]}
  */
 function summaryOf(notUp, lostServices) {
-	const unhealthy = cluster.topologies.filter(({ health }) => !HEALTHY.includes(health));
+	const unhealthy = unhealthyTopologies();
 	/** @param {Api.Topology} topology */
 	const missingOf = (topology) => topology.missing.filter(({ cause }) => cause === 'not_listed' || cause === 'no_nodes');
 	const withMissing = cluster.topologies.filter((topology) => missingOf(topology).length > 0);
@@ -99,6 +103,17 @@ function summaryOf(notUp, lostServices) {
 	if (!cluster.isComplete) return ['waiting', 'Members may be missing, because a topology has not answered yet'];
 	if (members.size === 0) return ['waiting', 'No members yet'];
 	return ['healthy', members.size === 1 ? 'Healthy: 1 member, up' : `Healthy: ${num(members.size)} members, all up`];
+}
+
+const unhealthyTopologies = () => cluster.topologies.filter(({ health }) => !HEALTHY.includes(health));
+
+/** Returns a line for each failing topology, since its panel may be far below. */
+function causes() {
+	const lines = unhealthyTopologies().slice(0, CAUSES_MAX).map(({ name, health, reason }) => {
+		const [cause] = (reason ?? health).split('\n');
+		return `${name}: ${cause.length > CAUSE_CHARS_MAX ? `${cause.slice(0, CAUSE_CHARS_MAX)} …` : cause}`;
+	});
+	return lines.join('\n');
 }
 
 /** @param {Api.Member | undefined} self */
