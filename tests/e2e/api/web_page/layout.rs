@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use super::NodeList;
+use super::{NodeList, WebHost};
 use crate::harness::{browser::Browser, lab};
 
 /// Waits until an element is within the window, with nothing in front of its corners.
@@ -56,5 +56,29 @@ fn long_the_summary_says_why_a_topology_fails() {
         list.set(&json!(["a@h"]));
         browser.wait_text("#summary", "Healthy: 1 member");
         assert!(!browser.text("#summary").contains("does not exist"));
+    });
+}
+
+#[test]
+#[ignore = "make test-long"]
+fn long_the_table_is_readable_at_1280_pixels() {
+    lab::run(0, |_| {
+        let list = NodeList::new(
+            &json!([{ "name": "checkout@127.100.100.100", "addresses": ["127.100.100.100:1"] }]),
+        );
+        let config = list.topology().replace("'none'", "{ tcp = { port = 1 } }");
+        let web_host = WebHost::start(&list.plugins, config);
+        let browser = web_host.open("1 of 1 member not up");
+        browser.resize(1280, 720);
+        browser.press("t");
+        browser.wait_text("#rows .row", "Connection refused");
+
+        // This is the widest age. It's set and measured in one script, before the next tick can replace it.
+        let cut_off = browser.run(
+            "document.querySelector('#rows time').textContent = '119 min';
+             const isCutOff = (it) => it.scrollWidth > it.clientWidth || it.scrollHeight > it.clientHeight;
+             return [...document.querySelectorAll('#table, #table .row > *')].filter(isCutOff).map((it) => it.textContent);",
+        );
+        assert_eq!(cut_off, json!([]));
     });
 }
