@@ -39,10 +39,7 @@ use crate::{
         machine_directory, state_home,
     },
     host::{
-        Host, HostBuilder, HostHandle,
-        holds::{self, HoldPaths},
-        readiness,
-        systemd::SystemdNotifier,
+        Host, HostBuilder, HostHandle, hold_files::HoldPaths, holds, readiness, systemd::SystemdNotifier,
     },
     io::log_queue::LOG_QUEUE,
     net::{InterfaceAddress, ListenAddress, ListenError, Listener, every_address},

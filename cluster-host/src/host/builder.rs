@@ -18,7 +18,7 @@ use tracing::{error, warn};
 
 use super::{
     Host, HostHandle,
-    holds::{HoldFiles, HoldPaths},
+    hold_files::{HoldFiles, HoldPaths},
     parts::Parts,
 };
 use crate::{

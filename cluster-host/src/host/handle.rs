@@ -20,7 +20,7 @@ use tokio::{
 use tracing::{info, warn};
 
 use super::{
-    holds::HoldFiles,
+    hold_files::HoldFiles,
     restart_risks::{self, Findings},
 };
 use crate::{

@@ -1,42 +1,11 @@
 //! Keeps the holds' files and the controller in step, and makes sure that no hold is taken for saved when it isn't.
 
-use std::{io, path::PathBuf};
-
 use cluster_client::{NodeUpdate, UpdatedNode};
-use cluster_core::{MAINTENANCE_ATTRIBUTE, Member};
 use libcluster::UpdateError;
 use tracing::info;
 
-use super::HostHandle;
+use super::{HostHandle, hold_files::HoldFiles};
 use crate::state::HoldFile;
-
-/// Where a daemon's holds are stored. Without a path, a hold can't be saved.
-#[derive(Debug, Clone)]
-pub(crate) struct HoldPaths {
-    pub(crate) machine: Option<PathBuf>,
-    pub(crate) service: Option<PathBuf>,
-}
-
-/// The two holds that apply to a daemon's node.
-#[derive(Debug, Clone)]
-pub(super) struct HoldFiles {
-    pub(super) machine: HoldFile,
-    pub(super) service: HoldFile,
-}
-
-impl HoldFiles {
-    /// Reads the holds. `saved` is the local node in the journal, which is where release 0.1 stores a service's hold.
-    pub(super) fn open(paths: HoldPaths, saved: Option<&Member>) -> io::Result<Self> {
-        let held = saved.filter(|member| member.evidence.held && !member.evidence.hold_is_stored);
-        let reason = held.and_then(|member| member.attributes.get(MAINTENANCE_ATTRIBUTE));
-
-        let service = HoldFile::of_service(paths.service, reason.map(str::to_owned))?;
-        if let Some(reason) = service.reason() {
-            info!(reason, "service held");
-        }
-        Ok(Self { machine: HoldFile::of_machine(paths.machine)?, service })
-    }
-}
 
 /// Applies the changes that the machine's other daemons make.
 pub(crate) async fn follow_machine(host: HostHandle) {

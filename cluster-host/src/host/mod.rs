@@ -4,6 +4,7 @@ mod api_backend;
 mod api_server;
 mod builder;
 mod handle;
+pub(crate) mod hold_files;
 pub(crate) mod holds;
 mod parts;
 pub(crate) mod readiness;

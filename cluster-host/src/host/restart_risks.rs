@@ -9,7 +9,7 @@ use cluster_core::Snapshot;
 use cluster_sdk::Check;
 use tokio::task::spawn_blocking;
 
-use super::holds::HoldFiles;
+use super::hold_files::HoldFiles;
 use crate::{
     config::{self, Config, ConfigErrors, address::DerivedAddress},
     platform,
