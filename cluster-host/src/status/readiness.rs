@@ -230,7 +230,7 @@ impl ReadinessState {
         let counts = self.config.topologies.as_ref().is_none_or(|named| named.contains(name));
         let lacks_plugin = counts && !self.was_ready && inputs.without_plugin.contains(name);
         if lacks_plugin && !inputs.is_starting {
-            return Some(format!("topology {name} can't run its plugin"));
+            return Some(format!("topology {name} is waiting for its plugin to run and report"));
         }
 
         let is_awaited = lacks_plugin || self.awaits(topology, inputs.is_starting);

@@ -185,7 +185,7 @@ fn start_new(changes: &[(&str, &str)], edit: impl FnOnce(String) -> String) -> M
 fn check_unready_until(machine: &Machine, repair: impl FnOnce(&Machine)) {
     machine.host.wait_up(&["ours@h"]);
     // The daemon only logs this once that time is over.
-    machine.host.wait_line("topology hall can't run its plugin");
+    machine.host.wait_line("topology hall is waiting for its plugin to run and report");
     assert_eq!(machine.host.cli("ready").status.code(), Some(1));
 
     repair(machine);
@@ -315,7 +315,7 @@ fn long_saved_members_do_not_make_a_new_node_with_a_bad_file_ready() {
     machine.edit("min_members = 5", "");
     machine.install(FILE, b"");
     machine.host.restart_with_state();
-    machine.host.wait_line("topology hall can't run its plugin");
+    machine.host.wait_line("topology hall is waiting for its plugin to run and report");
     assert_eq!(machine.host.cli("ready").status.code(), Some(1));
 }
 
@@ -333,7 +333,7 @@ fn long_a_new_node_whose_connector_crashes_is_unready_until_it_runs() {
         file.display()
     );
     let host = Host::start(Launch { config, plugins: plugins.path().into(), ..Launch::default() });
-    host.wait_line("topology hall can't run its plugin");
+    host.wait_line("topology hall is waiting for its plugin to run and report");
     assert_eq!(host.cli("ready").status.code(), Some(1));
 
     fs::write(&file, "").unwrap();
@@ -368,7 +368,7 @@ fn long_a_strategy_that_hangs_or_exits_without_a_word_keeps_a_new_node_unready()
     }
 
     for host in hosts {
-        host.wait_line("topology t can't run its plugin");
+        host.wait_line("topology t is waiting for its plugin to run and report");
         assert_eq!(host.cli("ready").status.code(), Some(1));
     }
 }

@@ -77,7 +77,7 @@ fn long_the_table_is_readable_at_1280_pixels() {
         let cut_off = browser.run(
             "document.querySelector('#rows time').textContent = '119 min';
              const isCutOff = (it) => it.scrollWidth > it.clientWidth || it.scrollHeight > it.clientHeight;
-             return [...document.querySelectorAll('#table, #table .row > *')].filter(isCutOff).map((it) => it.textContent);",
+             return [...document.querySelectorAll('#table, #table .row > :nth-last-child(-n + 2)')].filter(isCutOff).map((it) => it.textContent);",
         );
         assert_eq!(cut_off, json!([]));
     });

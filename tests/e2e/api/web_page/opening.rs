@@ -48,7 +48,7 @@ fn long_the_page_shows_earlier_events_and_no_health_that_it_does_not_know() {
         assert_eq!(browser.count("#events li"), web_host.revision() + 1, "each event once, and the resync");
         browser.save_screenshot("opening-degraded");
         write_file(&file, "a@h\n");
-        browser.wait_text("#summary", "Topology cache is starting");
+        browser.wait_text("#summary", "cache is starting");
         browser.wait_text("#events li", "running");
         assert_eq!(browser.errors(), [""; 0]);
     });

@@ -92,14 +92,13 @@ function summaryOf(notUp, lostServices) {
 	if (urgent.length) problems.push(`${count(urgent.length, 'warning')}: ${few([...new Set(urgent)], 3)}`);
 	const unconfirmed = [...members.values()].filter((member) => stateOf(member) === 'unconfirmed').map(({ name }) => name);
 	const doubts = unconfirmed.length ? [`${num(unconfirmed.length)} of ${count(members.size, 'member')} unconfirmed: ${few(unconfirmed, 3)}`] : [];
-	if (problems.length) {
+	const starting = cluster.topologies.find(({ health }) => health === 'starting');
+	if (starting) doubts.push(`topology ${starting.name} is starting`);
+	if (problems.length || doubts.length) {
 		const text = [...problems, ...doubts].join(' · ');
 		const status = lostServices.length || (notUp.length * 2 >= members.size && notUp.length) ? 'broken' : 'degraded';
-		return [status, text[0].toUpperCase() + text.slice(1)];
+		return [problems.length ? status : 'waiting', text[0].toUpperCase() + text.slice(1)];
 	}
-	if (doubts.length) return ['waiting', doubts[0]];
-	const starting = cluster.topologies.find(({ health }) => health === 'starting');
-	if (starting) return ['waiting', `Topology ${starting.name} is starting`];
 	if (!cluster.isComplete) return ['waiting', 'Members may be missing, because a topology has not answered yet'];
 	if (members.size === 0) return ['waiting', 'No members yet'];
 	return ['healthy', members.size === 1 ? 'Healthy: 1 member, up' : `Healthy: ${num(members.size)} members, all up`];
