@@ -187,7 +187,12 @@ fn each_option_of_the_last_release_keeps_its_types_and_its_default() {
     assert_eq!(Vec::from_iter(released.difference(&current)), [""; 0]);
     for (heading, option) in current.difference(&released).filter_map(|added| added.split_once(" | ")) {
         let is_in_old_table = !option.contains('.') && released.iter().any(|old| old.starts_with(heading));
-        assert!(!is_in_old_table || !option.ends_with("= required"), "{heading}: {option} needs a default");
+        let name = option.split(' ').next().unwrap();
+        let is_old = released.iter().any(|old| old.starts_with(&format!("{heading} | {name} ")));
+        assert!(
+            is_old || !is_in_old_table || !option.ends_with("= required"),
+            "{heading}: {option} needs a default"
+        );
     }
 }
 

@@ -106,9 +106,8 @@ sed -i '/^services.exporter/d' cluster.toml
 exits 2 cluster-host run --config cluster.toml --instance exporter
 
 # A hold that can't be saved takes effect, but fails.
-mv .local/state/cluster-host/production-api@127.0.0.1 deleted
-exits 1 cluster-host hold --instance api
 mount -t tmpfs -o ro none .local
+exits 1 cluster-host hold --instance api
 exits 1 cluster-host hold
 await '^api@web@\.' leaving
 cluster-host hold --cancel

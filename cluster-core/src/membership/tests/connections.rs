@@ -485,7 +485,7 @@ fn the_list_is_requested_at_the_start_and_at_intervals() {
 }
 
 #[test]
-fn a_list_that_fails_twice_degrades_the_topology_and_changes_no_member() {
+fn a_connector_fails_to_list_its_connections() {
     check(expect![[r#"
         topology t by erl
             0.0 topology_changed t

@@ -598,6 +598,20 @@ fn a_list_or_a_registry_is_unreachable_for_an_hour() {
 }
 
 #[test]
+fn the_daemon_runs_out_of_file_descriptors_or_buffers() {
+    let mut cluster = Scenario::with(Tcp, "a b");
+    for (availability, health) in
+        [(Err("too many open files".into()), Health::Degraded), (Ok(()), Health::Running)]
+    {
+        let input = ConnectorInput::Availability(availability);
+        cluster.membership.handle_connector(CONNECTOR, input, cluster.now());
+        cluster.wait(60);
+        cluster.check("a b");
+        assert_eq!(cluster.membership.snapshot().topologies[&topology()].health, health);
+    }
+}
+
+#[test]
 fn a_dns_server_returns_eight_of_20_addresses() {
     let all: Vec<_> = (0..20).map(|number| format!("x{number:02}")).collect();
     for connect in [NONE, Tcp] {
@@ -1096,6 +1110,7 @@ fn each_row_of_the_table_has_a_test() {
         tests.map(|test| test.trim_start_matches("sim_").trim_start_matches("long_").to_owned()).collect()
     };
     let mut tests = tests_of(include_str!("situations.rs"));
+    tests.extend(tests_of(include_str!("connections.rs")));
     // The others need the gossip protocol, or the exchange with seeds.
     tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/gossip.rs")));
     tests.extend(tests_of(include_str!("../../../../tests/simulation/tests/seeds.rs")));

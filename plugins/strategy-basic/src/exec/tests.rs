@@ -68,7 +68,7 @@ fn reports_why_a_command_failed() {
         ),
         ("echo a@h; exit 3", "\"sh\" failed with exit status: 3, without any output", ""),
         ("kill -9 $$", "\"sh\" failed with signal: 9 (SIGKILL)", ""),
-        ("printf 'a\\033[2Jb' >&2; exit 1", "\"sh\" failed with exit status: 1: a[2Jb", ""),
+        ("printf 'a\\033[2Jb' >&2; exit 1", "\"sh\" failed with exit status: 1: ab", ""),
         ("true", "\"sh\" printed nothing", "the command must print []"),
         ("echo '  '", "\"sh\" printed nothing", ""),
         ("false | cat", "\"sh\" printed nothing", ""),
