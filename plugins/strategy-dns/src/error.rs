@@ -26,9 +26,9 @@ pub(crate) enum ServerError {
     /// The server answered with an error.
     #[error("{}", code_name(*.0))]
     Code(ResponseCode),
-    /// The server does not resolve names recursively.
-    #[error("the server only referred to other servers")]
-    Referral,
+    /// The response is a referral, or is empty although the server can't know the name's records.
+    #[error("the server neither has the zone nor recurses")]
+    NoRecursion,
     /// The name is an alias, and its target does not exist.
     #[error("NXDOMAIN for {0}, the target of an alias")]
     DanglingAlias(Name),
@@ -82,7 +82,7 @@ impl ServerError {
                 "check that the DNS server has the zone, and that this machine may query it".to_owned()
             }
             Self::Truncated | Self::Code(_) => "use another DNS server".to_owned(),
-            Self::Referral => "use a recursive DNS server".to_owned(),
+            Self::NoRecursion => "use a recursive DNS server".to_owned(),
             Self::DanglingAlias(_) | Self::TooManyAliases(_) => "correct the CNAME records".to_owned(),
             Self::Unreachable(_) => return None,
         })

@@ -2,8 +2,8 @@
 //!
 //! According to RFC 1034 and RFC 2308, a response contains one of four things: the name's records, an alias (with or
 //! without its target's records), no data of this type, or an error saying that the name doesn't exist. Anything else
-//! is a [`ServerError`]. Some responses only look empty: a referral, and an alias whose target the server didn't
-//! resolve.
+//! is a [`ServerError`]. Some responses only look empty: those of a server that neither has the zone nor recurses, and
+//! an alias whose target the server didn't resolve.
 
 use std::net::IpAddr;
 
@@ -82,10 +82,7 @@ pub(crate) fn parse(message: &Message, name: &Name, kind: RecordType) -> Result<
     if alias.count > 0 {
         return Ok(Response::Alias(alias));
     }
-    if is_referral(message) {
-        return Err(ServerError::Referral);
-    }
-    Ok(Response::NoData)
+    if is_no_data(message) { Ok(Response::NoData) } else { Err(ServerError::NoRecursion) }
 }
 
 /// Follows the aliases within the response.
@@ -122,10 +119,14 @@ fn ttl(record: &Record) -> u32 {
     i32::try_from(record.ttl).map_or(0, i32::unsigned_abs)
 }
 
-/// RFC 2308, section 2.2: a referral contains NS records and no SOA record.
-fn is_referral(message: &Message) -> bool {
+/// Whether an empty response comes from a server that knows that there are no records.
+///
+/// RFC 2308, section 2.2: an SOA record says so, whereas NS records without one are a referral. With neither, the
+/// server must have the zone or recurse. glibc's `send_dg` also moves on to the next server if it does neither.
+fn is_no_data(message: &Message) -> bool {
     let has = |kind| message.authorities.iter().any(|record| record.record_type() == kind);
-    has(RecordType::NS) && !has(RecordType::SOA) && !message.metadata.authoritative
+    let has_recursed = message.metadata.recursion_available && !has(RecordType::NS);
+    message.metadata.authoritative || has(RecordType::SOA) || has_recursed
 }
 
 #[cfg(test)]

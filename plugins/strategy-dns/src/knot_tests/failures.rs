@@ -191,7 +191,7 @@ fn smoke_dns_a_referral_is_an_error() {
         answer.authorities.push(Record::from_rdata(name("example."), 60, RData::NS(NS(name("ns.example.")))));
     });
     let topology = start(&fake_server.address());
-    topology.wait_reason(&[], &["only referred to other servers"]);
+    topology.wait_reason(&[], &["neither has the zone nor recurses"]);
     assert!(topology.0.reports().is_empty());
 }
 

@@ -39,6 +39,7 @@ impl FakeServer {
                     Ok((length, from)) => {
                         let question = Message::from_vec(&buffer[..length]).unwrap();
                         let mut answer = Message::response(question.metadata.id, OpCode::Query);
+                        answer.metadata.recursion_available = true;
                         answer.queries.clone_from(&question.queries);
                         respond(&question, &mut answer);
                         socket.send_to(&answer.to_vec().unwrap(), from).unwrap();

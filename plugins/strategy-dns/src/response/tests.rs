@@ -27,6 +27,7 @@ fn cname(owner: &str, ttl: u32, target: &str) -> Record {
 fn message(code: ResponseCode, answers: Vec<Record>, authorities: Vec<Record>) -> Message {
     let mut message = Message::response(1, OpCode::Query);
     message.metadata.response_code = code;
+    message.metadata.recursion_available = true;
     message.answers = answers;
     message.authorities = authorities;
     message
@@ -81,11 +82,27 @@ fn distinguishes_empty_responses_from_errors() {
     assert_eq!(parsed(NoError, vec![], vec![]), Ok(Response::NoData));
     assert_eq!(parsed(NoError, vec![], vec![soa.clone()]), Ok(Response::NoData));
     assert_eq!(parsed(NoError, vec![], vec![soa.clone(), ns.clone()]), Ok(Response::NoData));
-    assert_eq!(parsed(NoError, vec![], vec![ns]), Err(ServerError::Referral));
+    assert_eq!(parsed(NoError, vec![], vec![ns]), Err(ServerError::NoRecursion));
     assert_eq!(parsed(NXDomain, vec![], vec![soa]), Ok(Response::NoSuchName));
     for code in [ServFail, Refused, ResponseCode::Unknown(3841)] {
         assert_eq!(parsed(code, vec![], vec![]), Err(ServerError::Code(code)));
         assert_eq!(parsed(code, vec![a("a.", 1, 1)], vec![]), Err(ServerError::Code(code)));
+    }
+}
+
+/// The expected values are those of glibc's `send_dg`.
+#[test]
+fn an_empty_response_needs_authority_or_recursion() {
+    for (code, is_authoritative, recurses, expected) in [
+        (NoError, false, false, Err(ServerError::NoRecursion)),
+        (NoError, true, false, Ok(Response::NoData)),
+        (NoError, false, true, Ok(Response::NoData)),
+        (NXDomain, false, false, Ok(Response::NoSuchName)),
+    ] {
+        let mut message = message(code, vec![], vec![]);
+        message.metadata.authoritative = is_authoritative;
+        message.metadata.recursion_available = recurses;
+        assert_eq!(parse(&message, &name("a."), RecordType::A), expected);
     }
 }
 
