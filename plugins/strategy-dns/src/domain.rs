@@ -33,6 +33,13 @@ impl FromStr for Domain {
         if !text.is_ascii() {
             return Err(invalid("is not ASCII; write the form that begins with xn--"));
         }
+        if let Some(character) =
+            text.chars().find(|it| !it.is_ascii_alphanumeric() && !"-_.*\\".contains(*it))
+        {
+            return Err(invalid(&format!(
+                "contains {character:?}; write one DNS name, such as app.example.com"
+            )));
+        }
         match Name::from_ascii(text) {
             Ok(name) if !name.is_root() && !text.contains("..") && name.len() <= 255 => Ok(Self(name)),
             _ => Err(invalid(
@@ -70,7 +77,9 @@ mod tests {
             ("bücher.example", "begins with xn--"),
             ("a..b", "labels have 1 to 63"),
             (".a", "labels have 1 to 63"),
-            ("a b", "labels have 1 to 63"),
+            ("a b", "contains ' '; write one DNS name"),
+            ("app,", "contains ','"),
+            ("$SERVICE", "contains '$'"),
             (&"a".repeat(64), "labels have 1 to 63"),
             (&long, "labels have 1 to 63"),
         ] {

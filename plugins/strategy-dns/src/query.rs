@@ -42,11 +42,19 @@ impl FromStr for Query {
     type Err = Reason;
 
     fn from_str(text: &str) -> Result<Self, Reason> {
+        let names: Vec<_> = text.split(is_separator).filter(|name| !name.is_empty()).collect();
+        if names.len() > 1 {
+            return Err(Reason::new(format!("{text:?} has several names; write a list: {names:?}")));
+        }
         Ok(match text.split_once('@') {
             Some((basename, domain)) => Self { basename: Some(basename.parse()?), domain: domain.parse()? },
             None => Self { basename: None, domain: text.parse()? },
         })
     }
+}
+
+fn is_separator(character: char) -> bool {
+    character == ',' || character.is_whitespace()
 }
 
 cluster_sdk::string_option!(Query);

@@ -65,6 +65,15 @@ fn refuses_the_option_resolver() {
 }
 
 #[test]
+fn several_names_in_one_query_get_the_advice_to_write_a_list() {
+    for query in ["a.test,job@b.test", "a.test, job@b.test", "a.test job@b.test", "a.test\njob@b.test\n"] {
+        let expected =
+            format!(r#"query: {query:?} has several names; write a list: ["a.test", "job@b.test"]"#);
+        check(&json!({ "query": query }), &[&expected]);
+    }
+}
+
+#[test]
 fn reports_invalid_values() {
     check(&json!({}), &[]);
     check(
