@@ -1,6 +1,6 @@
 //! DNS lookup errors, with suggested fixes.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{iter, net::SocketAddr, time::Duration};
 
 use cluster_sdk::Reason;
 use hickory_resolver::proto::{
@@ -60,12 +60,26 @@ pub(crate) enum LookupError {
         /// Each server's error.
         errors: Vec<(SocketAddr, ServerError)>,
     },
+    /// Search domains were left out because of an error.
+    #[error("the search stops at {}, since a later domain may have other nodes", .0.place())]
+    SearchStopped(SearchStop),
     /// The name is a Kubernetes Service with a cluster IP.
     #[error("the Service {} is not headless: its name has a virtual address, and not those of its pods", .0.to_ascii())]
     NotHeadless(Name),
     /// Made-up names in the same domain return the same records.
     #[error("{} has only the records of a wildcard", .0.to_ascii())]
     Wildcard(Name),
+}
+
+/// Where an error stopped the search.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SearchStop {
+    /// The absolute name that failed.
+    failed: Name,
+    /// Its search domain, which is the root for the name as written.
+    domain: Name,
+    /// The absolute names in the later domains.
+    pub(crate) untried: Vec<Name>,
 }
 
 impl ServerError {
@@ -124,6 +138,7 @@ impl LookupError {
                 "check the spelling; a headless Service has no name while no pod is ready, unless \
                  publishNotReadyAddresses is true",
             ),
+            Self::SearchStopped(stop) => reason.with_help(stop.help()),
             Self::Wildcard(_) => reason.with_help(
                 "add a record that the wildcard lacks; to use the wildcard, write the complete name and restart the daemon",
             ),
@@ -136,6 +151,27 @@ impl LookupError {
                 if helps.is_empty() { reason } else { reason.with_help(helps.join("\n")) }
             }
         }
+    }
+}
+
+impl SearchStop {
+    pub(crate) fn new(written: &Name, failed: &Name) -> Self {
+        let domain_labels = failed.iter().count().saturating_sub(written.iter().count());
+        Self { failed: failed.clone(), domain: failed.trim_to(domain_labels), untried: Vec::new() }
+    }
+
+    fn place(&self) -> String {
+        if self.domain.is_root() {
+            return "the name as written".to_owned();
+        }
+        format!("the domain {}", self.domain.to_ascii().trim_end_matches('.'))
+    }
+
+    /// Offers every name, because only the user knows which one has their nodes.
+    fn help(&self) -> String {
+        let names = iter::once(&self.failed).chain(&self.untried);
+        let quoted: Vec<_> = names.map(|name| format!("{:?}", name.to_ascii())).collect();
+        format!("to skip the search list, write your nodes' full name: {}", quoted.join(" or "))
     }
 }
 

@@ -10,7 +10,7 @@ use hickory_resolver::proto::rr::{Name, RData, RecordType};
 
 use crate::{
     client::DnsClient,
-    error::{LookupError, ServerError},
+    error::{LookupError, SearchStop, ServerError},
     response::{ALIASES_MAX, Alias, Records, Response},
     search_list::{SearchList, is_service_name},
     wildcard::{Origin, Wildcard, invented_names},
@@ -39,7 +39,7 @@ pub(crate) struct Lookup {
     /// Whether the server may have left out records.
     pub(crate) is_partial: bool,
     pub(crate) failures: Vec<LookupError>,
-    /// Errors that don't affect the records: those for earlier names in the search list, and missing targets.
+    /// Errors that don't affect the records: those for names that were tried earlier, and missing targets.
     pub(crate) skipped: Vec<LookupError>,
     /// Why the records may not belong to the nodes.
     pub(crate) doubt: Option<LookupError>,
@@ -59,9 +59,10 @@ impl Resolver {
     /// Looks up the records of the first candidate that has any. A wildcard only counts for the name as `written`, and
     /// only until a name has had records of its own.
     ///
-    /// As in Erlang's `inet_res`, neither an empty answer nor an error ends the search. The exception is `in_use`, the
-    /// name that had the records before, because any later name would belong to other nodes. If no name has records, an
-    /// error for any of them fails the lookup.
+    /// A name in a later search domain may belong to other nodes, such as production's instead of staging's. So unlike
+    /// in glibc, only the name as written may still answer after an error. For the same reason, the search never goes
+    /// past the name that is `in_use`, even once that has no records. If no name has records, an error for any of them
+    /// fails the lookup.
     pub(crate) async fn lookup(
         &self,
         written: &Name,
@@ -71,10 +72,19 @@ impl Resolver {
     ) -> Lookup {
         let (mut failures, mut tried, mut wildcards) = (Vec::new(), Vec::new(), Vec::new());
         let (mut denied_by, mut exists) = (None, false);
+        let mut stop: Option<SearchStop> = None;
         for candidate in candidates {
+            let is_written = candidate.eq_ignore_root(written);
+            let is_in_use = in_use.name.as_ref() == Some(&candidate);
+            if !is_written && let Some(stop) = &mut stop {
+                stop.untried.push(candidate);
+                if is_in_use {
+                    break;
+                }
+                continue;
+            }
+
             let mut lookup = self.lookup_absolute(&candidate, kinds).await;
-            let (is_written, is_in_use) =
-                (candidate.eq_ignore_root(written), in_use.name.as_ref() == Some(&candidate));
             if lookup.name.is_some() {
                 let is_known =
                     is_in_use && lookup.records().any(|record| in_use.own_records.contains(record));
@@ -111,6 +121,11 @@ impl Resolver {
                 }
                 return Lookup { skipped: failures, ..lookup };
             }
+            // If `ndots` puts the search domains first, an error for the name as written hides nothing that other programs
+            // would find. A pod without public DNS gets such an error for every `SERVICE.NAMESPACE`.
+            if lookup.has_failed() && (!is_written || self.search.prefers_as_written(written)) {
+                stop.get_or_insert_with(|| SearchStop::new(written, &candidate));
+            }
             exists |= lookup.failures.is_empty();
             for failure in lookup.failures {
                 if let LookupError::NoSuchName { server, .. } = failure {
@@ -122,6 +137,11 @@ impl Resolver {
             }
         }
         let found = no_records(if failures.is_empty() { kinds } else { &[] });
+        if let Some(stop) = stop
+            && !stop.untried.is_empty()
+        {
+            failures.push(LookupError::SearchStopped(stop));
+        }
         failures.extend(wildcards);
         if !exists && let Some(server) = denied_by {
             failures.push(LookupError::NoSuchName { tried, server, found: None });

@@ -14,6 +14,7 @@ use hickory_resolver::proto::{
     op::{Message, ResponseCode},
     rr::RecordType,
 };
+use tempfile::NamedTempFile;
 use test_support::write_file;
 
 use super::{
@@ -52,40 +53,98 @@ fn smoke_dns_tries_a_name_with_a_dot_before_the_search_list() {
     missing.wait_reason(&[], &["none.x., none.x.a.example., none.x.b.example. at 127.0.0.1:", "NXDOMAIN"]);
 }
 
-/// libcluster 3.5.0 finds the nodes in all these cases. For the first, see kubernetes-sigs/kind#1860.
+/// Starts a server that has a node under each of these names, and answers SERVFAIL for the `broken` ones.
+fn server_with(names: &'static [&str], broken: &'static [&str]) -> FakeServer {
+    FakeServer::start(move |question, answer| {
+        let name = question.queries[0].name().to_ascii();
+        if broken.contains(&name.as_str()) {
+            fail(answer, ResponseCode::ServFail);
+        } else if !names.contains(&name.as_str()) {
+            fail(answer, ResponseCode::NXDomain);
+        } else if kind(question) == RecordType::A {
+            add_address(answer, 1);
+        }
+    })
+}
+
+/// Writes a `resolv.conf` with this server and these lines.
+fn file_with(server: &FakeServer, lines: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().unwrap();
+    fs::write(&file, format!("nameserver {}\n{lines}\n", server.address())).unwrap();
+    file
+}
+
+/// An error doesn't say that the name is missing, and the next domain has production's nodes.
 #[test]
-fn a_search_domain_hides_no_name() {
+fn after_an_error_no_other_search_domain_answers() {
     type Behaviour = fn(&mut Message);
     let behaviours: [(Behaviour, &str); 4] = [
-        (|_| {}, ""),
         (|answer| fail(answer, ResponseCode::ServFail), "SERVFAIL"),
         (|answer| fail(answer, ResponseCode::Refused), "REFUSED"),
+        (|answer| answer.metadata.recursion_available = false, "nor recurses"),
         // The client ignores a response with another ID, so the domain is silent.
         (|answer| answer.metadata.id ^= 1, "no answer"),
     ];
     for (behave, error) in behaviours {
         let server =
             FakeServer::start(move |question, answer| match question.queries[0].name().to_ascii().as_str() {
-                "app.n.svc.cluster.local." if kind(question) == RecordType::A => add_address(answer, 1),
-                "app.n.svc.cluster.local." => {}
-                name if name.ends_with("corp.test.") => behave(answer),
+                "shop.example." | "web." if kind(question) == RecordType::A => add_address(answer, 1),
+                "shop.example." | "web." => {}
+                name if name.ends_with("staging.example.") => behave(answer),
                 _ => fail(answer, ResponseCode::NXDomain),
             });
-        let scratch = tempfile::tempdir().unwrap();
-        let file = scratch.path().join("resolv.conf");
-        let options = "search corp.test svc.cluster.local\noptions ndots:5 timeout:1 attempts:1";
-        fs::write(&file, format!("nameserver {}\n{options}\n", server.address())).unwrap();
-        let [complete, short, missing] =
-            ["app.n.svc.cluster.local", "app.n", "none.n"].map(|name| start(&file, name));
-        complete.wait_complete(&["app@10.0.0.1"]);
-        complete.wait_healthy();
-        short.wait_complete(&["app@10.0.0.1"]);
-        if !error.is_empty() {
-            short.wait_reason(&["app@10.0.0.1"], &["skipped app.n.corp.test. (A, AAAA) at ", error]);
-            missing.wait_reason(&[], &["none.n.corp.test. (A, AAAA) at ", error]);
-            assert!(missing.0.reports().is_empty(), "a failure is not an empty list");
-        }
+        let file = file_with(&server, "search staging.example example\noptions timeout:1 attempts:1");
+        let [shop, web] = ["shop", "web"].map(|name| start(file.path(), name));
+
+        let advice = r#"full name: "shop.staging.example." or "shop.example.""#;
+        shop.wait_reason(&[], &[error, "stops at the domain staging.example,", advice]);
+        assert!(shop.0.reports().is_empty(), "neither other nodes nor an empty list");
+
+        web.wait_complete(&["app@10.0.0.1"]);
+        web.wait_reason(&["app@10.0.0.1"], &["skipped web.staging.example. (A, AAAA) at ", error]);
     }
+}
+
+/// In resolv.conf(5), `ndots` decides whether the name as written comes before the search domains.
+#[test]
+fn an_error_for_the_name_as_written_stops_the_search_unless_ndots_puts_it_last() {
+    let server = server_with(&["shop.prod.example."], &["shop.prod."]);
+    let first = file_with(&server, "search example");
+    let topology = start(first.path(), "shop.prod");
+    topology.wait_reason(&[], &["stops at the name as written", r#""shop.prod." or "shop.prod.example.""#]);
+    assert!(topology.0.reports().is_empty());
+
+    let last = file_with(&server, "search example\noptions ndots:2");
+    start(last.path(), "shop.prod").wait_complete(&["app@10.0.0.1"]);
+}
+
+/// A pod inherits its machine's search domains, which may fail. See kubernetes-sigs/kind#1860.
+#[test]
+fn a_failing_search_domain_hides_no_complete_name() {
+    let server = server_with(&["app.n.svc.cluster.local."], &["app.n.svc.cluster.local.corp.test."]);
+    let file = file_with(&server, "search corp.test svc.cluster.local\noptions ndots:5");
+    let topology = start(file.path(), "app.n.svc.cluster.local");
+    topology.wait_complete(&["app@10.0.0.1"]);
+    topology.wait_healthy();
+}
+
+#[test]
+fn the_name_as_written_does_not_replace_a_name_in_use_that_an_error_hides() {
+    let is_broken = Arc::new(AtomicBool::new(false));
+    let broken = Arc::clone(&is_broken);
+    let server =
+        FakeServer::start(move |question, answer| match question.queries[0].name().to_ascii().as_str() {
+            "api.a.example." if broken.load(Ordering::Relaxed) => fail(answer, ResponseCode::ServFail),
+            "api.b.example." | "api." if kind(question) != RecordType::A => {}
+            "api.b.example." => add_address(answer, 1),
+            "api." => add_address(answer, 9),
+            _ => fail(answer, ResponseCode::NXDomain),
+        });
+    let file = file_with(&server, "search a.example b.example");
+    let topology = start(file.path(), "api");
+    topology.wait_complete(&["app@10.0.0.1"]);
+    is_broken.store(true, Ordering::Relaxed);
+    topology.wait_reason(&["app@10.0.0.1"], &["stops at the domain a.example,"]);
 }
 
 /// The later name belongs to other nodes.
