@@ -1,4 +1,5 @@
-//! A DNS client that sends one query to one server. It uses UDP, and falls back to TCP if the response is truncated.
+//! A DNS client that sends one query to one server. It uses UDP, and TCP if the response is truncated or the settings
+//! ask for it.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -15,6 +16,7 @@ use hickory_resolver::{
         rr::{Name, RecordType},
     },
 };
+use tokio::time::sleep;
 
 use crate::{
     error::ServerError,
@@ -27,11 +29,12 @@ pub(crate) struct DnsClient {
     provider: TokioRuntimeProvider,
     /// The timeout for a UDP response, and for a TCP connection.
     timeout: Duration,
+    is_tcp_only: bool,
 }
 
 impl DnsClient {
-    pub(crate) fn new(timeout: Duration) -> Self {
-        Self { provider: TokioRuntimeProvider::new(), timeout }
+    pub(crate) fn new(timeout: Duration, is_tcp_only: bool) -> Self {
+        Self { provider: TokioRuntimeProvider::new(), timeout, is_tcp_only }
     }
 
     /// Queries a name's records.
@@ -58,30 +61,62 @@ impl DnsClient {
         query: &Query,
         is_extended: bool,
     ) -> Result<Message, ServerError> {
-        let mut options = DnsRequestOptions::default();
-        options.use_edns = is_extended;
-        let request = DnsRequest::from_query(query.clone(), options);
-        // Retries are up to the resolver.
-        let udp = UdpClientStream::builder(server, self.provider.clone())
+        let message = if self.is_tcp_only {
+            let result = self.over_tcp(server, query).await;
+            result.map_err(|err| ServerError::TcpOnly(self.message_of(&err), server.port()))?
+        } else {
+            let result = self.over_udp(server, query, is_extended).await;
+            let message = result.map_err(|err| self.server_error(server, &err))?;
+            if !message.metadata.truncation {
+                return Ok(message);
+            }
+            let result = self.over_tcp(server, query).await;
+            result.map_err(|err| ServerError::NoTcp(self.message_of(&err), server.port()))?
+        };
+        if message.metadata.truncation { Err(ServerError::Truncated) } else { Ok(message) }
+    }
+
+    /// Sends a query, and repeats it without EDNS halfway through the timeout. The first response counts.
+    ///
+    /// Some firewalls drop queries with EDNS, which glibc doesn't send by default. We still start with it, because
+    /// Consul silently cuts other answers to three records.
+    async fn over_udp(
+        &self,
+        server: SocketAddr,
+        query: &Query,
+        is_extended: bool,
+    ) -> Result<Message, NetError> {
+        let repeated = async {
+            sleep(self.timeout / 2).await;
+            self.send(self.udp(server), request(query, false)).await
+        };
+        tokio::select! {
+            biased;
+            result = self.send(self.udp(server), request(query, is_extended)) => result,
+            Ok(message) = repeated => Ok(message),
+        }
+    }
+
+    fn udp(&self, server: SocketAddr) -> DnsExchange<TokioRuntimeProvider> {
+        // Further retries are up to the resolver.
+        UdpClientStream::builder(server, self.provider.clone())
             .with_timeout(Some(self.timeout))
             .with_max_retries(1)
-            .exchange();
-        let message = self.send(udp, &request).await.map_err(|err| self.server_error(server, &err))?;
-        if !message.metadata.truncation {
-            return Ok(message);
-        }
-        let no_tcp = |err: NetError| ServerError::NoTcp(self.message_of(&err), server.port());
-        let tcp = TcpClientStream::exchange(server, None, self.timeout, None, self.provider.clone());
-        let message = self.send(tcp.await.map_err(no_tcp)?, &request).await.map_err(no_tcp)?;
-        if message.metadata.truncation { Err(ServerError::Truncated) } else { Ok(message) }
+            .exchange()
+    }
+
+    /// Sends a query without EDNS, since TCP has room for any response.
+    async fn over_tcp(&self, server: SocketAddr, query: &Query) -> Result<Message, NetError> {
+        let tcp = TcpClientStream::exchange(server, None, self.timeout, None, self.provider.clone()).await?;
+        self.send(tcp, request(query, false)).await
     }
 
     async fn send(
         &self,
         exchange: DnsExchange<TokioRuntimeProvider>,
-        request: &DnsRequest,
+        request: DnsRequest,
     ) -> Result<Message, NetError> {
-        Ok(exchange.send(request.clone()).first_answer().await?.into_message())
+        Ok(exchange.send(request).first_answer().await?.into_message())
     }
 
     fn server_error(&self, server: SocketAddr, err: &NetError) -> ServerError {
@@ -98,6 +133,12 @@ impl DnsClient {
             err => err.to_string(),
         }
     }
+}
+
+fn request(query: &Query, is_extended: bool) -> DnsRequest {
+    let mut options = DnsRequestOptions::default();
+    options.use_edns = is_extended;
+    DnsRequest::from_query(query.clone(), options)
 }
 
 /// Whether this response code suggests that the server doesn't support EDNS.

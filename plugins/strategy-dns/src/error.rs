@@ -20,6 +20,9 @@ pub(crate) enum ServerError {
     /// The answer needs TCP, and TCP failed. The number is the port.
     #[error("the answer does not fit into UDP, and TCP failed: {0}")]
     NoTcp(String, u16),
+    /// The settings only allow TCP, and TCP failed. The number is the port.
+    #[error("TCP failed: {0}")]
+    TcpOnly(String, u16),
     /// The server truncated the answer even over TCP.
     #[error("the answer is truncated, even over TCP")]
     Truncated,
@@ -60,6 +63,9 @@ pub(crate) enum LookupError {
         /// Each server's error.
         errors: Vec<(SocketAddr, ServerError)>,
     },
+    /// The settings have a problem that may explain another error.
+    #[error("{}", .0.message())]
+    Settings(Reason),
     /// Search domains were left out because of an error.
     #[error("the search stops at {}, since a later domain may have other nodes", .0.place())]
     SearchStopped(SearchStop),
@@ -86,9 +92,16 @@ impl ServerError {
     fn help(&self) -> Option<String> {
         Some(match self {
             Self::Timeout { port, .. } => {
-                format!("check that the DNS server runs, and that UDP port {port} is open")
+                format!(
+                    "check that the DNS server runs, and that UDP port {port} is open; if it's slow, raise timeout"
+                )
             }
             Self::NoTcp(_, port) => format!("open TCP port {port} of the DNS server"),
+            Self::TcpOnly(_, port) => {
+                format!(
+                    "check that the DNS server runs, and that TCP port {port} is open for the option use-vc"
+                )
+            }
             Self::Code(ResponseCode::ServFail) => {
                 "read the log of the DNS server: the zone may not be loaded".to_owned()
             }
@@ -135,9 +148,10 @@ impl LookupError {
             }
             Self::NoSuchName { found: Some(_), .. } => reason.with_help("use another DNS server"),
             Self::NoSuchName { found: None, .. } => reason.with_help(
-                "check the spelling; a headless Service has no name while no pod is ready, unless \
-                 publishNotReadyAddresses is true",
+                "check the spelling; /etc/hosts, HOSTALIASES and mDNS aren't used; a headless Service has no name \
+                 while no pod is ready, unless publishNotReadyAddresses is true",
             ),
+            Self::Settings(flaw) => flaw.clone(),
             Self::SearchStopped(stop) => reason.with_help(stop.help()),
             Self::Wildcard(_) => reason.with_help(
                 "add a record that the wildcard lacks; to use the wildcard, write the complete name and restart the daemon",
@@ -225,7 +239,7 @@ mod tests {
             found: None,
         };
         assert_eq!(missing.to_string(), "api.a.example., api. at 127.0.0.1:53: NXDOMAIN");
-        assert!(missing.reason().help().unwrap().starts_with("check the spelling; a headless Service"));
+        assert!(missing.reason().help().unwrap().starts_with("check the spelling; /etc/hosts"));
         let silent = ServerError::Timeout { within: Duration::from_millis(1_500), port: 53 };
         let failed = |kind| LookupError::Servers {
             name: name("api.example."),
@@ -244,7 +258,7 @@ mod tests {
         assert_eq!(
             both.reason().help(),
             Some(
-                "check that the DNS server runs, and that UDP port 53 is open\n\
+                "check that the DNS server runs, and that UDP port 53 is open; if it's slow, raise timeout\n\
                  read the log of the DNS server: the zone may not be loaded"
             )
         );

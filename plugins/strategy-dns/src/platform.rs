@@ -1,18 +1,40 @@
-//! Where Unix and Windows keep their DNS settings.
+//! Where Unix and Windows keep their DNS settings, and how they number interfaces.
+
+use std::{io, net::SocketAddr};
 
 use cluster_sdk::Reason;
 
-use crate::resolv_conf::ResolvConf;
+/// This machine's DNS settings, in the form that its operating system keeps them.
+pub(crate) enum SystemSettings {
+    /// The path of a `resolv.conf`.
+    #[cfg_attr(windows, expect(dead_code, reason = "only Unix has the file"))]
+    File(&'static str),
+    /// The name servers and search domains of the network adapters.
+    #[cfg_attr(unix, expect(dead_code, reason = "only Windows keeps them there"))]
+    Adapters { servers: Vec<SocketAddr>, search: Vec<String> },
+}
 
-/// Reads this machine's name servers and search list.
+/// Returns the number of a network interface.
 #[cfg(unix)]
-pub(crate) fn system_settings() -> Result<ResolvConf, Reason> {
-    ResolvConf::read("/etc/resolv.conf".as_ref())
+pub(crate) fn interface_index(name: &str) -> io::Result<u32> {
+    Ok(nix::net::if_::if_nametoindex(name)?)
+}
+
+/// Fails, because Windows only writes zones as numbers.
+#[cfg(windows)]
+pub(crate) fn interface_index(_name: &str) -> io::Result<u32> {
+    Err(io::Error::other("write the interface's number instead of its name"))
+}
+
+/// Says where this machine's name servers and search list are.
+#[cfg(unix)]
+pub(crate) fn system_settings() -> Result<SystemSettings, Reason> {
+    Ok(SystemSettings::File("/etc/resolv.conf"))
 }
 
 /// Reads this machine's name servers and search list. Windows keeps them for each network adapter.
 #[cfg(windows)]
-pub(crate) fn system_settings() -> Result<ResolvConf, Reason> {
+pub(crate) fn system_settings() -> Result<SystemSettings, Reason> {
     use std::net::IpAddr;
 
     use ipconfig::{OperStatus, computer};
@@ -44,5 +66,5 @@ pub(crate) fn system_settings() -> Result<ResolvConf, Reason> {
     // The registry lacks these values on a machine that has no search list.
     let mut search = computer::get_search_list().unwrap_or_default();
     search.extend(computer::get_domain().ok().flatten());
-    Ok(ResolvConf::new(servers, &search))
+    Ok(SystemSettings::Adapters { servers, search })
 }

@@ -5,6 +5,7 @@ use std::{
     net::SocketAddr,
 };
 
+use cluster_sdk::Reason;
 use futures_util::{StreamExt as _, future::join_all, stream};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 
@@ -27,6 +28,10 @@ pub(crate) struct Resolver {
     pub(crate) search: SearchList,
     /// How many times to query a server that doesn't answer.
     pub(crate) attempts: u32,
+    /// Whether to leave out AAAA queries where A records will do, because the servers mishandle them.
+    pub(crate) avoids_aaaa: bool,
+    /// Problems with the settings, which may explain why no server answers.
+    pub(crate) flaws: Vec<Reason>,
 }
 
 /// The result of looking up one name.
@@ -64,6 +69,20 @@ impl Resolver {
     /// past the name that is `in_use`, even once that has no records. If no name has records, an error for any of them
     /// fails the lookup.
     pub(crate) async fn lookup(
+        &self,
+        written: &Name,
+        candidates: Vec<Name>,
+        kinds: &[RecordType],
+        in_use: &mut InUse,
+    ) -> Lookup {
+        let mut lookup = self.try_candidates(written, candidates, kinds, in_use).await;
+        if lookup.has_failed() {
+            lookup.failures.extend(self.flaws.iter().cloned().map(LookupError::Settings));
+        }
+        lookup
+    }
+
+    async fn try_candidates(
         &self,
         written: &Name,
         candidates: Vec<Name>,
@@ -121,8 +140,8 @@ impl Resolver {
                 }
                 return Lookup { skipped: failures, ..lookup };
             }
-            // If `ndots` puts the search domains first, an error for the name as written hides nothing that other programs
-            // would find. A pod without public DNS gets such an error for every `SERVICE.NAMESPACE`.
+            // If `ndots` puts the search domains first, an error for the name as written hides nothing that other
+            // programs would find. A pod without public DNS gets such an error for every `SERVICE.NAMESPACE`.
             if lookup.has_failed() && (!is_written || self.search.prefers_as_written(written)) {
                 stop.get_or_insert_with(|| SearchStop::new(written, &candidate));
             }
@@ -218,6 +237,11 @@ impl Resolver {
     }
 
     async fn lookup_absolute(&self, name: &Name, kinds: &[RecordType]) -> Lookup {
+        let mut kinds = kinds.to_vec();
+        if self.avoids_aaaa && kinds.contains(&RecordType::A) {
+            kinds.retain(|kind| *kind != RecordType::AAAA);
+        }
+
         let results = join_all(kinds.iter().map(|kind| self.query(name, *kind))).await;
         let mut lookup = Lookup::default();
         for (kind, result) in kinds.iter().zip(results) {

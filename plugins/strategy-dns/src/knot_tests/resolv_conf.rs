@@ -147,6 +147,52 @@ fn the_name_as_written_does_not_replace_a_name_in_use_that_an_error_hides() {
     topology.wait_reason(&["app@10.0.0.1"], &["stops at the domain a.example,"]);
 }
 
+/// glibc finds the name, because it only sends EDNS with `options edns0`.
+#[test]
+fn finds_nodes_behind_a_firewall_that_drops_edns() {
+    let server = FakeServer::start(|question, answer| {
+        if question.edns.is_some() {
+            // The client ignores a response with another ID.
+            answer.metadata.id ^= 1;
+        } else if question.queries[0].name().to_ascii() == "api." && kind(question) == RecordType::A {
+            add_address(answer, 1);
+        }
+    });
+    let file = file_with(&server, "options attempts:1");
+    start(file.path(), "api.").wait_complete(&["app@10.0.0.1"]);
+}
+
+#[test]
+fn no_aaaa_leaves_out_the_queries_for_ipv6() {
+    let server = FakeServer::start(|question, answer| match kind(question) {
+        RecordType::A => add_address(answer, 1),
+        _ => fail(answer, ResponseCode::ServFail),
+    });
+    let file = file_with(&server, "options no-aaaa");
+    start(file.path(), "api.").wait_complete(&["app@10.0.0.1"]);
+}
+
+/// The fake server would answer over UDP, but it has no TCP port.
+#[test]
+#[ignore = "needs knotd"]
+fn smoke_dns_use_vc_queries_only_over_tcp() {
+    let udp_only = server_with(&["api.example."], &[]);
+    let knot = Knot::start(&[("example.", "api 60 A 127.0.0.2")]);
+    let both = file_with(&udp_only, &format!("nameserver {}\noptions use-vc", knot.address()));
+    start(both.path(), "api.example.").wait_complete(&["app@127.0.0.2"]);
+
+    let alone = file_with(&udp_only, "options use-vc");
+    start(alone.path(), "api.example.").wait_reason(&[], &["TCP failed", "use-vc"]);
+}
+
+#[test]
+fn a_failed_lookup_names_the_server_that_was_left_out() {
+    let server = server_with(&[], &["api."]);
+    let file = file_with(&server, "nameserver 10.53");
+    start(file.path(), "api.")
+        .wait_reason(&[], &["SERVFAIL", "line 2: \"10.53\" is not a valid name server"]);
+}
+
 /// The later name belongs to other nodes.
 #[test]
 #[ignore = "needs knotd"]
@@ -278,13 +324,11 @@ fn smoke_dns_uses_a_changed_file_and_reports_an_invalid_one() {
     let path = file.display().to_string();
     let expected = ["app@127.0.0.3"];
     topology.wait_reason(&expected, &[&format!("cannot read {path}: No such file"), "nameservers"]);
-    fs::write(&file, "nameserver dns.example\n").unwrap();
+    write_file(&file, "nameserver dns.example\n");
     topology.wait_reason(
         &expected,
         &[&format!("{path}: line 1: \"dns.example\" is not a valid name server address")],
     );
-    write_file(&file, "search example\n");
-    topology.wait_reason(&expected, &[&format!("{path}: no line begins with \"nameserver\"")]);
     write_file(&file, &naming(&first));
     topology.wait_complete(&["app@127.0.0.2"]);
     topology.wait_healthy();

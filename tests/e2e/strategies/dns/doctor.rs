@@ -23,14 +23,14 @@ fn long_reports_an_unknown_name_and_a_server_that_does_not_respond() {
     setup(&knot, &plugins, "app.example").diagnose().check_passed();
     setup(&knot, &plugins, "ap.example").diagnose().hide(&port, "PORT").check(&expect![[r#"
         fail discovery [t] 0 nodes in N ms, but ap.example. at 127.0.0.1:PORT: NXDOMAIN
-          fix: check the spelling; a headless Service has no name while no pod is ready, unless publishNotReadyAddresses is true
-        check failed: discovery (t): 0 nodes in N ms, but ap.example. at 127.0.0.1:PORT: NXDOMAIN; to fix it: check the spelling; a headless Service has no name while no pod is ready, unless publishNotReadyAddresses is true.
+          fix: check the spelling; /etc/hosts, HOSTALIASES and mDNS aren't used; a headless Service has no name while no pod is ready, unless publishNotReadyAddresses is true
+        check failed: discovery (t): 0 nodes in N ms, but ap.example. at 127.0.0.1:PORT: NXDOMAIN; to fix it: check the spelling; /etc/hosts, HOSTALIASES and mDNS aren't used; a headless Service has no name while no pod is ready, unless publishNotReadyAddresses is true.
     "#]]);
     knot.kill();
     setup(&knot, &plugins, "app.example").diagnose().hide(&port, "PORT").check(&expect![[r#"
         fail discovery [t] app.example. (A, AAAA) at 127.0.0.1:PORT: no answer within 500ms
-          fix: check that the DNS server runs, and that UDP port PORT is open
-        check failed: discovery (t): app.example. (A, AAAA) at 127.0.0.1:PORT: no answer within 500ms; to fix it: check that the DNS server runs, and that UDP port PORT is open.
+          fix: check that the DNS server runs, and that UDP port PORT is open; if it's slow, raise timeout
+        check failed: discovery (t): app.example. (A, AAAA) at 127.0.0.1:PORT: no answer within 500ms; to fix it: check that the DNS server runs, and that UDP port PORT is open; if it's slow, raise timeout.
     "#]]);
 }
 
