@@ -163,12 +163,85 @@ fn prometheus() {
     check("Prometheus's service discovery", &url, &[node("10.0.0.7").address("10.0.0.7:9100")]);
 }
 
+/// The fields, states and network modes are those of `ContainerSummary` in
+/// <https://github.com/moby/moby/blob/master/api/swagger.yaml>.
 #[test]
-fn docker() {
-    let container = |labels, ip| json!({ "Labels": labels, "NetworkSettings": { "Networks": { "shop_default": { "IPAddress": ip } } } });
-    let containers =
-        json!([container(json!({ "app": "shop" }), "172.18.0.2"), container(json!({}), "172.18.0.3")]);
-    let server = Server::http(move |_| Reply::ok(containers.to_string()));
+fn only_running_docker_containers_with_an_address_are_ready() {
+    let container = |app, state, mode, networks| {
+        json!({
+            "Labels": { "app": app },
+            "State": state,
+            "HostConfig": { "NetworkMode": mode },
+            "NetworkSettings": { "Networks": networks },
+        })
+    };
+    let on = |network: &str, ip| json!({ network: { "IPAddress": ip, "GlobalIPv6Address": "" } });
+    let two_networks = json!({ "a": { "IPAddress": "" }, "b": { "IPAddress": "172.19.0.2" } });
+    let containers = json!([
+        container("shop", "running", "mynetwork", on("mynetwork", "172.18.0.2")),
+        container("mail", "running", "mynetwork", on("mynetwork", "172.18.0.3")),
+        container("shop", "paused", "mynetwork", on("mynetwork", "172.18.0.4")),
+        container("shop", "restarting", "mynetwork", on("mynetwork", "")),
+        container("shop", "running", "host", on("host", "")),
+        container("shop", "running", "none", on("none", "")),
+        container("shop", "running", "container:e5d62702a1b4", json!({})),
+        container("shop", "running", "a", two_networks),
+    ]);
+
+    let expected = [web("172.18.0.2"), web("172.18.0.4").with_not_ready(), web("172.19.0.2")];
+    check_docker("Docker", "GET /containers/json", containers, &expected);
+}
+
+/// The tasks follow the example of `Task` in the same specification, with each value of `TaskState`.
+#[test]
+fn only_swarm_tasks_that_run_and_are_meant_to_are_ready() {
+    let task = |app, state, desired, attachments| {
+        json!({
+            "Spec": { "ContainerSpec": { "Image": "redis", "Labels": { "app": app } } },
+            "Status": { "State": state },
+            "DesiredState": desired,
+            "NetworksAttachments": attachments,
+        })
+    };
+    let at = |address| {
+        json!([
+            { "Network": { "Spec": { "Name": "ingress" } }, "Addresses": ["10.255.0.10/16"] },
+            { "Network": { "Spec": { "Name": "shop" } }, "Addresses": [address] },
+        ])
+    };
+    let mut tasks = vec![
+        task("shop", "running", "running", at("10.0.1.2/24")),
+        task("mail", "running", "running", at("10.0.1.3/24")),
+        // One is on a dead machine, and the other's service has been scaled down.
+        task("shop", "running", "shutdown", at("10.0.1.4/24")),
+        task("shop", "running", "remove", at("10.0.1.5/24")),
+        task("shop", "running", "running", json!([{ "Network": { "Spec": { "Name": "host" } } }])),
+        task("shop", "running", "running", Value::Null),
+    ];
+    for state in ["new", "allocated", "pending", "assigned", "accepted", "preparing", "ready", "starting"] {
+        tasks.push(task("shop", state, "running", at("10.0.1.6/24")));
+    }
+    // A task that has ended stays in the list, with an address that another one may have by now.
+    for state in ["complete", "shutdown", "failed", "rejected", "remove", "orphaned"] {
+        tasks.push(task("shop", state, "shutdown", at("10.0.1.2/24")));
+    }
+
+    let expected = [web("10.0.1.2"), web("10.0.1.4").with_not_ready(), web("10.0.1.5").with_not_ready()];
+    check_docker("Docker Swarm", "GET /tasks", tasks.into(), &expected);
+}
+
+#[track_caller]
+fn check_docker(heading: &str, line: &'static str, list: Value, expected: &[Node]) {
+    let server =
+        Server::http(
+            move |request| {
+                if request.line == line { Reply::ok(list.to_string()) } else { Reply::new(404, "") }
+            },
+        );
     let local = [("http://docker", server.url("")), ("unix_socket", "# unix_socket".to_owned())];
-    check("Docker", &local, &[node("172.18.0.2").address("172.18.0.2:8080")]);
+    check(heading, &local, expected);
+}
+
+fn web(ip: &str) -> Node {
+    node(ip).address(&format!("{ip}:8080"))
 }
