@@ -14,12 +14,13 @@ use percent_encoding::percent_decode_str;
 /// Values by libpq keyword. If a keyword is repeated, the last value wins.
 pub(crate) type Parameters = BTreeMap<String, String>;
 
-const ESCAPE_HELP: &str = "in a user or password, write `@` as %40, `/` as %2F, `?` as %3F and `%` as %25";
+const ESCAPE_HELP: &str =
+    "percent-encode the user and password: write `@` as %40, `/` as %2F, `?` as %3F and `%` as %25";
 
-/// Parses a URL, or `keyword=value` pairs.
-pub(crate) fn parse(text: &str) -> Result<Parameters> {
+/// Parses a URL, or `keyword=value` pairs. `is_known` tells keywords from the pieces of an unescaped password.
+pub(crate) fn parse(text: &str, is_known: impl Fn(&str) -> bool) -> Result<Parameters> {
     let url = ["postgres://", "postgresql://", "ecto://"].iter().find_map(|scheme| text.strip_prefix(scheme));
-    let parameters = url.map_or_else(|| parse_pairs(text), parse_url)?;
+    let parameters = url.map_or_else(|| parse_pairs(text), |url| parse_url(url, is_known))?;
     ensure!(
         !parameters.iter().any(|(keyword, value)| contains_parameters(keyword, value)),
         "a value contains further parameters; separate pairs with spaces, or in a URL with `?` and then `&`"
@@ -38,16 +39,17 @@ fn contains_parameters(keyword: &str, value: &str) -> bool {
 }
 
 /// Parses `[user[:password]@][host[:port][,…]][/dbname][?keyword=value[&…]]`.
-fn parse_url(text: &str) -> Result<Parameters> {
+fn parse_url(text: &str, is_known: impl Fn(&str) -> bool) -> Result<Parameters> {
     let (credentials, rest) =
         text.split_once('@').filter(|(before, _)| !before.contains('/')).unwrap_or(("", text));
     let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
     let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
     let (authority, dbname) = rest.split_once('/').unwrap_or((rest, ""));
-    ensure!(
-        !user.contains('?') && !authority.contains('@') && !dbname.contains('@'),
-        "the end of the user and password is ambiguous; {ESCAPE_HELP}"
-    );
+    let ends_later = rest.contains('@') || has_stray_at_sign(query, is_known);
+    let swallows_query =
+        user.contains('?') || ["?password=", "&password="].iter().any(|it| password.contains(it));
+    ensure!(!ends_later && !swallows_query, "the end of the user and password is ambiguous; {ESCAPE_HELP}");
+
     let servers = authority.split(',').map(split_port).collect::<Result<Vec<_>>>()?;
     let (hosts, ports): (Vec<_>, Vec<_>) = servers.into_iter().unzip();
     let (host, port) = (hosts.join(","), ports.join(","));
@@ -61,12 +63,21 @@ fn parse_url(text: &str) -> Result<Parameters> {
     }
     for pair in query.split_terminator('&') {
         let pair = pair.split_once('=').filter(|(_, value)| !value.contains('='));
-        let (keyword, value) = pair.with_context(|| {
-            format!("each parameter needs exactly one `=`; in a value, write `=` as %3D; {ESCAPE_HELP}")
-        })?;
+        let (keyword, value) = pair
+            .context("each parameter needs exactly one `=`; in a value, write `=` as %3D and `&` as %26")?;
         parameters.insert(decode(keyword)?, decode(value)?);
     }
     Ok(parameters)
+}
+
+/// Whether a query has an `@` that isn't part of a value, as it is in `user=app@example`. Such an `@` ends a password,
+/// and what looks like the host, the port and the query is the rest of that password.
+fn has_stray_at_sign(query: &str, is_known: impl Fn(&str) -> bool) -> bool {
+    let Some((before, _)) = query.rsplit_once('@') else { return false };
+    let is_parameter = |pair: &str| {
+        pair.split_once('=').is_some_and(|(keyword, _)| decode(keyword).is_ok_and(|it| is_known(&it)))
+    };
+    !before.split('&').all(is_parameter)
 }
 
 fn split_port(server: &str) -> Result<(&str, &str)> {
@@ -124,4 +135,49 @@ fn split_value(text: &str) -> Result<(String, &str)> {
 /// Whether `text` looks like a keyword.
 fn is_keyword(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<Parameters> {
+        super::parse(text, |keyword| ["user", "password", "sslmode"].contains(&keyword))
+    }
+
+    /// Tries every password with up to four of the characters that structure a URL.
+    #[test]
+    fn an_unescaped_password_is_read_whole_or_refused_with_advice_that_does_not_quote_it() {
+        let mut passwords = vec!["71".to_owned()];
+        for length in 0..4 {
+            let shorter = passwords.iter().filter(|password| password.len() == 2 + 3 * length);
+            let longer = shorter.flat_map(|it| "?/@&=:#[,".chars().map(move |sign| format!("{it}{sign}71")));
+            passwords.extend(Vec::from_iter(longer));
+        }
+
+        for password in &passwords {
+            for end in ["db", "db:5432/shop", "db/shop?sslmode=require", "db/shop?user=a@b"] {
+                match parse(&format!("postgres://app:{password}@{end}")) {
+                    Ok(parameters) => assert_eq!(parameters["password"], *password),
+                    Err(err) => {
+                        let message = format!("{err:#}");
+                        assert!(password.contains(['/', '@']), "libpq reads {password}");
+                        assert!(message.contains("percent-encode"), "{password}: {message}");
+                        assert!(!message.contains(['=', '7']), "{password}: {message}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_parameter_may_contain_an_at_sign_unless_it_would_become_the_host() {
+        let parameters = parse("postgres://db:5432/shop?sslmode=require&user=a@b&password=c@d/e").unwrap();
+        assert_eq!(
+            [&parameters["host"], &parameters["user"], &parameters["password"]],
+            ["db", "a@b", "c@d/e"]
+        );
+
+        assert!(parse("postgres://db:5432?password=c@d").is_err());
+    }
 }

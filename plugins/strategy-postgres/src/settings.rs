@@ -139,7 +139,7 @@ pub(crate) struct Server {
 impl Settings {
     /// Combines the options, the connection string and the environment, without reading any file.
     pub(crate) fn new(options: &PostgresConfig, url: &str) -> Result<Self> {
-        let in_url = connection_string::parse(url)?;
+        let in_url = connection_string::parse(url, is_known)?;
         let all = with_environment(&in_url)?;
         let root = options.ca_file.clone().or_else(|| file(&all, "sslrootcert", ".postgresql/root.crt"));
         let ca_file = root.clone().filter(|path| path.as_os_str() != "system");
@@ -225,10 +225,9 @@ impl fmt::Display for Server {
 
 /// Fills in the parameters from environment variables, and rejects unsupported ones.
 fn with_environment(in_url: &Parameters) -> Result<Parameters> {
-    let known = || PARAMETERS.iter().map(|(keyword, ..)| *keyword).chain(WITHOUT_EFFECT);
-    if let Some(unknown) = in_url.keys().find(|keyword| !known().any(|known| known == *keyword)) {
+    if let Some(unknown) = in_url.keys().find(|keyword| !is_known(keyword)) {
         // It isn't quoted, because it may be the end of a password that wasn't escaped.
-        match nearest(unknown, known()) {
+        match nearest(unknown, keywords()) {
             Some(known) => bail!("a parameter is not known; did you mean `{known}`?"),
             None => bail!(
                 "a parameter is not known; see docs/strategies/postgres.md for the parameters, and for how to escape a password"
@@ -259,6 +258,14 @@ fn with_environment(in_url: &Parameters) -> Result<Parameters> {
         all.insert(keyword.to_owned(), value);
     }
     Ok(all)
+}
+
+fn is_known(keyword: &str) -> bool {
+    keywords().any(|known| known == keyword)
+}
+
+fn keywords() -> impl Iterator<Item = &'static str> {
+    PARAMETERS.iter().map(|(keyword, ..)| *keyword).chain(WITHOUT_EFFECT)
 }
 
 /// Returns the TLS mode. No parameter can weaken another: only `url` and the option override the environment.
