@@ -11,7 +11,7 @@ use tokio_postgres::{
 };
 
 use crate::{
-    error,
+    error, process_id,
     settings::{Server, Settings},
     tls::{self, OpenedConnection},
 };
@@ -49,8 +49,6 @@ pub(crate) struct Connection {
 /// The asynchronous messages that the server has sent.
 #[derive(Debug, Default)]
 struct Received {
-    /// How many times the table has changed.
-    changes: u64,
     /// Nodes that use `libcluster_postgres`, and when they sent their last heartbeat.
     heartbeats: BTreeMap<NodeName, Instant>,
     /// Why the connection ended.
@@ -113,7 +111,33 @@ impl Connection {
         begun.and(rows).and_then(|rows| committed.map(|()| rows))
     }
 
-    /// Waits for a notification that [`Connection::changes`] hasn't counted yet.
+    /// Subscribes to the channels, and returns whether that was possible.
+    ///
+    /// It isn't behind a pooler, where `LISTEN` would stay on a server connection that other clients get next. They
+    /// would receive our notifications and could read the channels' names. A client can't find out the pool's mode
+    /// without that risk, so this goes for session mode too.
+    pub(crate) async fn listen(&self, channels: &Channels) -> Result<bool, Reason> {
+        let rows = self.query("SELECT pg_backend_pid()", &[]).await;
+        let rows = rows.map_err(|err| error::reason("reading the server's process ID", &err))?;
+        let serving: Option<i32> = rows.first().and_then(|row| row.try_get(0).ok());
+        if serving.is_none() || serving != process_id::announced(&self.client).await {
+            return Ok(false);
+        }
+
+        // libcluster_postgres sends on the lowercased name, but listens on the exact one.
+        let lowercased = channels.heartbeats.as_ref().map(|name| name.to_lowercase());
+        for name in [&channels.changes].into_iter().chain(&channels.heartbeats).chain(&lowercased) {
+            match self.query(&format!("LISTEN \"{}\"", name.replace('"', "\"\"")), &[]).await {
+                Ok(_) => {}
+                // A standby rejects `LISTEN`.
+                Err(err) if err.as_db_error().is_some() => return Ok(false),
+                Err(err) => return Err(error::reason("LISTEN", &err)),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits for a notification that has arrived since [`Connection::mark_seen`].
     pub(crate) async fn changed(&mut self) -> Result<()> {
         let is_open = self.received.changed().await.is_ok();
         match &self.received.borrow().end {
@@ -123,9 +147,9 @@ impl Connection {
         }
     }
 
-    /// Returns the number of notifications about the table.
-    pub(crate) fn changes(&mut self) -> u64 {
-        self.received.borrow_and_update().changes
+    /// Marks the notifications so far as seen, because a list is about to cover them.
+    pub(crate) fn mark_seen(&mut self) {
+        self.received.mark_unchanged();
     }
 
     /// Returns the nodes that use `libcluster_postgres`, with their last heartbeats.
@@ -140,9 +164,7 @@ impl Received {
     /// Handles a notification. Returns whether the list may have changed.
     fn handle(&mut self, notification: &Notification, channels: &Channels) -> bool {
         if notification.channel() == channels.changes {
-            let is_own = notification.payload() == channels.cluster;
-            self.changes += u64::from(is_own);
-            return is_own;
+            return notification.payload() == channels.cluster;
         }
 
         if !channels.heartbeats.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(notification.channel())) {

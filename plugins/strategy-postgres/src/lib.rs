@@ -17,8 +17,8 @@
 //! environment and the options, and `tls` decides how to verify the server's certificate. If TLS fails, `algorithms`
 //! finds out whether the server needs an unsupported algorithm.
 //!
-//! Every statement works in PgBouncer's transaction mode: none is prepared, and none relies on session state. Only
-//! notifications need a session. If they don't arrive, the strategy polls for changes every second.
+//! Every statement works in PgBouncer's transaction mode: none is prepared, and none leaves anything in the session.
+//! The exception is `LISTEN`, so behind a pooler, which `process_id` detects, the strategy polls every second instead.
 
 mod algorithms;
 mod builder;
@@ -29,6 +29,7 @@ mod hosts;
 mod options;
 mod password_file;
 mod platform;
+mod process_id;
 mod settings;
 mod store;
 mod table;

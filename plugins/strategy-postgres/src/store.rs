@@ -26,7 +26,7 @@ use crate::{
     table::{IDENTIFIER_BYTES_MAX, TableName},
 };
 
-/// How often to poll if notifications don't arrive.
+/// How often to poll on a connection that can't listen for notifications.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many nodes, on average, sweep for expired entries in each interval. If they all did, the load would be
 /// quadratic.
@@ -48,10 +48,7 @@ pub struct Postgres {
     /// rows. It starts at the number of entries, so that the load stays linear.
     partial_lists: usize,
     listed_at: Instant,
-    /// How many notifications had arrived before the last list.
-    changes: u64,
-    /// Whether notifications are arriving, as far as we know.
-    is_notified: bool,
+    is_listening: bool,
     has_announced: bool,
 }
 
@@ -94,22 +91,9 @@ impl Registry for Postgres {
             name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));
         }
         let changes = table.channel().to_owned();
-        // libcluster_postgres sends on the lowercased name, but listens on the exact one.
-        let names =
-            [Some(changes.clone()), channel.clone(), channel.as_ref().map(|name| name.to_lowercase())];
         let channels = Channels { changes, cluster: cluster.to_owned(), heartbeats: channel.clone() };
         let connection = hosts::connect(&Settings::read(config)?, &channels).await?;
-        let mut is_notified = true;
-        for name in names.iter().flatten() {
-            // A standby rejects `LISTEN`.
-            is_notified &= match connection
-                .query(&format!("LISTEN \"{}\"", name.replace('"', "\"\"")), &[])
-                .await
-            {
-                Err(err) if err.as_db_error().is_none() => return Err(error::reason("LISTEN", &err).into()),
-                result => result.is_ok(),
-            };
-        }
+        let is_listening = connection.listen(&channels).await?;
         Ok(Self {
             connection,
             table,
@@ -119,8 +103,7 @@ impl Registry for Postgres {
             listed_until: None,
             partial_lists: 0,
             listed_at: Instant::now(),
-            changes: 0,
-            is_notified,
+            is_listening,
             has_announced: false,
         })
     }
@@ -182,7 +165,7 @@ impl Registry for Postgres {
     async fn list(&mut self) -> Result<Vec<Result<Node>>> {
         // Only renewals mark expired entries, and there may be no other node renewing its entry.
         let is_complete = self.partial_lists == 0 || !self.has_announced;
-        let changes = self.connection.changes();
+        self.connection.mark_seen();
         let parameters: [Parameter<'_>; 3] = [
             (&self.cluster, Type::TEXT),
             (&self.listed_until, Type::TIMESTAMPTZ),
@@ -195,8 +178,7 @@ impl Registry for Postgres {
             result => self.explained(&reading, result).await?,
         };
         self.listed_at = Instant::now();
-        let (expects_notification, has_overdue) =
-            self.apply(&rows, is_complete || rows.is_empty()).context(reading)?;
+        let has_overdue = self.apply(&rows, is_complete || rows.is_empty()).context(reading)?;
         // Renewing an overdue entry wouldn't count as a change.
         self.partial_lists = if has_overdue || rows.is_empty() {
             0
@@ -212,16 +194,11 @@ impl Registry for Postgres {
                 return Err(reason.with_help(error::READ_ONLY_HELP).into());
             }
         }
-        if expects_notification && self.is_notified && changes == self.changes {
-            tracing::info!("notifications of PostgreSQL do not arrive: the table is read every second");
-            self.is_notified = false;
-        }
-        self.changes = changes;
         Ok(self.all())
     }
 
     async fn changed(&mut self) -> Result<()> {
-        if self.is_notified {
+        if self.is_listening {
             return self.connection.changed().await;
         }
         tokio::select! {
@@ -231,7 +208,15 @@ impl Registry for Postgres {
     }
 
     fn checks(&self) -> Vec<Check> {
-        self.connection.fallback.iter().cloned().collect()
+        let mut checks = Vec::from_iter(self.connection.fallback.clone());
+        if self.channel.is_some() && !self.is_listening {
+            checks.push(Check::warn(
+                "channel_name",
+                "libcluster_postgres nodes can't be heard through a connection pooler or on a standby",
+                "connect directly to the primary server for as long as any node uses libcluster_postgres",
+            ));
+        }
+        checks
     }
 }
 
@@ -248,12 +233,12 @@ impl Postgres {
         result.map_err(|err| error::reason(doing, &err))
     }
 
-    /// Applies the rows from a list. Returns whether a notification should have arrived for any of them, and whether
-    /// any is overdue, meaning that it has expired but no node has marked it yet.
-    fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<(bool, bool)> {
+    /// Applies the rows from a list. Returns whether any is overdue, meaning that it has expired but no node has marked
+    /// it yet.
+    fn apply(&mut self, rows: &[Row], is_complete: bool) -> Result<bool> {
         let now = self.listed_at;
         let mut previous = if is_complete { mem::take(&mut self.entries) } else { BTreeMap::new() };
-        let (mut expects_notification, mut has_overdue) = (false, false);
+        let mut has_overdue = false;
         for row in rows {
             let Some(name) = row.try_get::<_, Option<&str>>("name")? else { continue };
             let known = previous.remove(name).or_else(|| self.entries.remove(name));
@@ -266,13 +251,11 @@ impl Postgres {
             }
             let node = decode(row, name, state).map_err(|err| Reason::new(format!("row {name:?}: {err:#}")));
             let read_at = known.filter(|known| known.node == node).map(|known| known.read_at);
-            expects_notification |=
-                read_at.is_none() && row.try_get::<_, Option<bool>>("is_settled")? == Some(true);
             let ends_at = (!is_living).then(|| now + left);
             self.entries.insert(name.to_owned(), Entry { node, read_at: read_at.unwrap_or(now), ends_at });
         }
         self.entries.retain(|_, entry| entry.ends_at.is_none_or(|end| now < end));
-        Ok((expects_notification, has_overdue))
+        Ok(has_overdue)
     }
 
     fn living(&self) -> usize {

@@ -136,8 +136,7 @@ impl TableName {
             "SELECT clock.now, current_setting('transaction_read_only')::bool AS is_read_only,
                     name, incarnation, addresses, attributes::text, state, failure,
                     extract(epoch FROM least(greatest(expires_at, clock.now), clock.now + interval '24 hours')
-                        - clock.now)::float8 AS seconds_left,
-                    changed_at BETWEEN $2 AND clock.now - interval '1 second' AS is_settled
+                        - clock.now)::float8 AS seconds_left
              FROM (SELECT now()) AS clock
              LEFT JOIN {table} ON cluster = $1 AND ($3 OR changed_at > $2 - interval '10 seconds')"
         )

@@ -92,21 +92,28 @@ fn long_notifications_report_new_nodes_and_those_that_leave() {
     println!("from the stop to the removal at another node: {:?}", begin.elapsed());
 }
 
-/// PgBouncer in transaction mode delivers no notifications.
 #[test]
 #[ignore = "make test-long"]
-fn long_changes_are_found_behind_pgbouncer() {
+fn long_changes_are_found_behind_pgbouncer_and_nothing_stays_on_its_connection() {
     let server = Postgres::start();
     let pgbouncer = PgBouncer::start(&server);
-    let config = json!({ "url": pgbouncer.url(), "heartbeat_interval": "2s" });
+    let session = "SELECT pg_backend_pid()::text
+        UNION ALL SELECT pg_listening_channels()
+        UNION ALL SELECT name FROM pg_prepared_statements
+        UNION ALL SELECT name FROM pg_cursors
+        UNION ALL SELECT locktype FROM pg_locks WHERE locktype = 'advisory'
+        UNION ALL SELECT name || '=' || setting FROM pg_settings WHERE source <> 'default'";
+    let before = pgbouncer.run(session);
+
+    let config = json!({ "url": pgbouncer.url(), "heartbeat_interval": NEVER, "channel_name": "cookie" });
     let a = start("a@h", config.clone());
-    for name in ["b@h", "c@h"] {
-        let other = start(name, config.clone());
-        wait_for_node(&a, name);
-        other.stop().unwrap();
-        wait_for_removal(&a, name);
-    }
-    a.wait_for_log("notifications of PostgreSQL do not arrive").unwrap();
+    wait_for_reason(&a, "can't be heard through a connection pooler", "connect directly");
+    let b = start("b@h", config);
+    wait_for_node(&a, "b@h");
+    b.stop().unwrap();
+    wait_for_removal(&a, "b@h");
+
+    assert_eq!(pgbouncer.run(session), before);
 }
 
 /// Another node sees each deletion as silence, which the next renewal ends.
@@ -217,7 +224,12 @@ fn long_with_a_ca_file_only_a_verified_server_is_used_unless_sslmode_says_otherw
     wait_for_reason(&start("a@h", json!({ "url": url, "ca_file": wrong })), "UnknownIssuer", "set ca_file");
     assert!(!server.has_table("cluster_nodes"), "the strategy has logged in");
 
-    wait_for_node(&start("b@h", json!({ "url": url, "ca_file": right })), "b@h");
+    // Only a connection that listens hears this, so TLS doesn't make the server look like a pooler.
+    let host = start("b@h", json!({ "url": url, "ca_file": right, "channel_name": "cookie" }));
+    wait_for_node(&host, "b@h");
+    server.run("NOTIFY cookie, 'old@h'");
+    wait_for_node(&host, "old@h");
+
     wait_for_node(&start("c@h", json!({ "url": url, "ca_file": wrong, "sslmode": "prefer" })), "c@h");
 }
 

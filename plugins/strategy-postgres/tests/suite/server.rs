@@ -23,7 +23,7 @@ pub(crate) struct Postgres {
     process: Option<Process>,
 }
 
-/// PgBouncer in transaction mode, in front of a server.
+/// PgBouncer in transaction mode, in front of a server. All of its clients share one server connection.
 pub(crate) struct PgBouncer {
     _directory: TempDir,
     port: u16,
@@ -78,22 +78,11 @@ impl Postgres {
     /// Runs SQL, and returns the output.
     #[track_caller]
     pub(crate) fn run(&self, sql: &str) -> String {
-        let output = self.psql(sql);
-        assert!(output.status.success(), "{sql}: {output:?}");
-        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+        printed(sql, psql(&self.url(), sql))
     }
 
     pub(crate) fn has_table(&self, name: &str) -> bool {
         self.run(&format!("SELECT to_regclass('{name}') IS NOT NULL")) == "t"
-    }
-
-    fn psql(&self, sql: &str) -> Output {
-        Command::new("psql")
-            .args([&self.url(), "--no-psqlrc", "--tuples-only", "--no-align", "--quiet", "--command", sql])
-            .env("PGCONNECT_TIMEOUT", "20")
-            .env("PGOPTIONS", "-c default_transaction_read_only=off -c synchronous_commit=off")
-            .output()
-            .unwrap_or_else(|error| panic!("psql (package postgresql-client): {error}"))
     }
 
     /// Ends the server as an administrator does. Clients are disconnected.
@@ -131,7 +120,8 @@ impl Postgres {
             .args(["-p", &self.port.to_string(), "-k"])
             .arg(self.socket_directory());
         let process = Process::start(command.args(options.iter().flat_map(|option| ["-c", option])));
-        process.wait_for("PostgreSQL to answer", || self.psql("SELECT").status.success().then_some(()));
+        process
+            .wait_for("PostgreSQL to answer", || psql(&self.url(), "SELECT").status.success().then_some(()));
         self.process = Some(process);
     }
 
@@ -168,7 +158,8 @@ impl PgBouncer {
         fs::write(&users, "\"postgres\" \"\"\n").unwrap();
         let config = format!(
             "[databases]\n* = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
-             unix_socket_dir =\nauth_type = trust\nauth_file = {}\npool_mode = transaction\n",
+             unix_socket_dir =\nauth_type = trust\nauth_file = {}\npool_mode = transaction\n\
+             default_pool_size = 1\n",
             server.port,
             users.display()
         );
@@ -182,6 +173,28 @@ impl PgBouncer {
     pub(crate) fn url(&self) -> String {
         format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=disable", self.port)
     }
+
+    /// Runs SQL as another client of the pool, and returns the output.
+    #[track_caller]
+    pub(crate) fn run(&self, sql: &str) -> String {
+        // PgBouncer refuses a login with options.
+        printed(sql, psql(&format!("{}&options=", self.url()), sql))
+    }
+}
+
+fn psql(url: &str, sql: &str) -> Output {
+    Command::new("psql")
+        .args([url, "--no-psqlrc", "--tuples-only", "--no-align", "--quiet", "--command", sql])
+        .env("PGCONNECT_TIMEOUT", "20")
+        .env("PGOPTIONS", "-c default_transaction_read_only=off -c synchronous_commit=off")
+        .output()
+        .unwrap_or_else(|error| panic!("psql (package postgresql-client): {error}"))
+}
+
+#[track_caller]
+fn printed(sql: &str, output: Output) -> String {
+    assert!(output.status.success(), "{sql}: {output:?}");
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
 fn directory() -> TempDir {
