@@ -100,10 +100,21 @@ impl Connection {
         statement: &str,
         parameters: &[Parameter<'_>],
     ) -> Result<Vec<Row>, Error> {
+        self.query_after("", statement, parameters).await
+    }
+
+    /// Like [`Connection::query`], but first runs `setup` in the same transaction.
+    pub(crate) async fn query_after(
+        &self,
+        setup: &str,
+        statement: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, Error> {
         let client = &self.client;
+        let begin = format!("{BEGIN}; {setup}");
         // The requests are sent in the order they're first polled. After an error, `COMMIT` rolls back.
         let (begun, rows, committed) = join3(
-            client.batch_execute(BEGIN),
+            client.batch_execute(&begin),
             client.query_typed(statement, parameters),
             client.batch_execute("COMMIT"),
         )

@@ -72,6 +72,9 @@ fn help(err: &Error) -> Option<&'static str> {
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             "create the table and grant the rights, as docs/strategies/postgres.md shows"
         }
+        Some(&SqlState::UNTRANSLATABLE_CHARACTER) => {
+            "use a UTF8 database, or ASCII names for the node, the cluster and the channel"
+        }
         Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => READ_ONLY_HELP,
         Some(&SqlState::TOO_MANY_CONNECTIONS) => {
             "raise max_connections of the server, or connect through PgBouncer"

@@ -20,6 +20,7 @@ use tokio_postgres::{
 
 use crate::{
     connection::{Channels, Connection, Parameter},
+    encoding::Repertoire,
     error, hosts,
     options::PostgresConfig,
     settings::Settings,
@@ -36,6 +37,7 @@ const SWEEPS_PER_INTERVAL: f64 = 8.0;
 #[derive(Debug)]
 pub struct Postgres {
     connection: Connection,
+    repertoire: Repertoire,
     table: TableName,
     cluster: String,
     /// The `libcluster_postgres` channel.
@@ -96,6 +98,7 @@ impl Registry for Postgres {
         let is_listening = connection.listen(&channels).await?;
         Ok(Self {
             connection,
+            repertoire: Repertoire::default(),
             table,
             cluster: cluster.to_owned(),
             channel: channel.map(Secret::inline),
@@ -112,13 +115,12 @@ impl Registry for Postgres {
         let name = node.name().as_str();
         let incarnation = i64::try_from(node.incarnation().unwrap_or_default()).unwrap_or(i64::MAX);
         let addresses: Vec<_> = node.addresses().collect();
-        let attributes = serde_json::to_string(&node.attribute_map())?;
+        let (attributes, failure) = self.storable_texts(node).await?;
         let state = match (node.has_left(), node.is_leaving()) {
             (true, _) => "left",
             (false, true) => "leaving",
             (false, false) => "up",
         };
-        let failure = node.failure();
         let ttl = ttl.as_secs_f64() * 1_000.0;
         let sweep_probability = SWEEPS_PER_INTERVAL / self.living().max(1) as f64;
         let parameters: [Parameter<'_>; 9] = [
@@ -221,6 +223,18 @@ impl Registry for Postgres {
 }
 
 impl Postgres {
+    /// Returns a node's attributes as JSON, and its failure, with only characters that the database can store.
+    async fn storable_texts(&mut self, node: &Node) -> Result<(String, Option<String>)> {
+        let texts = node.attributes().flat_map(<[_; 2]>::from).chain(node.failure());
+        let learned = self.repertoire.learn(&self.connection, texts).await;
+        learned.map_err(|err| error::reason("checking the database's encoding", &err))?;
+
+        let fit = |text| self.repertoire.fit(text);
+        let attributes: BTreeMap<_, _> =
+            node.attributes().map(|(key, value)| (fit(key), fit(value))).collect();
+        Ok((serde_json::to_string(&attributes)?, node.failure().map(fit)))
+    }
+
     /// Adds the cause and the fix to a statement's error. A missing column means that the table has another layout.
     async fn explained(&self, doing: &str, result: Result<Vec<Row>, Error>) -> Result<Vec<Row>, Reason> {
         if result.as_ref().is_err_and(|err| err.code() == Some(&SqlState::UNDEFINED_COLUMN))

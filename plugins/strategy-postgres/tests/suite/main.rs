@@ -8,8 +8,8 @@ mod server;
 use std::{path::Path, time::Duration};
 
 use cluster_sdk::{
-    Registry as _, Report,
-    serde_json::{Value, json},
+    Node, Registry as _, Report,
+    serde_json::{self, Value, json},
     testing::{TestHost, TestOptions},
 };
 use strategy_postgres::Postgres as Strategy;
@@ -28,9 +28,14 @@ fn start(name: &str, config: Value) -> TestHost {
     options.registry::<Strategy>(config).unwrap()
 }
 
+fn block_on(test: impl Future<Output = ()>) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::LocalSet::new().block_on(&runtime, test);
+}
+
 /// Waits for a node, and returns its description.
 #[track_caller]
-fn wait_for_node(host: &TestHost, name: &str) -> cluster_sdk::Node {
+fn wait_for_node(host: &TestHost, name: &str) -> Node {
     let find = |report: &Report| {
         let nodes = match report {
             Report::Reset(view) => &view.nodes,
@@ -251,11 +256,10 @@ fn long_a_long_channel_name_can_be_in_a_file() {
 #[ignore = "make test-long"]
 fn long_the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
     let server = Postgres::start();
-    let config = cluster_sdk::serde_json::from_value(json!({ "url": server.url() })).unwrap();
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    tokio::task::LocalSet::new().block_on(&runtime, async {
+    let config = serde_json::from_value(json!({ "url": server.url() })).unwrap();
+    block_on(async {
         let mut store = Strategy::connect(&config, "test").await.unwrap();
-        let node = |number: usize| cluster_sdk::Node::try_new(&format!("n{number}@h")).unwrap();
+        let node = |number: usize| Node::try_new(&format!("n{number}@h")).unwrap();
         for number in 1..=50 {
             store.announce(&node(number), Duration::from_secs(600)).await.unwrap();
         }
@@ -268,6 +272,46 @@ fn long_the_entry_of_a_node_that_left_is_dropped_when_it_ends() {
         });
         assert_eq!(store.list().await.unwrap().len(), 50);
     });
+}
+
+/// The expected texts follow from the encodings' code charts. `EUC_JP` has a backslash where JIS has `¥`.
+#[test]
+#[ignore = "make test-long"]
+fn long_any_text_is_announced_with_only_the_characters_replaced_that_the_database_lacks() {
+    let server = Postgres::start();
+    server.run("CREATE ROLE app LOGIN");
+    let text = "ü–日😀\0\u{1b}\\u0000'\"¥";
+    for (user, encoding, expected) in [
+        ("postgres", "UTF8", "ü–日😀?\u{1b}\\u0000'\"¥"),
+        ("postgres", "SQL_ASCII", "ü–日😀?\u{1b}\\u0000'\"¥"),
+        ("postgres", "LATIN1", "ü????\u{1b}\\u0000'\"¥"),
+        ("postgres", "WIN1251", "?–???\u{1b}\\u0000'\"?"),
+        ("postgres", "EUC_JP", "ü?日??\u{1b}\\u0000'\"?"),
+        // This role may not use PL/pgSQL.
+        ("app", "LATIN1", "?????\u{1b}\\u0000'\"?"),
+    ] {
+        let database = encoding.to_lowercase();
+        let url = format!("host=127.0.0.1 port={} user={user} dbname={database}", server.port);
+        if user == "postgres" {
+            server.run(&format!("CREATE DATABASE {database} ENCODING '{encoding}' TEMPLATE template0"));
+        } else {
+            let rights = "GRANT ALL ON cluster_nodes TO app; REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC";
+            server.run_in(&database, rights);
+        }
+
+        let config = serde_json::from_value(json!({ "url": url })).unwrap();
+        block_on(async {
+            let mut store = Strategy::connect(&config, "test").await.unwrap();
+            for text in ["é", text] {
+                let node = Node::try_new("a@h").unwrap().attribute(text, text).with_failure(text);
+                store.announce(&node, Duration::from_secs(600)).await.unwrap();
+            }
+
+            let listed = store.list().await.unwrap().remove(0).unwrap();
+            assert_eq!(Vec::from_iter(listed.attributes()), [(expected, expected)], "{encoding}");
+            assert_eq!(listed.failure(), Some(expected), "{encoding}");
+        });
+    }
 }
 
 /// `psql` is a node with `libcluster_postgres`: it notifies unquoted, and listens quoted.

@@ -78,7 +78,12 @@ impl Postgres {
     /// Runs SQL, and returns the output.
     #[track_caller]
     pub(crate) fn run(&self, sql: &str) -> String {
-        printed(sql, psql(&self.url(), sql))
+        self.run_in("postgres", sql)
+    }
+
+    #[track_caller]
+    pub(crate) fn run_in(&self, database: &str, sql: &str) -> String {
+        printed(sql, psql(&format!("{}&dbname={database}", self.url()), sql))
     }
 
     pub(crate) fn has_table(&self, name: &str) -> bool {
