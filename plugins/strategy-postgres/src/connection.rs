@@ -1,6 +1,6 @@
 //! The database connection, and the notifications that arrive on it.
 
-use std::{collections::BTreeMap, future::poll_fn, time::Duration};
+use std::future::poll_fn;
 
 use cluster_sdk::{Check, NodeName, Reason, Result};
 use futures_util::future::join3;
@@ -11,15 +11,12 @@ use tokio_postgres::{
 };
 
 use crate::{
-    error, process_id,
+    error,
+    peers::SharedPeers,
+    process_id,
     settings::{Server, Settings},
     tls::{self, OpenedConnection},
 };
-
-/// How long until a `libcluster_postgres` node counts as gone: three of its heartbeats.
-const HEARTBEAT_TTL: Duration = Duration::from_secs(15);
-/// The maximum number of `libcluster_postgres` nodes to track.
-const HEARTBEATS_MAX: usize = 10_000;
 
 /// Begins a transaction that is unaffected by server, database and role settings. `SET LOCAL` doesn't leak to other
 /// PgBouncer clients.
@@ -41,18 +38,10 @@ pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 #[derive(Debug)]
 pub(crate) struct Connection {
     client: Client,
-    received: watch::Receiver<Received>,
+    /// Changes with each notification that calls for a list. It holds the reason once the connection has ended.
+    received: watch::Receiver<Option<Reason>>,
     /// A warning that the connection isn't using TLS, although `sslmode` prefers it.
     pub(crate) fallback: Option<Check>,
-}
-
-/// The asynchronous messages that the server has sent.
-#[derive(Debug, Default)]
-struct Received {
-    /// Nodes that use `libcluster_postgres`, and when they sent their last heartbeat.
-    heartbeats: BTreeMap<NodeName, Instant>,
-    /// Why the connection ended.
-    end: Option<Reason>,
 }
 
 /// The channels that notifications arrive on. There is no `Debug`, because the heartbeat channel's name is a secret.
@@ -63,6 +52,8 @@ pub(crate) struct Channels {
     pub(crate) cluster: String,
     /// The `libcluster_postgres` channel. The payload is a node name.
     pub(crate) heartbeats: Option<String>,
+    /// Where the heartbeats go.
+    pub(crate) peers: SharedPeers,
 }
 
 impl Connection {
@@ -72,7 +63,7 @@ impl Connection {
         channels: Channels,
     ) -> Result<Self, Reason> {
         let OpenedConnection { client, mut driver, fallback } = tls::connect(server, settings).await?;
-        let (sender, received) = watch::channel(Received::default());
+        let (sender, received) = watch::channel(None);
         spawn_local(async move {
             loop {
                 let message = tokio::select! {
@@ -81,14 +72,14 @@ impl Connection {
                 };
                 let end = match message {
                     Some(Ok(AsyncMessage::Notification(notification))) => {
-                        sender.send_if_modified(|received| received.handle(&notification, &channels));
+                        sender.send_if_modified(|_| channels.handle(&notification));
                         continue;
                     }
                     Some(Ok(_)) => continue,
                     Some(Err(err)) => error::reason("PostgreSQL ended the connection", &err),
                     None => "PostgreSQL closed the connection".into(),
                 };
-                return sender.send_modify(|received| received.end = Some(end));
+                return sender.send_modify(|received| *received = Some(end));
             }
         });
         Ok(Self { client, received, fallback })
@@ -151,7 +142,7 @@ impl Connection {
     /// Waits for a notification that has arrived since [`Connection::mark_seen`].
     pub(crate) async fn changed(&mut self) -> Result<()> {
         let is_open = self.received.changed().await.is_ok();
-        match &self.received.borrow().end {
+        match &*self.received.borrow() {
             Some(end) => Err(end.clone().into()),
             None if is_open => Ok(()),
             None => Err(Reason::new("the connection to PostgreSQL has ended").into()),
@@ -162,33 +153,19 @@ impl Connection {
     pub(crate) fn mark_seen(&mut self) {
         self.received.mark_unchanged();
     }
-
-    /// Returns the nodes that use `libcluster_postgres`, with their last heartbeats.
-    pub(crate) fn heartbeats(&self) -> Vec<(NodeName, Instant)> {
-        let received = self.received.borrow();
-        let fresh = received.heartbeats.iter().filter(|(_, at)| at.elapsed() < HEARTBEAT_TTL);
-        fresh.map(|(name, at)| (name.clone(), *at)).collect()
-    }
 }
 
-impl Received {
+impl Channels {
     /// Handles a notification. Returns whether the list may have changed.
-    fn handle(&mut self, notification: &Notification, channels: &Channels) -> bool {
-        if notification.channel() == channels.changes {
-            return notification.payload() == channels.cluster;
+    fn handle(&self, notification: &Notification) -> bool {
+        if notification.channel() == self.changes {
+            return notification.payload() == self.cluster;
         }
 
-        if !channels.heartbeats.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(notification.channel())) {
+        if !self.heartbeats.as_ref().is_some_and(|it| it.eq_ignore_ascii_case(notification.channel())) {
             return false;
         }
         let Ok(name) = notification.payload().parse::<NodeName>() else { return false };
-
-        let now = Instant::now();
-        self.heartbeats.retain(|_, at| now.duration_since(*at) < HEARTBEAT_TTL);
-        let is_known = self.heartbeats.contains_key(&name);
-        if is_known || self.heartbeats.len() < HEARTBEATS_MAX {
-            self.heartbeats.insert(name, now);
-        }
-        !is_known
+        self.peers.lock().handle_heartbeat(name, Instant::now())
     }
 }

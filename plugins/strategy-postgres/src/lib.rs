@@ -12,7 +12,7 @@
 //! The SDK decides when to write and when to read: see [`cluster_sdk::Registry`]. `store` caches the entries it has
 //! read, so that each list only needs to read the changes. `table` has the SQL, and `connection` handles the connection
 //! and its notifications. `hosts` picks the server to connect to, and `encoding` replaces the characters that it
-//! can't store.
+//! can't store. `peers` tracks the nodes that use `libcluster_postgres`.
 //!
 //! A connection string means the same as it does to libpq: `connection_string` parses it, `settings` adds the
 //! environment and the options, and `tls` decides how to verify the server's certificate. If TLS fails, `algorithms`
@@ -30,6 +30,7 @@ mod error;
 mod hosts;
 mod options;
 mod password_file;
+mod peers;
 mod platform;
 mod process_id;
 mod settings;

@@ -8,7 +8,7 @@ use cluster_sdk::{
     serde::{Deserialize, Serialize},
 };
 
-use crate::table::TableName;
+use crate::{peers::SharedPeers, table::TableName};
 
 const RENEWAL_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -48,6 +48,9 @@ pub struct PostgresConfig {
     /// Interoperate with `libcluster_postgres` nodes on this channel. Its default there is the Erlang cookie,
     /// with `_` for anything but letters and digits, so treat it as a secret.
     pub channel_name: Option<Secret>,
+    /// Not an option. It's here because the config is all that a topology's connections have in common.
+    #[serde(skip)]
+    pub(crate) peers: SharedPeers,
 }
 
 /// Use of TLS, as in the `sslmode` of `psql`. The weakest mode is the first.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use cluster_sdk::{
-    Check, ConfigError, LocalNode, NODE_ENTRIES_MAX, Node, Reason, Registry, Result, Secret,
+    Check, ConfigError, LocalNode, NODE_ENTRIES_MAX, Node, NodeName, Reason, Registry, Result, Secret,
     anyhow::{Context as _, bail},
     serde_json,
 };
@@ -23,6 +23,7 @@ use crate::{
     encoding::Repertoire,
     error, hosts,
     options::PostgresConfig,
+    peers::{SharedPeers, TableEntry},
     settings::Settings,
     table::{IDENTIFIER_BYTES_MAX, TableName},
 };
@@ -42,6 +43,7 @@ pub struct Postgres {
     cluster: String,
     /// The `libcluster_postgres` channel.
     channel: Option<Secret>,
+    peers: SharedPeers,
     /// The unexpired entries, keyed by the `name` column.
     entries: BTreeMap<String, Entry>,
     /// When we last listed the table, by the database's clock.
@@ -92,9 +94,14 @@ impl Registry for Postgres {
             // `LISTEN` and `NOTIFY` truncate a long name, but `pg_notify` rejects it.
             name.truncate(name.floor_char_boundary(IDENTIFIER_BYTES_MAX));
         }
-        let changes = table.channel().to_owned();
-        let channels = Channels { changes, cluster: cluster.to_owned(), heartbeats: channel.clone() };
+        let channels = Channels {
+            changes: table.channel().to_owned(),
+            cluster: cluster.to_owned(),
+            heartbeats: channel.clone(),
+            peers: config.peers.clone(),
+        };
         let connection = hosts::connect(&Settings::read(config)?, &channels).await?;
+        channels.peers.lock().handle_connected(Instant::now());
         let is_listening = connection.listen(&channels).await?;
         Ok(Self {
             connection,
@@ -102,6 +109,7 @@ impl Registry for Postgres {
             table,
             cluster: cluster.to_owned(),
             channel: channel.map(Secret::inline),
+            peers: channels.peers,
             entries: BTreeMap::new(),
             listed_until: None,
             partial_lists: 0,
@@ -280,12 +288,12 @@ impl Postgres {
     fn all(&self) -> Vec<Result<Node>> {
         let mut nodes: BTreeMap<_, _> =
             self.entries.iter().map(|(name, entry)| (name.clone(), entry.node.clone())).collect();
-        for (name, at) in self.connection.heartbeats() {
-            let has_returned = |entry: &Entry| entry.ends_at.is_some() && entry.read_at < at;
-            if self.entries.get(name.as_str()).is_none_or(has_returned) {
-                nodes.insert(name.to_string(), Ok(Node::new(name)));
-            }
-        }
+        let entry = |name: &NodeName| {
+            let Entry { read_at, ends_at, .. } = *self.entries.get(name.as_str())?;
+            Some(if ends_at.is_some() { TableEntry::Left { read_at } } else { TableEntry::Living })
+        };
+        let heard = self.peers.lock().handle_list(entry, self.listed_at);
+        nodes.extend(heard.into_iter().map(|name| (name.to_string(), Ok(Node::new(name)))));
         nodes.into_values().map(|node| Ok(node?)).collect()
     }
 }

@@ -330,6 +330,22 @@ fn long_nodes_with_libcluster_postgres_are_found_and_find_this_one() {
     assert!(line.contains("notification \"My_Cookie\" with payload \"a@h\""), "{line}");
 }
 
+#[test]
+#[ignore = "make test-long"]
+fn long_a_new_connection_lists_a_libcluster_postgres_node_before_its_next_heartbeat() {
+    let server = Postgres::start();
+    let config = serde_json::from_value(json!({ "url": server.url(), "channel_name": "cookie" })).unwrap();
+    block_on(async {
+        let mut first = Strategy::connect(&config, "test").await.unwrap();
+        server.run("NOTIFY cookie, 'old@h'");
+        first.changed().await.unwrap();
+        drop(first);
+
+        let mut second = Strategy::connect(&config, "test").await.unwrap();
+        assert_eq!(second.list().await.unwrap().remove(0).unwrap().name().as_str(), "old@h");
+    });
+}
+
 /// The second host is used while the first one refuses connections, does not answer, or is read-only.
 #[test]
 #[ignore = "make test-long"]
