@@ -33,6 +33,12 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED;
     SET LOCAL row_security = off;
     SET LOCAL search_path = pg_catalog";
 
+/// Returns a row, and gives the session a default name, only if its process has the ID in the parameter. If we sent the
+/// name at login, PgBouncer would pass it on to clients that have none.
+const NAME_IF_DIRECT: &str = "SELECT set_config(
+        'application_name', coalesce(nullif(current_setting('application_name'), ''), 'cluster-host'), false)
+    WHERE pg_backend_pid() = $1";
+
 pub(crate) type Parameter<'a> = (&'a (dyn ToSql + Sync), Type);
 
 #[derive(Debug)]
@@ -113,16 +119,15 @@ impl Connection {
         begun.and(rows).and_then(|rows| committed.map(|()| rows))
     }
 
-    /// Subscribes to the channels, and returns whether that was possible.
+    /// Names the session and subscribes to the channels, unless it's pooled. Returns whether it listens.
     ///
-    /// It isn't behind a pooler, where `LISTEN` would stay on a server connection that other clients get next. They
-    /// would receive our notifications and could read the channels' names. A client can't find out the pool's mode
-    /// without that risk, so this goes for session mode too.
-    pub(crate) async fn listen(&self, channels: &Channels) -> Result<bool, Reason> {
-        let rows = self.query("SELECT pg_backend_pid()", &[]).await;
-        let rows = rows.map_err(|err| error::reason("reading the server's process ID", &err))?;
-        let serving: Option<i32> = rows.first().and_then(|row| row.try_get(0).ok());
-        if serving.is_none() || serving != process_id::announced(&self.client).await {
+    /// Behind a pooler, both would stay on a server connection that other clients get next. They would receive our
+    /// notifications and could read the channels' names. A client can't find out the pool's mode without that risk, so
+    /// this goes for session mode too.
+    pub(crate) async fn set_up_session(&self, channels: &Channels) -> Result<bool, Reason> {
+        let announced = process_id::announced(&self.client).await;
+        let direct = self.query(NAME_IF_DIRECT, &[(&announced, Type::INT4)]).await;
+        if direct.map_err(|err| error::reason("setting up the session", &err))?.is_empty() {
             return Ok(false);
         }
 

@@ -19,7 +19,7 @@
 //! finds out whether the server needs an unsupported algorithm.
 //!
 //! Every statement works in PgBouncer's transaction mode: none is prepared, and none leaves anything in the session.
-//! The exception is `LISTEN`, so behind a pooler, which `process_id` detects, the strategy polls every second instead.
+//! Only a direct connection, which `process_id` recognizes, gets a name and listens. Any other polls every second.
 
 mod algorithms;
 mod builder;

@@ -348,8 +348,10 @@ fn common_config(all: &Parameters) -> Result<Config> {
     let mut config = Config::new();
     let user = value(all, "user").map(str::to_owned).or_else(|| whoami::username().ok());
     config.user(user.context("user is not set, and the user of the process has no name")?);
-    let name = value(all, "application_name").or_else(|| value(all, "fallback_application_name"));
-    config.application_name(name.unwrap_or("cluster-host")).connect_timeout(CONNECT_TIMEOUT);
+    config.connect_timeout(CONNECT_TIMEOUT);
+    if let Some(name) = value(all, "application_name").or_else(|| value(all, "fallback_application_name")) {
+        config.application_name(name);
+    }
     if let Some(dbname) = value(all, "dbname") {
         config.dbname(dbname);
     }

@@ -102,7 +102,7 @@ impl Registry for Postgres {
         };
         let connection = hosts::connect(&Settings::read(config)?, &channels).await?;
         channels.peers.lock().handle_connected(Instant::now());
-        let is_listening = connection.listen(&channels).await?;
+        let is_listening = connection.set_up_session(&channels).await?;
         Ok(Self {
             connection,
             repertoire: Repertoire::default(),

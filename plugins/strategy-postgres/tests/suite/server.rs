@@ -182,8 +182,8 @@ impl PgBouncer {
     /// Runs SQL as another client of the pool, and returns the output.
     #[track_caller]
     pub(crate) fn run(&self, sql: &str) -> String {
-        // PgBouncer refuses a login with options.
-        printed(sql, psql(&format!("{}&options=", self.url()), sql))
+        // PgBouncer refuses a login with options. Like Postgrex, this client has no name.
+        printed(sql, psql(&format!("{}&options=&application_name=", self.url()), sql))
     }
 }
 
