@@ -17,9 +17,6 @@ fn config(endpoint: &str) -> Value {
     json!({ "filters": {}, "name": "{id}@{ip}", "endpoint": endpoint, "polling_interval": "100ms" })
 }
 
-/// Disables the metadata service, which is the last source of credentials.
-const NO_METADATA: (&str, &str) = ("AWS_EC2_METADATA_DISABLED", "true");
-
 /// Starts an EC2 without instances, which records all requests.
 fn start_empty_ec2() -> Server {
     Server::start(|_| {
@@ -53,7 +50,7 @@ fn role_credentials(key: &str) -> String {
 #[test]
 fn missing_credentials_are_an_error() {
     let ec2 = start_empty_ec2();
-    let strategy = StrategyProcess::start(&config(&ec2.url()), &[NO_METADATA, ("AWS_REGION", "eu-north-1")]);
+    let strategy = StrategyProcess::start(&config(&ec2.url()), &[("AWS_REGION", "eu-north-1")]);
     let reason = strategy.wait_for_health("degraded");
     for part in ["no AWS credentials", "AWS_ACCESS_KEY_ID", "~/.aws", "WEB_IDENTITY", "CONTAINER", "metadata"]
     {
@@ -61,7 +58,7 @@ fn missing_credentials_are_an_error() {
     }
     assert!(ec2.requests().is_empty());
 
-    let strategy = StrategyProcess::start(&config(&ec2.url()), &[NO_METADATA, KEYS[0], KEYS[1]]);
+    let strategy = StrategyProcess::start(&config(&ec2.url()), &[KEYS[0], KEYS[1]]);
     assert!(strategy.wait_for_health("degraded").starts_with("no region: set `regions`"));
 }
 
@@ -106,8 +103,7 @@ fn reads_credentials_and_region_from_a_profile() {
     let keys = "[default]\naws_access_key_id = A\naws_secret_access_key = s\n\
                 [shop]\naws_access_key_id = AKIAPROFILE\naws_secret_access_key = s\n";
     fs::write(home.path().join(".aws/credentials"), keys).unwrap();
-    let strategy =
-        StrategyProcess::with_home(home, &config(&ec2.url()), &[NO_METADATA, ("AWS_PROFILE", "shop")]);
+    let strategy = StrategyProcess::with_home(home, &config(&ec2.url()), &[("AWS_PROFILE", "shop")]);
     assert_eq!(
         wait_for_signature(&strategy, &ec2),
         ("AKIAPROFILE".to_owned(), "eu-south-1".to_owned(), None)
@@ -163,7 +159,6 @@ fn reads_credentials_of_a_container() {
     let file = home.path().join("token");
     fs::write(&file, "pod-token").unwrap();
     let environment = [
-        NO_METADATA,
         ("AWS_REGION", "eu-west-1"),
         ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/v1/credentials", agent.url())),
         ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", file.to_str().unwrap()),
@@ -185,7 +180,6 @@ fn exchanges_a_kubernetes_token_for_credentials() {
     fs::write(&file, "a.jwt.token").unwrap();
     let sts = Server::start(|request| request.forward(Cloud::shared().port()));
     let environment = [
-        NO_METADATA,
         ("AWS_REGION", "eu-west-1"),
         ("AWS_ROLE_ARN", "arn:aws:iam::123456789012:role/shop"),
         ("AWS_WEB_IDENTITY_TOKEN_FILE", file.to_str().unwrap()),
@@ -218,8 +212,7 @@ fn expired_credentials_are_an_error_until_they_are_renewed() {
         }
     });
     let address = format!("{}/", agent.url());
-    let environment =
-        [NO_METADATA, ("AWS_REGION", "eu-west-1"), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &address)];
+    let environment = [("AWS_REGION", "eu-west-1"), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &address)];
     let strategy = StrategyProcess::start(&config(&ec2.url()), &environment);
     let reason = strategy.wait_for_health("degraded");
     assert!(reason.contains("RequestExpired Expired."), "{reason}");
@@ -253,12 +246,8 @@ fn the_policy_of_the_guide_is_sufficient() {
     // From now on, moto requires authentication.
     cloud.post("/moto-api/reset-auth", &[], "0".to_owned());
     let strategy = |key: &str, secret: &str| {
-        let environment = [
-            NO_METADATA,
-            ("AWS_REGION", "eu-west-1"),
-            ("AWS_ACCESS_KEY_ID", key),
-            ("AWS_SECRET_ACCESS_KEY", secret),
-        ];
+        let environment =
+            [("AWS_REGION", "eu-west-1"), ("AWS_ACCESS_KEY_ID", key), ("AWS_SECRET_ACCESS_KEY", secret)];
         let filters = json!({ "instance-type": ["m1.small", "a b+c/d&e=f"] });
         let config = json!({ "filters": filters, "name": "{id}@{ip}", "endpoint": cloud.url() });
         StrategyProcess::start(&config, &environment)

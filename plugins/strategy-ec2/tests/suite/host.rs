@@ -15,7 +15,8 @@ use tempfile::TempDir;
 
 use crate::{
     cloud::Cloud,
-    strategy_process::{DEADLINE, KEYS, assert_isolated, built},
+    server::{Reply, Server},
+    strategy_process::{DEADLINE, KEYS, NO_METADATA, assert_isolated, built},
 };
 
 /// Time between two checks.
@@ -28,7 +29,7 @@ struct Daemon {
 }
 
 impl Daemon {
-    fn start(config: &str) -> Self {
+    fn start(config: &str, endpoint: &str) -> Self {
         assert_isolated();
         let scratch = tempfile::tempdir().unwrap();
         let plugins = scratch.path().join("plugins");
@@ -44,6 +45,7 @@ impl Daemon {
             .current_dir(scratch.path())
             .args(["run", "--config", "host.toml", "--plugins", "plugins", "--listen", "unix:api.sock"])
             .envs(KEYS)
+            .envs([NO_METADATA, ("AWS_ENDPOINT_URL", endpoint)])
             .env("AWS_REGION", "eu-west-1")
             .env("XDG_STATE_HOME", scratch.path())
             .stdout(log.try_clone().unwrap())
@@ -109,14 +111,13 @@ fn the_configurations_of_the_guide_start() {
     let config = config
         .replace("secret = { file = \"/etc/cluster-host/secret\" }", "failure_detector.secret = \"test\"")
         .replace("[node]", "[node]\ninterface = \"127.0.0.1\"");
-    let daemon = Daemon::start(&config);
+    let aws = Server::start(|_| Reply::new(400, ""));
+    let daemon = Daemon::start(&config, &aws.url());
     let end = Instant::now() + DEADLINE;
-    // Without a network, the first lookup of each topology fails.
     let log = || fs::read_to_string(daemon.scratch.path().join("host.log")).unwrap();
-    while !["ec2", "ecs"]
-        .iter()
-        .all(|service| log().contains(&format!("https://{service}.eu-west-1.amazonaws.com")))
-    {
+    let is_asked =
+        |scope| aws.requests().iter().any(|request| request.headers["authorization"].contains(scope));
+    while !["/eu-west-1/ec2/", "/eu-west-1/ecs/"].into_iter().all(is_asked) {
         assert!(Instant::now() < end, "{}", log());
         thread::sleep(POLL_INTERVAL);
     }
@@ -126,7 +127,7 @@ fn the_configurations_of_the_guide_start() {
 fn started_instances_join_and_terminated_instances_leave() {
     let (cloud, region) = (Cloud::shared(), "ap-south-1");
     let mut ids = cloud.run_tagged(region, 3, &[("cluster", "shop"), ("role", "web")]);
-    let daemon = Daemon::start(&format!(
+    let config = format!(
         r#"
         [topologies.shop]
         strategy = "ec2"
@@ -136,11 +137,10 @@ fn started_instances_join_and_terminated_instances_leave() {
         filters = {{ "tag:cluster" = ["shop"] }}
         name = "{{tag.role}}-{{id}}@{{ip}}"
         regions = ["{region}"]
-        endpoint = "{}"
         polling_interval = "100ms"
-        "#,
-        cloud.url()
-    ));
+        "#
+    );
+    let daemon = Daemon::start(&config, &cloud.url());
     daemon.wait_up(&ids);
     let member = daemon.run_command(&["members"]).unwrap()["members"][0].clone();
     assert!(member["name"].as_str().unwrap().starts_with("web-i-"), "{member:#}");

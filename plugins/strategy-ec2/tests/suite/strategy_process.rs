@@ -19,6 +19,8 @@ use tempfile::TempDir;
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Process of the strategy. It ends when this value is dropped.
+///
+/// The metadata service is disabled, unless the environment names a mock of it.
 pub(crate) struct StrategyProcess {
     child: Child,
     /// The process ends when its standard input ends.
@@ -39,6 +41,9 @@ pub(crate) struct View {
 pub(crate) const KEYS: [(&str, &str); 2] =
     [("AWS_ACCESS_KEY_ID", "AKIATEST"), ("AWS_SECRET_ACCESS_KEY", "secret")];
 
+/// Disables the metadata service, which is the last source of credentials and of the region.
+pub(crate) const NO_METADATA: (&str, &str) = ("AWS_EC2_METADATA_DISABLED", "true");
+
 impl StrategyProcess {
     /// Starts `ec2` with an empty home directory and only these environment variables.
     pub(crate) fn start(config: &Value, environment: &[(&str, &str)]) -> Self {
@@ -57,11 +62,13 @@ impl StrategyProcess {
 
     fn spawn(strategy: &str, home: TempDir, config: &Value, environment: &[(&str, &str)]) -> Self {
         assert_isolated();
+        let mocks_metadata = environment.iter().any(|(name, _)| *name == "AWS_EC2_METADATA_SERVICE_ENDPOINT");
         let mut child = Command::new(built("examples/run_strategy"))
             .arg(strategy)
             .arg(config.to_string())
             .env_clear()
             .env("HOME", home.path())
+            .envs((!mocks_metadata).then_some(NO_METADATA))
             .envs(environment.iter().copied())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -147,6 +154,7 @@ pub(crate) fn config_errors(config: &Value) -> String {
     let mut child = Command::new(built("examples/run_strategy"))
         .arg("ec2")
         .arg(config.to_string())
+        .envs([NO_METADATA])
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
