@@ -1,6 +1,6 @@
 //! The `ec2` strategy, which finds running Amazon EC2 instances.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, net::Ipv6Addr, time::Duration};
 
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result, View,
@@ -65,6 +65,18 @@ enum InstanceAddress {
     Ipv6,
 }
 
+/// One of an instance's IPv6 addresses. The fields are in order of precedence, and the lowest candidate wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Ipv6Candidate<'a> {
+    /// Each network card numbers its devices from 0, and the primary interface is on card 0.
+    card: u32,
+    device: u32,
+    is_secondary: bool,
+    address: Ipv6Addr,
+    /// The address as AWS spells it, which becomes part of the node's name.
+    text: &'a str,
+}
+
 fn default_page_size() -> u16 {
     1000
 }
@@ -119,7 +131,7 @@ impl PagedList for Ec2Config {
             items(root, "reservationSet").flat_map(|reservation| items(reservation, "instancesSet"));
         Ok(Page {
             items: instances.map(|instance| item(instance, self.address)).collect(),
-            next_token: text(root, "nextToken").map(str::to_owned),
+            next_token: text(root, &["nextToken"]).map(str::to_owned),
         })
     }
 }
@@ -152,26 +164,50 @@ impl Ec2Config {
 
 fn item(instance: Element<'_, '_>, address: InstanceAddress) -> Item {
     let ip = match address {
-        InstanceAddress::Private => "privateIpAddress",
-        InstanceAddress::Public => "ipAddress",
-        InstanceAddress::Ipv6 => "ipv6Address",
+        InstanceAddress::Private => text(instance, &["privateIpAddress"]),
+        InstanceAddress::Public => text(instance, &["ipAddress"]),
+        InstanceAddress::Ipv6 => text(instance, &["ipv6Address"]).or_else(|| interface_ipv6(instance)),
     };
-    let elements = [("ip", ip), ("id", "instanceId"), ("type", "instanceType"), ("zone", "availabilityZone")];
+    let values = [
+        ("ip", ip),
+        ("id", text(instance, &["instanceId"])),
+        ("type", text(instance, &["instanceType"])),
+        ("zone", text(instance, &["placement", "availabilityZone"])),
+    ];
     let mut attributes = Attributes::new();
-    for (key, element) in elements {
-        if let Some(value) = text(instance, element) {
+    for (key, value) in values {
+        if let Some(value) = value {
             attributes.insert(key.to_owned(), value.to_owned());
         }
     }
     for tag in items(instance, "tagSet") {
-        if let Some(key) = text(tag, "key") {
-            attributes.insert(format!("tag.{key}"), text(tag, "value").unwrap_or_default().to_owned());
+        if let Some(key) = text(tag, &["key"]) {
+            attributes.insert(format!("tag.{key}"), text(tag, &["value"]).unwrap_or_default().to_owned());
         }
     }
-    let state = instance.children().find(|child| child.has_tag_name("instanceState"));
-    let is_stopping =
-        state.and_then(|state| text(state, "name")).is_some_and(|name| STOPPING.contains(&name));
+    let is_stopping = text(instance, &["instanceState", "name"]).is_some_and(|name| STOPPING.contains(&name));
     Item { attributes, condition: if is_stopping { Condition::Stopping } else { Condition::Ready } }
+}
+
+/// Chooses an IPv6 address among those of an instance's network interfaces, which EC2 lists in
+/// [any order](https://docs.aws.amazon.com/AWSEC2/latest/APIReference/API_DescribeInstances.html).
+fn interface_ipv6<'a>(instance: Element<'a, '_>) -> Option<&'a str> {
+    let candidates = items(instance, "networkInterfaceSet").flat_map(|interface| {
+        items(interface, "ipv6AddressesSet").filter_map(move |entry| ipv6_candidate(interface, entry))
+    });
+    Some(candidates.min()?.text)
+}
+
+fn ipv6_candidate<'a>(interface: Element<'a, '_>, entry: Element<'a, '_>) -> Option<Ipv6Candidate<'a>> {
+    let index = |name| text(interface, &["attachment", name])?.parse().ok();
+    let address = text(entry, &["ipv6Address"])?;
+    Some(Ipv6Candidate {
+        card: index("networkCardIndex").unwrap_or(0),
+        device: index("deviceIndex").unwrap_or(u32::MAX),
+        is_secondary: text(entry, &["isPrimaryIpv6"]) != Some("true"),
+        address: address.parse().ok()?,
+        text: address,
+    })
 }
 
 /// Returns the items of a list such as `<tagSet><item>…</item></tagSet>`.
@@ -180,7 +216,67 @@ fn items<'a, 'xml>(parent: Element<'a, 'xml>, name: &str) -> impl Iterator<Item 
     lists.flat_map(|list| list.children()).filter(Element::is_element)
 }
 
-/// Returns the text of the child with this name, falling back to the first such descendant.
-fn text<'a>(parent: Element<'a, '_>, name: &str) -> Option<&'a str> {
-    parent.children().chain(parent.descendants()).find(|element| element.has_tag_name(name))?.text()
+/// Returns the text at an exact path, since nested elements reuse names such as `privateIpAddress`.
+fn text<'a>(parent: Element<'a, '_>, path: &[&str]) -> Option<&'a str> {
+    let mut element = parent;
+    for name in path {
+        element = element.children().find(|child| child.has_tag_name(*name))?;
+    }
+    element.text()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns an `InstanceNetworkInterface` as in the API reference. Each address comes with its `isPrimaryIpv6`.
+    fn interface(card: u32, device: u32, addresses: &[(&str, bool)]) -> String {
+        let mut entries = String::new();
+        for (address, is_primary) in addresses {
+            entries += &format!(
+                "<item><ipv6Address>{address}</ipv6Address><isPrimaryIpv6>{is_primary}</isPrimaryIpv6></item>"
+            );
+        }
+        format!(
+            "<item><privateIpAddress>10.0.{card}.{device}</privateIpAddress>\
+             <attachment><deviceIndex>{device}</deviceIndex><networkCardIndex>{card}</networkCardIndex></attachment>\
+             <ipv6AddressesSet>{entries}</ipv6AddressesSet></item>"
+        )
+    }
+
+    fn ip(address: InstanceAddress, interfaces: &str, own_elements: &str) -> Option<String> {
+        let xml =
+            format!("<item><networkInterfaceSet>{interfaces}</networkInterfaceSet>{own_elements}</item>");
+        item(Document::parse(&xml).unwrap().root_element(), address).attributes.remove("ip")
+    }
+
+    #[test]
+    fn the_ipv6_address_does_not_depend_on_the_order_of_the_reply() {
+        let lowest = [("2001:db8::1", true)];
+        let cases = [
+            // The primary address wins over a lower one, and device 0 over another device.
+            (vec![("2001:db8::3", true), ("2001:db8::2", false)], interface(0, 1, &lowest), "2001:db8::3"),
+            // Addresses are compared as numbers. Device 0 of another card isn't the primary interface.
+            (vec![("2001:db8::9", false), ("2001:db8::10", false)], interface(1, 0, &lowest), "2001:db8::9"),
+            (vec![], interface(0, 1, &lowest), "2001:db8::1"),
+        ];
+        for (mut addresses, other, expected) in cases {
+            for _ in 0..2 {
+                addresses.reverse();
+                let primary = interface(0, 0, &addresses);
+                for interfaces in [format!("{primary}{other}"), format!("{other}{primary}")] {
+                    assert_eq!(ip(InstanceAddress::Ipv6, &interfaces, "").unwrap(), expected, "{interfaces}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn an_interface_does_not_override_the_instances_own_address() {
+        let second = interface(0, 1, &[("2001:db8::1", true)]);
+        let own = "<ipv6Address>2001:db8::7</ipv6Address>";
+        assert_eq!(ip(InstanceAddress::Ipv6, &second, own).unwrap(), "2001:db8::7");
+        // An instance in an IPv6-only subnet has no private IPv4 address.
+        assert_eq!(ip(InstanceAddress::Private, &second, own), None);
+    }
 }
