@@ -11,8 +11,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{
-    api::Api,
+    api::{Api, Service},
     lookup::{self, Attributes, Condition, Item, Page, PagedList},
+    session::SessionCache,
 };
 
 const CONTENT_TYPE: &str = "application/x-www-form-urlencoded; charset=utf-8";
@@ -22,7 +23,10 @@ const GROUP_FILTER: &str = "tag:aws:autoscaling:groupName";
 const STOPPING: [&str; 2] = ["shutting-down", "stopping"];
 
 /// The `ec2` strategy.
-pub struct Ec2;
+#[derive(Default)]
+pub struct Ec2 {
+    sessions: SessionCache,
+}
 
 /// Finds running Amazon EC2 instances.
 #[derive(Deserialize, JsonSchema)]
@@ -49,7 +53,7 @@ pub struct Ec2Config {
     /// Instances per page, 5 to 1000.
     #[serde(default = "default_page_size")]
     page_size: u16,
-    /// API URL. Default: `AWS_ENDPOINT_URL`, or `https://ec2.{region}.amazonaws.com`.
+    /// API URL, which may contain `{region}`. Default: the one in your AWS settings, or the region's public API.
     endpoint: Option<String>,
     /// HTTP client options, such as `{ timeout = "5s", retries = 4 }`.
     #[serde(default)]
@@ -90,7 +94,7 @@ impl Discover for Ec2 {
     type Config = Ec2Config;
 
     fn new(_: &Ec2Config) -> Result<Self> {
-        Ok(Self)
+        Ok(Self::default())
     }
 
     fn timeout(config: &Ec2Config) -> Duration {
@@ -113,8 +117,11 @@ impl Discover for Ec2 {
     }
 
     async fn discover(&mut self, config: &Ec2Config, ctx: &Context) -> Result<View> {
-        let apis = Api::in_regions("ec2", &config.regions, config.endpoint.as_deref(), &config.http).await?;
-        lookup::discover(std::slice::from_ref(config), &apis, &config.name, ctx).await
+        let session = self.sessions.current(&config.regions).await?;
+        let service =
+            Service { name: "ec2", endpoint: config.endpoint.as_deref(), http: &config.http, session };
+        let listings = lookup::list_regions(std::slice::from_ref(config), service).await;
+        lookup::view(listings, &config.name, ctx)
     }
 }
 

@@ -12,8 +12,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
-    api::Api,
+    api::{Api, Service},
     lookup::{self, Attributes, Condition, Item, Page, PagedList},
+    session::SessionCache,
 };
 
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
@@ -21,7 +22,10 @@ const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 const PAGE_TASKS_MAX: usize = 100;
 
 /// The `ecs` strategy.
-pub struct Ecs;
+#[derive(Default)]
+pub struct Ecs {
+    sessions: SessionCache,
+}
 
 /// Finds running Amazon ECS tasks. They must use the `awsvpc` network mode.
 #[derive(Deserialize, JsonSchema)]
@@ -42,7 +46,7 @@ pub struct EcsConfig {
     /// Delay between lookups, ±10 %.
     #[serde(default = "lookup::default_polling_interval")]
     polling_interval: ConfigDuration,
-    /// API URL. Default: `AWS_ENDPOINT_URL`, or `https://ecs.{region}.amazonaws.com`.
+    /// API URL, which may contain `{region}`. Default: the one in your AWS settings, or the region's public API.
     endpoint: Option<String>,
     /// HTTP client options, such as `{ timeout = "5s", retries = 4 }`.
     #[serde(default)]
@@ -114,7 +118,7 @@ impl Discover for Ecs {
     type Config = EcsConfig;
 
     fn new(_: &EcsConfig) -> Result<Self> {
-        Ok(Self)
+        Ok(Self::default())
     }
 
     fn timeout(config: &EcsConfig) -> Duration {
@@ -133,10 +137,13 @@ impl Discover for Ecs {
     }
 
     async fn discover(&mut self, config: &EcsConfig, ctx: &Context) -> Result<View> {
-        let apis = Api::in_regions("ecs", &config.regions, config.endpoint.as_deref(), &config.http).await?;
+        let session = self.sessions.current(&config.regions).await?;
+        let service =
+            Service { name: "ecs", endpoint: config.endpoint.as_deref(), http: &config.http, session };
         // In this order, we can't miss a task that starts stopping between the two requests.
         let lists = ["RUNNING", "STOPPED"].map(|desired_status| TaskList { config, desired_status });
-        lookup::discover(&lists, &apis, &config.name, ctx).await
+        let listings = lookup::list_regions(&lists, service).await;
+        lookup::view(listings, &config.name, ctx)
     }
 }
 

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use cluster_sdk::{ConfigDuration, Context, NameTemplate, Node, Placeholders, Result, View, anyhow::bail};
+use cluster_sdk::{
+    ConfigDuration, Context, Error, NameTemplate, Node, Placeholders, Result, View, anyhow::bail,
+};
 
-use crate::api::Api;
+use crate::api::{Api, Service};
 
 /// The maximum number of pages per region.
 const PAGES_MAX: usize = 1_000;
@@ -32,6 +34,14 @@ pub(crate) struct Page {
     pub(crate) next_token: Option<String>,
 }
 
+/// What a lookup found in one region.
+#[derive(Default)]
+pub(crate) struct Listing {
+    pub(crate) items: Vec<Item>,
+    /// Why the items are incomplete, if they are.
+    pub(crate) error: Option<Error>,
+}
+
 /// A list that a service returns in pages.
 pub(crate) trait PagedList {
     /// Requests a page. The first page has no token.
@@ -42,39 +52,59 @@ pub(crate) fn default_polling_interval() -> ConfigDuration {
     ConfigDuration::from_secs(30)
 }
 
-/// Returns the nodes in all regions. If a page fails, the result is partial, so that no node is removed.
-pub(crate) async fn discover(
-    lists: &[impl PagedList],
-    apis: &[Api<'_>],
-    template: &NameTemplate<impl Placeholders>,
-    ctx: &Context,
-) -> Result<View> {
-    let mut items = Vec::new();
-    let mut first_error = None;
-    for api in apis {
-        for list in lists {
-            if let Err(err) = add_pages(list, api, &mut items).await {
-                first_error.get_or_insert(err.context(format!("region {}", api.region)));
-                break;
-            }
-        }
+/// Lists the instances or tasks in each of the session's regions.
+pub(crate) async fn list_regions(lists: &[impl PagedList], service: Service<'_>) -> Vec<Listing> {
+    let mut listings = Vec::new();
+    for region in &service.session.regions {
+        listings.push(list_region(lists, service, region).await);
     }
-    let nodes = items.iter().filter_map(|item| node(item, template, ctx)).collect();
-    ctx.view_unless_failed(nodes, first_error)
+    listings
 }
 
-/// Adds each page's items, stopping at the first page that fails.
-async fn add_pages(list: &impl PagedList, api: &Api<'_>, items: &mut Vec<Item>) -> Result<()> {
+/// Lists one region's instances or tasks, stopping at the first page that fails.
+async fn list_region(lists: &[impl PagedList], service: Service<'_>, region: &str) -> Listing {
+    let mut listing = Listing::default();
+    if let Err(err) = add_lists(lists, service, region, &mut listing).await {
+        listing.error = Some(err.context(format!("region {region}")));
+    }
+    listing
+}
+
+async fn add_lists(
+    lists: &[impl PagedList],
+    service: Service<'_>,
+    region: &str,
+    listing: &mut Listing,
+) -> Result<()> {
+    let api = Api::new(service, region).await?;
+    for list in lists {
+        add_pages(list, &api, listing).await?;
+    }
+    Ok(())
+}
+
+async fn add_pages(list: &impl PagedList, api: &Api<'_>, listing: &mut Listing) -> Result<()> {
     let mut token = None;
     for _ in 0..PAGES_MAX {
         let page = list.page(api, token.as_deref()).await?;
-        items.extend(page.items);
+        listing.items.extend(page.items);
         token = page.next_token.filter(|token| !token.is_empty());
         if token.is_none() {
             return Ok(());
         }
     }
     bail!("the list has more than {PAGES_MAX} pages")
+}
+
+/// Returns the nodes in the listings. If one is incomplete, the view is partial, so that no node is removed.
+pub(crate) fn view(
+    listings: Vec<Listing>,
+    template: &NameTemplate<impl Placeholders>,
+    ctx: &Context,
+) -> Result<View> {
+    let items = listings.iter().flat_map(|listing| &listing.items);
+    let nodes = items.filter_map(|item| node(item, template, ctx)).collect();
+    ctx.view_unless_failed(nodes, listings.into_iter().find_map(|listing| listing.error))
 }
 
 /// Converts an instance or task to a node. If no name can be built, the topology shows why.

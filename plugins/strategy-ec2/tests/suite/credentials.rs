@@ -1,15 +1,17 @@
-//! Tests of all sources of credentials, and of the signature, which moto verifies.
+//! Tests of all sources of credentials, of the proxy and endpoint settings, and of the signature, which moto verifies.
 
 use std::{
     fs,
     sync::atomic::{AtomicUsize, Ordering},
+    time::{Duration, SystemTime},
 };
 
+use aws_sdk_sts::primitives::{DateTime, DateTimeFormat};
 use serde_json::{Value, json};
 
 use crate::{
     cloud::{Cloud, texts},
-    server::{Reply, Server},
+    server::{Reply, Request, Server},
     strategy_process::{KEYS, StrategyProcess},
 };
 
@@ -34,16 +36,46 @@ fn wait_for_signature(strategy: &StrategyProcess, ec2: &Server) -> (String, Stri
     (key, region, request.headers.get("x-amz-security-token").cloned())
 }
 
-fn expiry() -> &'static str {
-    "2099-01-01T00:00:00Z"
+fn role_credentials(key: &str) -> String {
+    expiring_credentials(key, Duration::from_secs(6 * 3600))
 }
 
-fn role_credentials(key: &str) -> String {
-    let (token, expiry) = (format!("token of {key}"), expiry());
+fn expiring_credentials(key: &str, lifetime: Duration) -> String {
+    let expiry = DateTime::from(SystemTime::now() + lifetime).fmt(DateTimeFormat::DateTime).unwrap();
+    let token = format!("token of {key}");
     let credentials = json!({
         "Code": "Success", "AccessKeyId": key, "SecretAccessKey": "s", "Token": token, "Expiration": expiry,
     });
     credentials.to_string()
+}
+
+fn answer_as_metadata_service(request: &Request) -> Reply {
+    let token = request.headers.get("x-aws-ec2-metadata-token").map(String::as_str);
+    match (request.method.as_str(), request.path.as_str()) {
+        ("PUT", "/latest/api/token") => {
+            let ttl = request.headers["x-aws-ec2-metadata-token-ttl-seconds"].clone();
+            Reply {
+                headers: vec![("x-aws-ec2-metadata-token-ttl-seconds", ttl)],
+                ..Reply::new(200, "secret-token")
+            }
+        }
+        _ if token != Some("secret-token") => Reply::new(401, ""),
+        (_, "/latest/meta-data/placement/region") => Reply::new(200, "ap-east-1"),
+        (_, path) if path.trim_end_matches('/').ends_with("/iam/security-credentials") => {
+            Reply::new(200, "shop-role")
+        }
+        (_, path) if path.ends_with("/shop-role") => Reply::new(200, role_credentials("ASIAINSTANCE")),
+        _ => Reply::new(404, ""),
+    }
+}
+
+/// Starts `ec2` with the role that a container's agent hands out.
+fn start_in_container(config: &Value, agent: &Server) -> StrategyProcess {
+    let address = format!("{}/", agent.url());
+    StrategyProcess::start(
+        config,
+        &[("AWS_REGION", "eu-west-1"), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &address)],
+    )
 }
 
 /// The error contains all sources that were tried, and no list is reported.
@@ -114,25 +146,7 @@ fn reads_credentials_and_region_from_a_profile() {
 #[test]
 fn reads_credentials_and_region_from_the_instance_metadata() {
     let ec2 = start_empty_ec2();
-    let metadata = Server::start(|request| {
-        let token = request.headers.get("x-aws-ec2-metadata-token").map(String::as_str);
-        match (request.method.as_str(), request.path.as_str()) {
-            ("PUT", "/latest/api/token") => {
-                let ttl = request.headers["x-aws-ec2-metadata-token-ttl-seconds"].clone();
-                Reply {
-                    headers: vec![("x-aws-ec2-metadata-token-ttl-seconds", ttl)],
-                    ..Reply::new(200, "secret-token")
-                }
-            }
-            _ if token != Some("secret-token") => Reply::new(401, ""),
-            (_, "/latest/meta-data/placement/region") => Reply::new(200, "ap-east-1"),
-            (_, path) if path.trim_end_matches('/').ends_with("/iam/security-credentials") => {
-                Reply::new(200, "shop-role")
-            }
-            (_, path) if path.ends_with("/shop-role") => Reply::new(200, role_credentials("ASIAINSTANCE")),
-            _ => Reply::new(404, ""),
-        }
-    });
+    let metadata = Server::start(answer_as_metadata_service);
     let strategy = StrategyProcess::start(
         &config(&ec2.url()),
         &[("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata.url())],
@@ -193,6 +207,126 @@ fn exchanges_a_kubernetes_token_for_credentials() {
     assert_eq!(request.value("WebIdentityToken").unwrap(), "a.jwt.token");
 }
 
+#[test]
+fn credentials_are_fetched_once_for_all_lookups_and_regions() {
+    let ec2 = start_empty_ec2();
+    let agent = Server::start(|_| Reply::new(200, role_credentials("ASIA")));
+    let mut config = config(&ec2.url());
+    config["regions"] = json!(["eu-west-1", "eu-west-2"]);
+    let _strategy = start_in_container(&config, &agent);
+    ec2.wait_for_requests(10);
+    assert_eq!(agent.requests().len(), 1);
+}
+
+/// The first credentials have a minute left, and their source fails twice before it hands out the next.
+#[test]
+fn expiring_credentials_stay_in_use_until_their_source_has_new_ones() {
+    let ec2 = start_empty_ec2();
+    let count = AtomicUsize::new(0);
+    let agent = Server::start(move |_| match count.fetch_add(1, Ordering::SeqCst) {
+        0 => Reply::new(200, expiring_credentials("ASIAOLD", Duration::from_secs(60))),
+        1 | 2 => Reply::new(404, ""),
+        _ => Reply::new(200, role_credentials("ASIANEW")),
+    });
+    let _strategy = start_in_container(&config(&ec2.url()), &agent);
+    let requests = ec2.wait_for_requests(5);
+    for (request, key) in requests.iter().zip(["ASIAOLD", "ASIAOLD", "ASIAOLD", "ASIANEW", "ASIANEW"]) {
+        assert!(request.headers["authorization"].contains(key), "{key}: {requests:#?}");
+    }
+    assert_eq!(agent.requests().len(), 4);
+}
+
+#[test]
+fn a_refusal_rereads_the_credentials_file() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("credentials");
+    let keys = |key| format!("[default]\naws_access_key_id = {key}\naws_secret_access_key = s\n");
+    fs::write(&file, keys("AKIAOLD")).unwrap();
+    let ec2 = Server::start(|request| {
+        if request.headers["authorization"].contains("AKIAOLD") {
+            return Reply::new(
+                401,
+                "<Response><Errors><Error><Code>AuthFailure</Code></Error></Errors></Response>",
+            );
+        }
+        Reply::new(200, "<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>")
+    });
+    let environment = [("AWS_REGION", "eu-west-1"), ("AWS_SHARED_CREDENTIALS_FILE", file.to_str().unwrap())];
+    let strategy = StrategyProcess::with_home(home, &config(&ec2.url()), &environment);
+    assert!(strategy.wait_for_health("degraded").contains("AuthFailure"));
+    fs::write(&file, keys("AKIANEW")).unwrap();
+    assert!(strategy.view().is_complete);
+}
+
+/// The profile assumes a role with the instance's or the container's credentials, so one lookup asks that source, STS
+/// and EC2. Only the proxy can answer for the last two.
+#[test]
+fn sts_is_asked_through_the_proxy_but_the_machines_own_role_is_not() {
+    const ASSUMED: &str = "<AssumeRoleResponse><AssumeRoleResult><Credentials>\
+                           <AccessKeyId>ASIAASSUMED</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
+                           <SessionToken>t</SessionToken><Expiration>2099-01-01T00:00:00Z</Expiration>\
+                           </Credentials></AssumeRoleResult></AssumeRoleResponse>";
+    let metadata = Server::start(answer_as_metadata_service);
+    let agent = Server::start(|_| Reply::new(200, role_credentials("ASIACONTAINER")));
+    let aws = Server::start(|_| Reply::new(403, "the request bypassed the proxy"));
+    for (source, key) in [("Ec2InstanceMetadata", "ASIAINSTANCE"), ("EcsContainer", "ASIACONTAINER")] {
+        let proxy = Server::start(|request| match request.value("Action").as_deref() {
+            Some("AssumeRole") => Reply::new(200, ASSUMED),
+            _ => Reply::new(200, "<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>"),
+        });
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join(".aws")).unwrap();
+        let profile = format!(
+            "[default]\nrole_arn = arn:aws:iam::123456789012:role/shop\ncredential_source = {source}\n"
+        );
+        fs::write(home.path().join(".aws/config"), profile).unwrap();
+        let environment = [
+            ("HTTP_PROXY", &*proxy.url()),
+            ("AWS_ENDPOINT_URL_STS", &aws.url()),
+            ("AWS_EC2_METADATA_SERVICE_ENDPOINT", &metadata.url()),
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &format!("{}/", agent.url())),
+        ];
+        let strategy = StrategyProcess::with_home(home, &config(&aws.url()), &environment);
+        assert!(strategy.view().is_complete);
+
+        let requests = proxy.requests();
+        assert!(requests.iter().all(|request| request.path.starts_with(&aws.url())), "{requests:#?}");
+        assert!(requests[0].headers["authorization"].contains(key), "{requests:#?}");
+        assert!(requests[1].headers["authorization"].contains("ASIAASSUMED"), "{requests:#?}");
+    }
+}
+
+/// The order is that of <https://docs.aws.amazon.com/sdkref/latest/guide/feature-ss-endpoints.html>.
+#[test]
+fn the_most_specific_endpoint_setting_wins() {
+    let places = ["option", "service-variable", "variable", "service-entry", "entry"];
+    for first in 0..places.len() {
+        let ec2 = start_empty_ec2();
+        let url = |place| places[first..].contains(&place).then(|| format!("{}/{place}", ec2.url()));
+        let mut config = config("");
+        config["endpoint"] = json!(url("option"));
+
+        let mut profile =
+            format!("[default]\nregion = eu-west-1\nendpoint_url = {}\n", url("entry").unwrap());
+        if let Some(url) = url("service-entry") {
+            profile += &format!("services = mocks\n[services mocks]\nec2 =\n  endpoint_url = {url}\n");
+        }
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join(".aws")).unwrap();
+        fs::write(home.path().join(".aws/config"), profile).unwrap();
+
+        let variables = [
+            ("AWS_ENDPOINT_URL_EC2", url("service-variable")),
+            ("AWS_ENDPOINT_URL", url("variable")),
+            ("AWS_ENDPOINT_URL_ECS", Some(format!("{}/other-service", ec2.url()))),
+        ];
+        let mut environment = KEYS.to_vec();
+        environment.extend(variables.iter().filter_map(|(name, url)| Some((*name, url.as_deref()?))));
+        let _strategy = StrategyProcess::with_home(home, &config, &environment);
+        assert_eq!(ec2.wait_for_requests(1)[0].path, format!("/{}", places[first]));
+    }
+}
+
 /// The new credentials are used without a restart.
 #[test]
 fn expired_credentials_are_an_error_until_they_are_renewed() {
@@ -211,9 +345,7 @@ fn expired_credentials_are_an_error_until_they_are_renewed() {
             Reply::new(200, "<DescribeInstancesResponse><reservationSet/></DescribeInstancesResponse>")
         }
     });
-    let address = format!("{}/", agent.url());
-    let environment = [("AWS_REGION", "eu-west-1"), ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &address)];
-    let strategy = StrategyProcess::start(&config(&ec2.url()), &environment);
+    let strategy = start_in_container(&config(&ec2.url()), &agent);
     let reason = strategy.wait_for_health("degraded");
     assert!(reason.contains("RequestExpired Expired."), "{reason}");
     assert!(strategy.view().is_complete);

@@ -6,7 +6,10 @@ use std::{
     net::{TcpListener, TcpStream},
     sync::{Arc, Mutex},
     thread,
+    time::{Duration, Instant},
 };
+
+use crate::strategy_process::DEADLINE;
 
 /// Received request.
 #[derive(Debug, Clone)]
@@ -58,6 +61,17 @@ impl Server {
 
     pub(crate) fn requests(&self) -> Vec<Request> {
         self.requests.lock().unwrap().clone()
+    }
+
+    /// Waits until at least `count` requests have arrived, and returns them.
+    #[track_caller]
+    pub(crate) fn wait_for_requests(&self, count: usize) -> Vec<Request> {
+        let end = Instant::now() + DEADLINE;
+        while self.requests().len() < count {
+            assert!(Instant::now() < end, "expected {count} requests: {:#?}", self.requests());
+            thread::sleep(Duration::from_millis(10));
+        }
+        self.requests()
     }
 }
 
