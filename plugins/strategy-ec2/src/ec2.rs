@@ -48,7 +48,7 @@ pub struct Ec2Config {
     #[serde(default)]
     regions: Vec<String>,
     /// Delay between lookups, ±10 %.
-    #[serde(default = "lookup::default_polling_interval")]
+    #[serde(default = "default_polling_interval")]
     polling_interval: ConfigDuration,
     /// Instances per page, 5 to 1000.
     #[serde(default = "default_page_size")]
@@ -79,6 +79,10 @@ struct Ipv6Candidate<'a> {
     address: Ipv6Addr,
     /// The address as AWS spells it, which becomes part of the node's name.
     text: &'a str,
+}
+
+fn default_polling_interval() -> ConfigDuration {
+    lookup::DEFAULT_INTERVAL.into()
 }
 
 fn default_page_size() -> u16 {
@@ -121,7 +125,7 @@ impl Discover for Ec2 {
         let service =
             Service { name: "ec2", endpoint: config.endpoint.as_deref(), http: &config.http, session };
         let listings = lookup::list_regions(std::slice::from_ref(config), service).await;
-        lookup::view(listings, &config.name, ctx)
+        lookup::view(listings, &config.name, None, ctx)
     }
 }
 
@@ -139,6 +143,7 @@ impl PagedList for Ec2Config {
         Ok(Page {
             items: instances.map(|instance| item(instance, self.address)).collect(),
             next_token: text(root, &["nextToken"]).map(str::to_owned),
+            requests: 1,
         })
     }
 }

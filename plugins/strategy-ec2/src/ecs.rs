@@ -14,6 +14,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use crate::{
     api::{Api, Service},
     lookup::{self, Attributes, Condition, Item, Page, PagedList},
+    pace::Pace,
     session::SessionCache,
 };
 
@@ -22,9 +23,10 @@ const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 const PAGE_TASKS_MAX: usize = 100;
 
 /// The `ecs` strategy.
-#[derive(Default)]
 pub struct Ecs {
     sessions: SessionCache,
+    /// `None` if the user has set the interval.
+    pace: Option<Pace>,
 }
 
 /// Finds running Amazon ECS tasks. They must use the `awsvpc` network mode.
@@ -43,9 +45,9 @@ pub struct EcsConfig {
     /// Regions to search, such as `["eu-west-1", "eu-central-1"]`. Default: the one in your AWS settings.
     #[serde(default)]
     regions: Vec<String>,
-    /// Delay between lookups, ±10 %.
-    #[serde(default = "lookup::default_polling_interval")]
-    polling_interval: ConfigDuration,
+    /// Delay between lookups, ±10 %. Default: from "30s" up to "2m", growing with the number of tasks to stay within
+    /// half of the account's request quota.
+    polling_interval: Option<ConfigDuration>,
     /// API URL, which may contain `{region}`. Default: the one in your AWS settings, or the region's public API.
     endpoint: Option<String>,
     /// HTTP client options, such as `{ timeout = "5s", retries = 4 }`.
@@ -117,8 +119,11 @@ impl Discover for Ecs {
     const NAME: &'static str = "ecs";
     type Config = EcsConfig;
 
-    fn new(_: &EcsConfig) -> Result<Self> {
-        Ok(Self::default())
+    fn new(config: &EcsConfig) -> Result<Self> {
+        Ok(Self {
+            sessions: SessionCache::default(),
+            pace: config.polling_interval.is_none().then(Pace::default),
+        })
     }
 
     fn timeout(config: &EcsConfig) -> Duration {
@@ -126,7 +131,7 @@ impl Discover for Ecs {
     }
 
     fn interval(config: &EcsConfig) -> Duration {
-        config.polling_interval.get()
+        config.polling_interval.map_or(lookup::DEFAULT_INTERVAL, ConfigDuration::get)
     }
 
     fn validate(config: &EcsConfig, _: &LocalNode) -> Vec<ConfigError> {
@@ -143,7 +148,14 @@ impl Discover for Ecs {
         // In this order, we can't miss a task that starts stopping between the two requests.
         let lists = ["RUNNING", "STOPPED"].map(|desired_status| TaskList { config, desired_status });
         let listings = lookup::list_regions(&lists, service).await;
-        lookup::view(listings, &config.name, ctx)
+        if let Some(pace) = &mut self.pace {
+            pace.update(&listings);
+        }
+        lookup::view(listings, &config.name, self.pace.as_ref().and_then(Pace::note), ctx)
+    }
+
+    fn next_delay(&self, _failures: u32, default: Duration) -> Duration {
+        self.pace.as_ref().map_or(default, |pace| pace.stretch(default))
     }
 }
 
@@ -153,7 +165,11 @@ impl PagedList for TaskList<'_> {
         let tasks = self.config.describe_tasks(api, &listed.task_arns).await?;
         let item =
             |task: Task| Some(Item { condition: task.condition()?, attributes: task.into_attributes() });
-        Ok(Page { items: tasks.into_iter().filter_map(item).collect(), next_token: listed.next_token })
+        Ok(Page {
+            items: tasks.into_iter().filter_map(item).collect(),
+            next_token: listed.next_token,
+            requests: if listed.task_arns.is_empty() { 1 } else { 2 },
+        })
     }
 }
 

@@ -9,6 +9,7 @@ mod ec2;
 mod ecs;
 mod endpoint;
 mod lookup;
+mod pace;
 mod session;
 
 pub use ec2::{Ec2, Ec2Config};

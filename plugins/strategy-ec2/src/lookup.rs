@@ -1,13 +1,13 @@
 //! A single lookup of instances or tasks, across all pages and regions.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use cluster_sdk::{
-    ConfigDuration, Context, Error, NameTemplate, Node, Placeholders, Result, View, anyhow::bail,
-};
+use cluster_sdk::{Context, Error, NameTemplate, Node, Placeholders, Reason, Result, View, anyhow::bail};
 
 use crate::api::{Api, Service};
 
+/// The default time between lookups. It is long because the whole account shares one rate limit.
+pub(crate) const DEFAULT_INTERVAL: Duration = Duration::from_secs(30);
 /// The maximum number of pages per region.
 const PAGES_MAX: usize = 1_000;
 
@@ -32,12 +32,16 @@ pub(crate) enum Condition {
 pub(crate) struct Page {
     pub(crate) items: Vec<Item>,
     pub(crate) next_token: Option<String>,
+    /// How many requests it took to get this page.
+    pub(crate) requests: usize,
 }
 
 /// What a lookup found in one region.
 #[derive(Default)]
 pub(crate) struct Listing {
     pub(crate) items: Vec<Item>,
+    /// How many requests it took to get the items.
+    pub(crate) requests: usize,
     /// Why the items are incomplete, if they are.
     pub(crate) error: Option<Error>,
 }
@@ -46,10 +50,6 @@ pub(crate) struct Listing {
 pub(crate) trait PagedList {
     /// Requests a page. The first page has no token.
     async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page>;
-}
-
-pub(crate) fn default_polling_interval() -> ConfigDuration {
-    ConfigDuration::from_secs(30)
 }
 
 /// Lists the instances or tasks in each of the session's regions.
@@ -88,6 +88,7 @@ async fn add_pages(list: &impl PagedList, api: &Api<'_>, listing: &mut Listing) 
     for _ in 0..PAGES_MAX {
         let page = list.page(api, token.as_deref()).await?;
         listing.items.extend(page.items);
+        listing.requests += page.requests;
         token = page.next_token.filter(|token| !token.is_empty());
         if token.is_none() {
             return Ok(());
@@ -97,40 +98,51 @@ async fn add_pages(list: &impl PagedList, api: &Api<'_>, listing: &mut Listing) 
 }
 
 /// Returns the nodes in the listings. If one is incomplete, the view is partial, so that no node is removed.
+///
+/// Unless there is an error, the topology shows `note`, and why the last item without a name was skipped.
 pub(crate) fn view(
     listings: Vec<Listing>,
     template: &NameTemplate<impl Placeholders>,
+    note: Option<Reason>,
     ctx: &Context,
 ) -> Result<View> {
-    let items = listings.iter().flat_map(|listing| &listing.items);
-    let nodes = items.filter_map(|item| node(item, template, ctx)).collect();
-    ctx.view_unless_failed(nodes, listings.into_iter().find_map(|listing| listing.error))
+    let mut nodes = Vec::new();
+    let mut skipped = None;
+    for item in listings.iter().flat_map(|listing| &listing.items) {
+        match node(item, template) {
+            Ok(node) => nodes.push(node),
+            // It has already lost its address.
+            Err(_) if item.condition == Condition::Stopping => {}
+            Err(err) => skipped = item.attributes.get("id").map(|id| Reason::new(format!("{id}: {err}"))),
+        }
+    }
+
+    let error = listings.into_iter().find_map(|listing| listing.error);
+    if error.is_none()
+        && let Some(note) = Reason::join(note.into_iter().chain(skipped))
+    {
+        ctx.healthy_with_note(note);
+    }
+    ctx.view_unless_failed(nodes, error)
 }
 
-/// Converts an instance or task to a node. If no name can be built, the topology shows why.
-fn node(item: &Item, template: &NameTemplate<impl Placeholders>, ctx: &Context) -> Option<Node> {
+/// Converts an instance or task to a node.
+fn node(item: &Item, template: &NameTemplate<impl Placeholders>) -> Result<Node> {
     let Item { attributes, condition } = item;
-    let mut node = match template.name(attributes) {
-        Ok(name) => match condition {
-            Condition::Ready => Node::new(name),
-            Condition::Unhealthy => Node::new(name).with_not_ready(),
-            Condition::Stopping => Node::new(name).with_leaving(),
-        },
-        // It has already lost its address.
-        Err(_) if *condition == Condition::Stopping => return None,
-        Err(err) => {
-            ctx.healthy_with_note(format!("{}: {err}", attributes.get("id")?));
-            return None;
-        }
+    let name = template.name(attributes)?;
+    let mut node = match condition {
+        Condition::Ready => Node::new(name),
+        Condition::Unhealthy => Node::new(name).with_not_ready(),
+        Condition::Stopping => Node::new(name).with_leaving(),
     };
     if let Some(ip) = attributes.get("ip") {
         node = node.address(ip);
     }
-    Some(node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
+    Ok(node.with_attributes(attributes.iter().map(|(key, value)| (key.as_str(), value.as_str()))))
 }
 
 /// Returns the time limit for a lookup, which is enough for ten requests in a row to use up all their attempts.
-pub(crate) fn time_limit(http: &cluster_sdk::http::HttpClient) -> std::time::Duration {
+pub(crate) fn time_limit(http: &cluster_sdk::http::HttpClient) -> Duration {
     let options = http.options();
     options.timeout.get().saturating_mul(options.retries.saturating_add(1).saturating_mul(10))
 }

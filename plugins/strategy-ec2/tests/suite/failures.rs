@@ -115,3 +115,17 @@ fn an_invalid_response_is_an_error_and_not_an_empty_list() {
         assert!(reason.contains("unexpected response"), "{reason}");
     }
 }
+
+/// The first page only has an instance without an address, and the second page fails.
+#[test]
+fn a_skipped_instance_does_not_hide_an_error() {
+    const PAGE: &str = "<DescribeInstancesResponse><nextToken>second</nextToken><reservationSet><item>\
+                        <instancesSet><item><instanceId>i-1</instanceId></item></instancesSet>\
+                        </item></reservationSet></DescribeInstancesResponse>";
+    let ec2 = Server::start(|request| match request.value("NextToken") {
+        None => Reply::new(200, PAGE),
+        Some(_) => Reply::new(400, EXPIRED),
+    });
+    let reason = StrategyProcess::start(&config("eu-west-2", &ec2.url()), &KEYS).wait_for_health("degraded");
+    assert!(reason.contains("RequestExpired"), "{reason}");
+}

@@ -107,6 +107,35 @@ fn an_unhealthy_task_is_not_ready_and_a_stopping_one_is_leaving() {
     }
 }
 
+/// Each lookup of the 300 tasks takes seven requests, so ten a second would need an interval of 210 s.
+#[test]
+fn too_many_tasks_for_the_quota_get_a_note_unless_the_user_has_set_the_interval() {
+    let ecs = Server::start(|request| {
+        let body: Value = serde_json::from_str(&request.body).unwrap();
+        let response = if let Some(arns) = body["tasks"].as_array() {
+            let ids = arns.iter().map(|arn| arn.as_str().unwrap().trim_start_matches("task/"));
+            json!({ "tasks": Vec::from_iter(ids.map(|id| task(id, "RUNNING"))), "failures": [] })
+        } else if body["desiredStatus"] == "RUNNING" {
+            let start = body["nextToken"].as_str().map_or(0, |token| token.parse().unwrap());
+            let end = start + 100;
+            let arns = Vec::from_iter((start..end).map(|id| format!("task/t{id}")));
+            json!({ "taskArns": arns, "nextToken": (end < 300).then(|| end.to_string()) })
+        } else {
+            json!({ "taskArns": [] })
+        };
+        Reply::new(200, response.to_string())
+    });
+    let config = json!({ "cluster": "production", "name": "{id}@{ip}", "regions": ["eu-west-1"], "endpoint": ecs.url() });
+    let note = StrategyProcess::start_ecs(&config, &KEYS).wait_for_health("running");
+    assert!(note.starts_with("300 tasks") && note.contains("quota"), "{note}");
+
+    let strategy = start("eu-west-1", &ecs.url(), "service");
+    assert_eq!(strategy.wait_for_health("running"), "");
+    for _ in 0..3 {
+        assert_eq!(strategy.view().nodes.len(), 300);
+    }
+}
+
 fn task(id: &str, status: &str) -> Value {
     let interface = json!({ "details": [{ "name": "privateIPv4Address", "value": "10.0.0.1" }] });
     json!({ "taskArn": format!("task/{id}"), "lastStatus": status, "attachments": [interface] })
