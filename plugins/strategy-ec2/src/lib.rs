@@ -1,7 +1,7 @@
 //! The `ec2` and `ecs` strategies, which discover running Amazon EC2 instances and Amazon ECS tasks.
 //!
-//! The AWS SDK for Rust loads the settings and credentials, and signs the requests. `cluster-sdk` takes care of the polling interval,
-//! retries and errors.
+//! The AWS SDK for Rust loads the settings and credentials, and signs the requests. `cluster-sdk` takes care of the
+//! polling interval, retries and errors.
 
 mod api;
 mod credentials_client;

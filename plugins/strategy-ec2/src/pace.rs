@@ -8,8 +8,8 @@ use cluster_sdk::Reason;
 
 use crate::lookup::{DEFAULT_INTERVAL, Listing};
 
-/// Half of the [20 requests a second](https://docs.aws.amazon.com/AmazonECS/latest/APIReference/request-throttling.html)
-/// that `ListTasks` and `DescribeTasks` share in each account and region. The rest is for the account's other clients.
+/// Half of the 20 requests a second that `ListTasks` and `DescribeTasks` share in each account and region, which leaves
+/// the rest to other clients. See <https://docs.aws.amazon.com/AmazonECS/latest/APIReference/request-throttling.html>.
 const REQUESTS_PER_SECOND_MAX: u32 = 10;
 /// Any longer, and a new task would wait too long for the others to find it.
 const INTERVAL_MAX: Duration = Duration::from_secs(120);

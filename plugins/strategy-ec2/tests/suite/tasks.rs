@@ -125,7 +125,9 @@ fn too_many_tasks_for_the_quota_get_a_note_unless_the_user_has_set_the_interval(
         };
         Reply::new(200, response.to_string())
     });
-    let config = json!({ "cluster": "production", "name": "{id}@{ip}", "regions": ["eu-west-1"], "endpoint": ecs.url() });
+    let config = json!({
+        "cluster": "production", "name": "{id}@{ip}", "regions": ["eu-west-1"], "endpoint": ecs.url(),
+    });
     let note = StrategyProcess::start_ecs(&config, &KEYS).wait_for_health("running");
     assert!(note.starts_with("300 tasks") && note.contains("quota"), "{note}");
 
