@@ -43,6 +43,7 @@ mod address;
 mod allow;
 mod attributes;
 mod backoff;
+mod cleaning;
 #[cfg(feature = "membership")]
 mod connections;
 #[cfg(feature = "membership")]
@@ -56,6 +57,7 @@ mod event;
 #[cfg(feature = "membership")]
 mod explanation;
 mod health;
+mod host;
 #[cfg(feature = "membership")]
 mod inspection;
 #[cfg(feature = "serde")]
@@ -133,7 +135,9 @@ pub use self::{
         TAGS_ATTRIBUTE,
     },
     backoff::Backoff,
+    cleaning::{Flaws, shorten_record},
     health::Health,
+    host::{Address, Host, HostError, is_missing_value},
     name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName},
     node::{
         FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef,
@@ -141,5 +145,5 @@ pub use self::{
     },
     reason::{Reason, ReasonCode},
     time::Now,
-    view::{Changes, Completeness, NodeList, PARTS_MAX, Report, View},
+    view::{Changes, Completeness, MEMBERS_MAX_HELP, NodeList, PARTS_MAX, Report, View},
 };

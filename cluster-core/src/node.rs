@@ -25,11 +25,11 @@ pub const LIST_BYTES_MAX: usize = 1 << 30;
 const ADDED_BYTES_TYPICAL: usize = 256;
 
 // The reserved keys. They are part of the plugin ABI and of the wire formats.
-const ADDRESS: &str = ".address";
+pub(crate) const ADDRESS: &str = ".address";
 const CANDIDATE: &str = ".candidate";
 const DAEMON: &str = ".daemon";
 const FAILURE: &str = ".failure";
-const INCARNATION: &str = ".incarnation";
+pub(crate) const INCARNATION: &str = ".incarnation";
 const LEASE: &str = ".lease";
 const LEAVING: &str = ".leaving";
 const LEFT: &str = ".left";
@@ -160,6 +160,12 @@ impl Node {
     #[must_use]
     pub fn address(self, address: &str) -> Self {
         self.with_entry(ADDRESS, address)
+    }
+
+    /// Adds several addresses, like [`Node::address`], but copies the existing entries only once.
+    #[must_use]
+    pub fn with_addresses<'a>(self, addresses: impl IntoIterator<Item = &'a str>) -> Self {
+        self.with_entries(addresses.into_iter().map(|address| (Cow::Borrowed(ADDRESS), address)))
     }
 
     /// Sets the incarnation: a number that grows each time the node restarts.
@@ -304,8 +310,14 @@ impl Node {
     }
 
     fn retain_entries(&self, is_kept: impl Fn(&str, &str) -> bool) -> Self {
-        let kept = self.entries().filter(|(key, value)| is_kept(key, value));
-        Self::new(self.name.clone()).with_entries(kept.map(|(key, value)| (key.into(), value)))
+        Self::from_entries(self.name.clone(), self.entries().filter(|(key, value)| is_kept(key, value)))
+    }
+
+    pub(crate) fn from_entries<'a>(
+        name: NodeName,
+        entries: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Self {
+        Self::new(name).with_entries(entries.into_iter().map(|(key, value)| (key.into(), value)))
     }
 
     /// Returns the last value of a key.
@@ -447,8 +459,13 @@ impl Node {
         if entries.len() > NODE_BYTES_MAX {
             return Err(NodeError::TooLarge(0, entries.len()));
         }
-        check_entries(&name, entries)?;
-        Ok(Self { name, entries: entries.into() })
+        if raw_entries(entries).nth(NODE_ENTRIES_MAX).is_some() {
+            return Err(NodeError::TooManyEntries(name));
+        }
+        match invalid_key(entries)? {
+            Some(key) => Err(NodeError::BadEntry { node: name, key }),
+            None => Ok(Self { name, entries: entries.into() }),
+        }
     }
 
     /// Returns the node as pairs of keys and values, for a source that stores strings, such as a TXT record of
@@ -489,7 +506,7 @@ impl Node {
             pairs.into_iter().map(|(key, value)| (key.as_ref().to_owned(), value.as_ref().to_owned()));
         let mut pairs: BTreeMap<_, _> = owned.collect();
         let node = Self::try_new(&pairs.remove(NAME).ok_or(NodeError::NoName)?)?;
-        let node = pairs.remove(ADDRESS).unwrap_or_default().split_whitespace().fold(node, Self::address);
+        let node = node.with_addresses(pairs.remove(ADDRESS).unwrap_or_default().split_whitespace());
         let node = node.with_entries(pairs.iter().map(|(key, value)| (Cow::from(key), value.as_str())));
         // The pairs may come from anywhere, so check them like any other input.
         Self::from_entry_bytes(node.name, &node.entries)
@@ -598,14 +615,9 @@ fn next_entry<'a>(bytes: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
     Some((key, value))
 }
 
-fn check_entries(name: &NodeName, mut entries: &[u8]) -> Result<(), NodeError> {
-    let mut count = 0;
+/// Returns the key of the first entry that isn't valid.
+pub(crate) fn invalid_key(mut entries: &[u8]) -> Result<Option<String>, NodeError> {
     while !entries.is_empty() {
-        count += 1;
-        if count > NODE_ENTRIES_MAX {
-            return Err(NodeError::TooManyEntries(name.clone()));
-        }
-
         let (key, value) = next_entry(&mut entries).ok_or(NodeError::Malformed(0))?;
         let is_valid = match (str::from_utf8(key), str::from_utf8(value)) {
             (Ok(INCARNATION), Ok(number)) => number.parse::<u64>().is_ok(),
@@ -614,13 +626,10 @@ fn check_entries(name: &NodeName, mut entries: &[u8]) -> Result<(), NodeError> {
             _ => false,
         };
         if !is_valid {
-            return Err(NodeError::BadEntry {
-                node: name.clone(),
-                key: String::from_utf8_lossy(key).into_owned(),
-            });
+            return Ok(Some(String::from_utf8_lossy(key).into_owned()));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Appends a string after its length, cutting it off where a `u16` runs out.

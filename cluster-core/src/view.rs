@@ -7,15 +7,18 @@ use crate::{
     node::{LIST_BYTES_MAX, Node, NodeError, NodeRef, Readiness},
 };
 
-/// Maximum number of parts of a source, such as namespaces or DNS names. Each node has one bit for each part.
-pub const PARTS_MAX: usize = 64;
+/// Maximum number of parts of a source, such as namespaces, DNS names or hosts. Each part's list is compared with all
+/// of the topology's nodes.
+pub const PARTS_MAX: usize = 4096;
+/// Suggested fix for a list that has more nodes than its topology's `members_max`.
+pub const MEMBERS_MAX_HELP: &str = "correct the list, or raise members_max of the topology";
 
 /// Whether a list contains all nodes of the topology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Completeness {
     /// The list contains all nodes. A node that is absent is missing, and is removed later.
     Complete,
-    /// The list contains some of the nodes. Nodes that are absent do not change.
+    /// The list contains some of the nodes. Nodes that are absent do not change, and missing ones stay for now.
     Partial,
 }
 
@@ -34,8 +37,8 @@ pub enum Completeness {
 #[non_exhaustive]
 pub struct View {
     /// Part of the source that the list describes, such as a namespace or a DNS name. `None` means the whole
-    /// source. A source either always has parts or never. Until a part has answered, report an empty partial
-    /// list of it.
+    /// source. A source either always has parts or never. For a part that fails or hasn't answered yet, report an
+    /// empty partial list.
     pub part: Option<Arc<str>>,
     /// Whether the list contains all nodes.
     pub completeness: Completeness,
@@ -299,8 +302,8 @@ impl std::fmt::Debug for NodeList {
 }
 
 impl FromIterator<Node> for NodeList {
-    /// Sorts the nodes, and keeps one of each name. A node that exceeds a limit stays in the list, so that
-    /// the receiver rejects the report instead of removing the node.
+    /// Sorts the nodes, and keeps one of each name. A node that exceeds a limit stays in the list, for the
+    /// receiver to [clean](NodeList::clean).
     fn from_iter<I: IntoIterator<Item = Node>>(nodes: I) -> Self {
         let mut nodes: Vec<_> = nodes.into_iter().collect();
         nodes.sort_by(|a, b| a.name().cmp(b.name()));

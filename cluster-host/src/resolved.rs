@@ -202,9 +202,9 @@ fn desired_topology(
     has_detector: bool,
 ) -> DesiredTopology {
     let seeds = match config.seed_list() {
-        [] if config.reports_seeds() => SeedSource::Strategy,
-        [] => SeedSource::None,
-        seeds => SeedSource::List(seeds.to_vec()),
+        seeds if !seeds.is_empty() => SeedSource::List(seeds),
+        _ if config.reports_seeds() => SeedSource::Strategy,
+        _ => SeedSource::None,
     };
     // Giving up would stop the topology, although it's only waiting for its plugin.
     let restart =
@@ -223,6 +223,7 @@ fn desired_topology(
         allow: config.allow(),
         prune: config.prune.policy(),
         missing_is_leaving: config.missing_is_leaving(),
+        parts_may_be_empty: config.properties.parts_may_be_empty,
         members_max: config.members_max,
     }
 }

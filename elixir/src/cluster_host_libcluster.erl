@@ -32,6 +32,7 @@
          }).
 %% Names of modules that are more similar differ in about one character.
 -define(SIMILARITY_MIN, 0.96).
+-define(MISSING_VALUE,  "(null|NULL|None|nil|undefined)").
 -define(TOPOLOGY_KEYS,  [strategy, config, seeds, allow, connect, disconnect, list_nodes]).
 %% A selector for all objects, because none has this label. cluster-host refuses an empty selector.
 -define(ALL_OBJECTS, <<"!cluster-host/never-set">>).
@@ -274,7 +275,18 @@ is_domain(Value) ->
 %% Erlang connects two nodes only if both have short host names, or both have long ones.
 is_reachable(Node) ->
     IsLong = fun(Name) -> matches(Name, ".*@.*[.:].*") end,
-    matches(Node, "[^@\\s\"':]+@[^@\\s\"']+") andalso (not is_alive() orelse IsLong(Node) =:= IsLong(node())).
+    is_possible(Node) andalso (not is_alive() orelse IsLong(Node) =:= IsLong(node())).
+
+
+%% The daemon's rule for names (cluster-core/src/host.rs). It would refuse the whole config for one that breaks it.
+-spec is_possible(term()) -> boolean().
+is_possible(Node) ->
+    Basename = "(?!" ?MISSING_VALUE "@)[\\pL\\pN_][\\pL\\pN_.+/#-]*@",
+    Label = "[_-]*[\\pL\\pN][\\pL\\pN_-]*",
+    HostName = ["(?!" ?MISSING_VALUE "\\z)(?=.*\\pL|[^.]{12,}\\z)", Label, "(\\.", Label, ")*\\.?"],
+    IsAddress = fun([_, Host]) -> element(1, inet:parse_strict_address(unicode:characters_to_list(Host))) =:= ok end,
+    matches(Node, [Basename, HostName])
+        orelse (matches(Node, [Basename, "[^@]+"]) andalso IsAddress(string:split(text(Node), "@"))).
 
 
 %% Whether a value is an atom or a string that matches a pattern completely.

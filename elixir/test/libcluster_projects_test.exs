@@ -62,7 +62,8 @@ defmodule LibclusterProjectsTest do
   end
 
   test "a host that cannot be connected does not hide the others" do
-    hosts = [:"", @one, :"two@127.0.0.1\n", :short@localhost, :"127.0.0.1"]
+    impossible = [:"a@$POD.IP", :"a@10.9.0.256", :"a@127.0.0.1:4369", :"a@127.0.0.1,", :"null@127.0.0.1"]
+    hosts = [:"", @one, :"two@127.0.0.1\n", :short@localhost, :"127.0.0.1"] ++ impossible
     {a, found} = run(list: [strategy: Epmd, config: [hosts: hosts]])
     assert found == %{"list" => [@one]}
     wait_for_log(a, ~s(topologies.list: host "short@localhost" is ignored))

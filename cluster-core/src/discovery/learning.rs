@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 
 use super::{
+    parts::ListedBy,
     reported_node::{ReportedNode, Status},
     topology::{NodeChange, SeedStatus, Topology},
 };
@@ -104,8 +105,8 @@ impl Topology {
         for node in listed {
             let name = node.name().clone();
             changes.push(NodeChange::new(&name));
-            self.nodes
-                .insert(name, ReportedNode { is_hearsay: true, ..ReportedNode::new(node, false, 1, now) });
+            let reported = ReportedNode::new(node, false, ListedBy::Unknown, now);
+            self.nodes.insert(name, ReportedNode { is_hearsay: true, ..reported });
         }
         changes
     }

@@ -13,12 +13,14 @@
 //! | was known before the daemon restarted | `Restored` |
 //! | was reported by a source that was replaced | `Replaced` |
 //!
-//! The membership decides what that means for the member, and when the topology removes it.
+//! The membership decides what that means for the member, and when the topology removes it. A missing node's time only
+//! runs while its part keeps answering in full.
 //!
 //! The local node goes through the same states, so that its daemon sees what the others see. But it doesn't count toward
 //! `members_max`, and is never shown as missing.
 
 mod learning;
+mod parts;
 mod prune;
 mod report;
 mod reported_node;

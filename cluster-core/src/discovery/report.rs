@@ -4,11 +4,12 @@
 //! A report is either a list or incremental changes, and covers one part of the source. The [parent module](super)
 //! describes what becomes of a node that a report confirms or lacks.
 
-use std::sync::Arc;
+use std::{borrow::Cow, convert::identity, sync::Arc};
 
 use super::{
-    reported_node::{Absence, Parts, ReportedNode, Status},
-    topology::{Answer, CompleteAnswer, NodeChange, Topology, TopologySpec},
+    parts::{Answer, ListedBy, PartId},
+    reported_node::{Absence, ReportedNode, Status},
+    topology::{CompleteAnswer, NodeChange, Topology, TopologySpec, Trouble},
 };
 use crate::{
     allow::Allow,
@@ -18,10 +19,10 @@ use crate::{
     node::{Node, NodeError, NodeRef},
     reason::Reason,
     time::{Now, later},
-    view::{Changes, Completeness, NodeList, PARTS_MAX, Report, View},
+    view::{Changes, Completeness, MEMBERS_MAX_HELP, NodeList, PARTS_MAX, Report, View},
 };
 
-/// Why a report was refused. The membership is unchanged, and the topology is degraded.
+/// Why a report was refused. The members stay as they were, and the topology is degraded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReportRefused {
@@ -37,6 +38,24 @@ pub enum ReportRefused {
     /// The source has more than [`PARTS_MAX`] parts.
     #[error("report refused: a source has at most {PARTS_MAX} parts")]
     TooManyParts,
+    /// A list is longer than [`TopologySpec::members_max`], counted after `allow`.
+    #[error("the list has {nodes} nodes, but members_max is {members_max}")]
+    TooManyNodes {
+        /// The number of nodes in the list, without the local one.
+        nodes: usize,
+        /// The limit.
+        members_max: usize,
+    },
+}
+
+impl From<&ReportRefused> for Reason {
+    fn from(refused: &ReportRefused) -> Self {
+        let reason = Self::new(refused.to_string());
+        match refused {
+            ReportRefused::TooManyNodes { .. } => reason.with_help(MEMBERS_MAX_HELP),
+            _ => reason,
+        }
+    }
 }
 
 /// What a valid report has changed.
@@ -61,7 +80,7 @@ pub(crate) struct Living {
 struct Difference {
     /// Nodes that are new, described differently, or not confirmed yet.
     listed: Vec<Node>,
-    /// Known nodes that are not in the list.
+    /// Known nodes that are not in the list, but were or may have been in its part.
     missing: Vec<NodeName>,
 }
 
@@ -70,25 +89,26 @@ struct Difference {
 struct Confirmation {
     now: Now,
     /// The part that reports the node.
-    part: Parts,
+    part: PartId,
 }
 
 impl Topology {
-    /// Applies a report. A refusal, or hitting `members_max`, degrades the topology until the next report.
+    /// Applies a report. A refusal, or hitting `members_max`, degrades the topology until the next report. A refused list
+    /// counts as a failure of its part, which lasts until that part's next list.
     pub(crate) fn handle_report(
         &mut self,
         report: Report,
         living: impl Fn(&NodeName) -> Living,
         now: Now,
     ) -> Result<Accepted, ReportRefused> {
-        let accepted = self.admit(report).and_then(|report| match report {
-            Report::Reset(view) => self.handle_list(view, now),
+        let accepted = match report {
+            Report::Reset(view) => self.handle_list(&view, now),
             Report::Apply(changes) => self.handle_changes(&changes, living, now),
-        });
+        };
 
         self.refusal = match &accepted {
             Ok(accepted) => self.limit_reason(accepted.refused),
-            Err(refused) => Some(refused.to_string().into()),
+            Err(refused) => Some(refused.into()),
         };
         // A valid report shows that the strategy works, even if it never says so.
         if accepted.is_ok() && self.health.0 == Health::Starting {
@@ -98,30 +118,53 @@ impl Topology {
     }
 
     /// Takes the nodes that can't be members out of a report, along with the addresses that `allow` excludes.
-    fn admit(&self, mut report: Report) -> Result<Report, ReportRefused> {
+    fn admit<'a>(&self, nodes: &'a NodeList) -> Result<Cow<'a, NodeList>, NodeError> {
         let TopologySpec { name, allow, has_seeds, .. } = &self.spec;
         // Most topologies have no such limits, and a long list is expensive to decode.
         if *allow == Allow::default() && !has_seeds {
-            return Ok(report);
+            return Ok(Cow::Borrowed(nodes));
         }
 
-        let (Report::Reset(View { nodes, .. }) | Report::Apply(Changes { upserts: nodes, .. })) = &mut report;
         let mut admitted = Vec::new();
-        for node in decode(nodes)? {
+        for record in nodes.iter().filter(|record| self.is_local_record(*record) || self.allows(*record)) {
+            let node = record.to_node()?;
             // With seeds, the topology's name tells clusters apart, even if they hear each other's heartbeats.
             let is_foreign =
                 *has_seeds && node.daemon().is_some_and(|(_, topology)| topology != name.as_str());
-            if self.is_local(node.name()) || (allow.contains(node.name().host()) && !is_foreign) {
+            if self.is_local(node.name()) || !is_foreign {
                 admitted.push(allow.restrict(&node));
             }
         }
-        *nodes = admitted.into_iter().collect();
-        Ok(report)
+        Ok(Cow::Owned(admitted.into_iter().collect()))
+    }
+
+    fn allows(&self, record: NodeRef<'_>) -> bool {
+        let name = str::from_utf8(record.name).unwrap_or_default();
+        self.spec.allow.contains(name.split_once('@').map_or("", |(_, host)| host))
+    }
+
+    fn is_local_record(&self, record: NodeRef<'_>) -> bool {
+        self.local.as_ref().is_some_and(|local| local.as_str().as_bytes() == record.name)
+    }
+
+    /// Refuses a list that is too long, before any of it is decoded. Keeping an arbitrary part of it could push out the
+    /// real members.
+    ///
+    /// Heartbeats aren't refused, because each node sends its own, and one too many must not silence the others.
+    fn check_length(&self, nodes: &NodeList) -> Result<(), ReportRefused> {
+        let members_max = self.spec.members_max;
+        if self.spec.has_heartbeats || nodes.len() <= members_max {
+            return Ok(());
+        }
+        let nodes =
+            nodes.iter().filter(|record| !self.is_local_record(*record) && self.allows(*record)).count();
+        if nodes > members_max { Err(ReportRefused::TooManyNodes { nodes, members_max }) } else { Ok(()) }
     }
 
     /// Confirms or adds a node with the description in its answer to the failure detector.
     pub(super) fn learn(&mut self, node: &Node, now: Now) {
-        let confirmation = Confirmation { now, part: 1 };
+        let Ok(part) = self.part(None, now) else { return };
+        let confirmation = Confirmation { now, part };
         let mut accepted = Accepted::default();
         let new = self.confirm_known(vec![self.spec.allow.restrict(node)], confirmation, &mut accepted);
         self.add(new, confirmation, &mut accepted);
@@ -134,57 +177,89 @@ impl Topology {
     /// Explains why new nodes were ignored, if any were.
     fn limit_reason(&self, refused: usize) -> Option<Reason> {
         (refused > 0).then(|| {
+            let count = self.remote_count();
             let max = self.spec.members_max;
-            let message = format!("new nodes are ignored ({refused}): the topology has {max} members");
+            let message = format!(
+                "new nodes are ignored ({refused}): the topology has {count} members, and members_max is {max}"
+            );
             Reason::new(message).with_help("raise members_max of the topology")
         })
     }
 
-    fn handle_list(&mut self, view: View, now: Now) -> Result<Accepted, ReportRefused> {
-        let View { part, completeness, ttl, nodes } = view;
-        let is_complete = completeness == Completeness::Complete;
-        let index = self.part_index(part.as_ref())?;
-        let Difference { listed, missing } = self.difference(index, &nodes)?;
+    fn handle_list(&mut self, view: &View, now: Now) -> Result<Accepted, ReportRefused> {
+        let part = self.part(view.part.as_ref(), now)?;
+        let accepted = self.apply_list(part, view, now);
+        if let Err(refused) = &accepted {
+            self.set_answer(part, None, now);
+            // A watch goes on to report changes, and those can still fit.
+            if matches!(refused, ReportRefused::TooManyNodes { .. }) {
+                self.end_wait_for_list(now.instant);
+            }
+        }
+        if let Some(part) = self.parts.get_mut(part) {
+            part.refusal = accepted.as_ref().err().map(Reason::from);
+        }
+        accepted
+    }
+
+    fn apply_list(&mut self, part: PartId, view: &View, now: Now) -> Result<Accepted, ReportRefused> {
+        self.check_length(&view.nodes)?;
+        let nodes = self.admit(&view.nodes)?;
+        let Difference { listed, missing } = self.difference(part, &nodes)?;
 
         // Nothing below can fail.
-        self.add_part(index, part, now);
-
+        let answer = match (view.completeness, nodes.is_empty()) {
+            (Completeness::Complete, true) => Some(Answer::Empty),
+            (Completeness::Complete, false) => Some(Answer::Nodes),
+            (Completeness::Partial, false) => Some(Answer::Incomplete),
+            (Completeness::Partial, true) => None,
+        };
         let mut accepted = Accepted::default();
-        let confirmation = Confirmation { now, part: 1 << index };
-        let without = CompleteAnswer { part: 1 << index, is_empty: nodes.is_empty(), at: now };
-        if is_complete {
+        let resumed = self.set_answer(part, answer, now);
+
+        if view.completeness == Completeness::Complete {
             // Mark the missing nodes before adding new ones, because they free up places under `members_max`.
+            let without = self.complete_answer(part, nodes.is_empty(), now);
             accepted.changes.extend(missing.iter().filter_map(|name| self.miss(name, without)));
         }
+        let confirmation = Confirmation { now, part };
         let new = self.confirm_known(listed, confirmation, &mut accepted);
-        if is_complete {
-            // Nodes that were already unconfirmed are missing from this answer too, which may start their removal
-            // timer.
-            let unconfirmed: Vec<_> = self.unconfirmed.iter().cloned().collect();
-            accepted.changes.extend(unconfirmed.iter().filter_map(|name| self.miss(name, without)));
-        }
         self.add(new, confirmation, &mut accepted);
+        accepted.changes.extend(resumed);
 
         self.end_wait_for_list(now.instant);
-        self.set_ttl(ttl, now.instant);
-
-        // An empty partial list only announces its part, whose real answer is still to come.
-        let is_answer = is_complete || !nodes.is_empty();
-        if !is_complete {
+        self.set_ttl(view.ttl, now.instant);
+        if view.completeness == Completeness::Partial {
             self.renew(&nodes, now);
         }
-
-        if let Some(answer) = self.answers.get_mut(index) {
-            if is_complete {
-                answer.at = now.instant;
-            }
-            answer.is_awaited &= !is_answer;
-        }
-        self.has_answered |= self.answers.iter().all(|answer| !answer.is_awaited);
+        self.has_answered |= self.parts.answers().all(|answer| answer != Answer::Awaited);
         Ok(accepted)
     }
 
-    /// Renews the nodes in a partial list. A complete list renews its whole part at once, through [`Answer::at`].
+    /// Records a part's answer, or that it has none. Returns the nodes whose timers have stopped or restarted.
+    fn set_answer(&mut self, part: PartId, answer: Option<Answer>, now: Now) -> Vec<NodeChange> {
+        if let Some(part) = self.parts.get_mut(part) {
+            let failed = if part.answer == Answer::Awaited { Answer::Awaited } else { Answer::Incomplete };
+            part.answer = answer.unwrap_or(failed);
+            if part.answer.is_complete() {
+                part.answered_at = now.instant;
+            }
+        }
+        if self.trouble == Trouble::Outage {
+            self.trouble = Trouble::Partial;
+        }
+        self.pause(now.instant)
+    }
+
+    fn complete_answer(&self, part: PartId, is_empty: bool, at: Now) -> CompleteAnswer {
+        let empty = || self.parts.answers().map(|answer| answer == Answer::Empty);
+        let is_alarming =
+            if self.spec.parts_may_be_empty { empty().all(identity) } else { empty().any(identity) };
+        let is_any_empty = self.parts.are_complete().then_some(is_alarming);
+        CompleteAnswer { part, is_empty: is_empty && is_alarming, is_any_empty, at }
+    }
+
+    /// Renews the nodes in a partial list. A complete list renews its whole part at once.
     fn renew(&mut self, nodes: &NodeList, now: Now) {
         for name in nodes.iter().filter_map(|record| str::from_utf8(record.name).ok()) {
             if let Some(known) = self.nodes.get_mut(name) {
@@ -193,18 +268,10 @@ impl Topology {
         }
     }
 
-    /// Returns a part's index, or the next free one if the part is new.
-    fn part_index(&self, part: Option<&Arc<str>>) -> Result<usize, ReportRefused> {
-        let known = self.answers.iter().position(|answer| answer.part.as_ref() == part);
-        let index = known.unwrap_or(self.answers.len());
-        if index < PARTS_MAX { Ok(index) } else { Err(ReportRefused::TooManyParts) }
-    }
-
-    /// Adds a part if it is new.
-    fn add_part(&mut self, index: usize, part: Option<Arc<str>>, now: Now) {
-        if index >= self.answers.len() {
-            self.answers.push(Answer { part, at: now.instant, is_awaited: true });
-        }
+    /// Returns the part with a name, after adding it if it's new.
+    fn part(&mut self, name: Option<&Arc<str>>, now: Now) -> Result<PartId, ReportRefused> {
+        let nodes = self.nodes.values().map(|node| &node.listed_by);
+        self.parts.find_or_add(name, nodes, now.instant).ok_or(ReportRefused::TooManyParts)
     }
 
     /// Applies incremental changes. If a node appears in several lists, an upsert beats a removal, which beats silence.
@@ -217,20 +284,17 @@ impl Topology {
         if self.awaits_list() {
             return Err(ReportRefused::ChangesBeforeList);
         }
-        let mut upserts = decode(&changes.upserts)?;
+        let mut upserts = decode(&*self.admit(&changes.upserts)?)?;
         // A heartbeat that is marked as a candidate may be a replay, so only an answer to the failure detector can make
         // its node a member.
         upserts.retain(|node| !node.is_candidate());
         let removals = decode(&changes.removals)?;
         let silent = decode(&changes.silent)?;
 
-        let index = self.part_index(changes.part.as_ref())?;
-        if changes.part.is_some() || !upserts.is_empty() {
-            self.add_part(index, changes.part.clone(), now);
-        }
-
-        // A removal without a part applies to the whole source.
-        let left_parts = if changes.part.is_some() { 1 << index } else { Parts::MAX };
+        // A removal without a part applies to the whole source, and must not add a part to it.
+        let has_part = changes.part.is_some() || !upserts.is_empty();
+        let part = has_part.then(|| self.part(changes.part.as_ref(), now)).transpose()?;
+        let left_part = changes.part.as_ref().and(part);
         let is_upserted =
             |name: &NodeName| upserts.binary_search_by(|upsert| upsert.name().cmp(name)).is_ok();
         let mut accepted = Accepted::default();
@@ -248,7 +312,7 @@ impl Topology {
                 // Anyone could have sent this, so only mark the member silent. It's removed as soon as its own daemon
                 // confirms that it has left.
                 accepted.changes.extend(self.silence(&removal, now));
-            } else if self.leave(name, left_parts) {
+            } else if self.leave(name, left_part) {
                 accepted.changes.push(NodeChange::left(name));
             }
         }
@@ -260,25 +324,32 @@ impl Topology {
         if !upserts.is_empty() {
             self.set_ttl(changes.ttl, now.instant);
         }
-        let confirmation = Confirmation { now, part: 1 << index };
-        let new = self.confirm_known(upserts, confirmation, &mut accepted);
-        self.add(new, confirmation, &mut accepted);
+        if let Some(part) = part {
+            let confirmation = Confirmation { now, part };
+            let new = self.confirm_known(upserts, confirmation, &mut accepted);
+            self.add(new, confirmation, &mut accepted);
+        }
+        if self.trouble == Trouble::Outage {
+            accepted.changes.extend(self.set_trouble(Trouble::Partial, now.instant));
+        }
         Ok(accepted)
     }
 
     /// Compares a list with the known nodes. An unchanged record is compared as bytes, and is not decoded.
-    fn difference(&self, part: usize, nodes: &NodeList) -> Result<Difference, NodeError> {
+    fn difference(&self, part: PartId, nodes: &NodeList) -> Result<Difference, NodeError> {
         let mut difference = Difference::default();
         // Both sides are sorted by name, so one pass is enough.
         let mut known = self.nodes.iter().peekable();
         for record in nodes.iter() {
-            while let Some((name, _)) = known.next_if(|(name, _)| name.as_str().as_bytes() < record.name) {
-                difference.missing.push(name.clone());
+            while let Some((_, node)) = known.next_if(|(name, _)| name.as_str().as_bytes() < record.name) {
+                difference.lack(node, part);
             }
             let same = known.next_if(|(name, _)| name.as_str().as_bytes() == record.name);
             difference.compare(record, same.map(|(_, known)| known), part)?;
         }
-        difference.missing.extend(known.map(|(name, _)| name.clone()));
+        for (_, node) in known {
+            difference.lack(node, part);
+        }
         Ok(difference)
     }
 
@@ -323,13 +394,14 @@ impl Topology {
             }
 
             known.reported_at = now.instant;
-            // An unconfirmed node's `parts` may be only a guess at which parts have it, so replace them instead of
-            // adding to them.
-            known.parts = if absence.is_some() { part } else { known.parts | part };
-            known.status = Status::Confirmed;
+            // The parts of an unconfirmed node are the ones that used to list it.
             if absence.is_some() {
+                known.listed_by = ListedBy::Unknown;
                 self.unconfirmed.remove(known.node.name());
             }
+            known.listed_by.insert(part);
+            known.status = Status::Confirmed;
+            known.paused_at = None;
         }
         new
     }
@@ -349,9 +421,9 @@ impl Topology {
 
         let many = nodes.len() >= self.nodes.len();
         let is_heartbeat = self.spec.has_heartbeats;
-        let nodes = nodes
-            .into_iter()
-            .map(|node| (node.name().clone(), ReportedNode::new(node, is_heartbeat, part, now)));
+        let nodes = nodes.into_iter().map(|node| {
+            (node.name().clone(), ReportedNode::new(node, is_heartbeat, ListedBy::One(part), now))
+        });
         if many {
             // Building the tree in one go takes half the memory.
             self.nodes.append(&mut nodes.collect());
@@ -374,16 +446,22 @@ impl Topology {
 }
 
 impl Difference {
+    fn lack(&mut self, known: &ReportedNode, part: PartId) {
+        if known.listed_by.may_contain(part) {
+            self.missing.push(known.node.name().clone());
+        }
+    }
+
     fn compare(
         &mut self,
         record: NodeRef<'_>,
         known: Option<&ReportedNode>,
-        part: usize,
+        part: PartId,
     ) -> Result<(), NodeError> {
         match known.filter(|known| record.is(&known.node)) {
             Some(known) => {
                 // The bytes are the same, but the node may have been missing, or be new to this part.
-                if known.status != Status::Confirmed || known.parts & (1 << part) == 0 {
+                if known.status != Status::Confirmed || !known.listed_by.contains(part) {
                     self.listed.push(known.node.clone());
                 }
             }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use super::prune::PrunePolicy;
+use super::{parts::ListedBy, prune::PrunePolicy};
 use crate::{
     node::Node,
     reason::{Reason, ReasonCode},
@@ -15,9 +15,6 @@ use crate::{
 /// This keeps a crashed node visible to the operator, and outlasts a reboot. Serf keeps a failed node for 24 hours
 /// (`reconnect_timeout`); we use less because containers come back under new names.
 pub const FORGET_AFTER: Duration = Duration::from_hours(1);
-
-/// A bit set of a source's parts. A source without parts counts as having one.
-pub(super) type Parts = u64;
 
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each says something else about the last report")]
@@ -41,9 +38,10 @@ pub(crate) struct ReportedNode {
     /// When the node was last known to be dead. A registry reports it for one more
     /// lease: see [`Node::with_lease`].
     pub(super) dead_at: Option<Instant>,
-    /// Parts that report the node. For a restored or replaced node, all parts that may still report it.
-    pub(super) parts: Parts,
+    pub(super) listed_by: ListedBy,
     pub(crate) status: Status,
+    /// Since when the node is missing from a part that fails. Until that part answers again, no time passes for it.
+    pub(super) paused_at: Option<Instant>,
     /// When the node will be removed. The membership decides this.
     pub(super) removed_at: Option<Now>,
 }
@@ -96,6 +94,8 @@ impl Absence {
             "; it stays until the strategy has answered"
         } else if prune.never {
             "; it stays because `prune` is \"never\""
+        } else if matches!(self, Self::Missing { .. }) {
+            "; it stays until the strategy has a complete list again"
         } else {
             "; it stays while it answers the failure detector, or its connection is up"
         };
@@ -105,7 +105,7 @@ impl Absence {
 }
 
 impl ReportedNode {
-    pub(super) fn new(mut node: Node, is_heartbeat: bool, parts: Parts, now: Now) -> Self {
+    pub(super) fn new(mut node: Node, is_heartbeat: bool, listed_by: ListedBy, now: Now) -> Self {
         let since = now.wall;
         let reported_at = now.instant;
         let ttl = node.take_ttl();
@@ -119,14 +119,37 @@ impl ReportedNode {
             reported_at,
             ttl,
             dead_at: None,
-            parts,
+            listed_by,
             status: Status::Confirmed,
+            paused_at: None,
             removed_at: None,
         }
     }
 
     pub(crate) fn absence(&self) -> Option<Absence> {
         self.status.absence()
+    }
+
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self.absence(), Some(Absence::Missing { .. }))
+    }
+
+    /// Whether the node is missing from a part that has failed since.
+    pub(crate) fn is_paused(&self) -> bool {
+        self.paused_at.is_some()
+    }
+
+    /// Stops or restarts the node's timers. Returns whether that's a change.
+    pub(super) fn set_paused(&mut self, is_paused: bool, now: Instant) -> bool {
+        match (self.paused_at, is_paused) {
+            (None, true) => self.paused_at = Some(now),
+            (Some(at), false) => {
+                self.paused_at = None;
+                self.skip(now.saturating_duration_since(at));
+            }
+            (None, false) | (Some(_), true) => return false,
+        }
+        true
     }
 
     /// Whether the node has dropped out of a list that still has other nodes. An empty list never has this effect: the
@@ -163,6 +186,10 @@ impl ReportedNode {
 
     /// Postpones the removal by a period in which the source couldn't report.
     pub(super) fn skip(&mut self, time: Duration) {
+        // The end of the pause accounts for this period too.
+        if self.is_paused() {
+            return;
+        }
         if let Status::Unconfirmed { absence, since } = &mut self.status {
             *since = since.later(time);
             if let Absence::Missing { others_since: Some(since) } = absence {

@@ -2,19 +2,19 @@
 //!
 //! A node goes *silent* when it isn't reported again within its time to live (TTL). The membership decides when to
 //! remove a node, and this file keeps that deadline. Both timers pause while the strategy is stopped or the daemon is
-//! frozen, so that our own failure never removes a node. The [parent module](super) has the states of a node.
+//! frozen, so that our own failure never removes a node. A missing node's also pauses while its part fails. The [parent module](super) has the states of a node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::{Duration, Instant},
 };
 
 use tracing::debug;
 
 use super::{
+    parts::{ListedBy, PartId, Parts},
     prune::PrunePolicy,
-    reported_node::{Absence, Parts, ReportedNode, Status},
+    reported_node::{Absence, ReportedNode, Status},
 };
 use crate::{
     allow::Allow,
@@ -61,8 +61,11 @@ pub struct TopologySpec {
     pub allow: Allow,
     /// When to remove a member that the strategy has stopped reporting.
     pub prune: PrunePolicy,
-    /// How many nodes the strategy may report, which bounds memory. Beyond that, new nodes are ignored and those that
-    /// have been silent longest are removed.
+    /// Whether it's normal for one part of the source to be empty, as it is for a host. [`PrunePolicy::hold`] then only
+    /// applies while all parts are.
+    pub parts_may_be_empty: bool,
+    /// How many nodes the strategy may report, which bounds memory. A longer list is refused. Where nodes arrive one at
+    /// a time, new ones are ignored instead, and those that have been silent longest are removed.
     pub members_max: usize,
 }
 
@@ -85,8 +88,8 @@ pub(crate) struct Topology {
     pub(super) nodes: BTreeMap<NodeName, ReportedNode>,
     /// Names of the nodes that are not confirmed.
     pub(super) unconfirmed: BTreeSet<NodeName>,
-    /// Last answer of each part of the source, or of the source if it has no parts.
-    pub(super) answers: Vec<Answer>,
+    pub(super) parts: Parts,
+    pub(super) trouble: Trouble,
     /// Whether the strategy has yet to report its first list. Incremental changes need one as their base.
     awaits_list: bool,
     /// Whether we know the source's nodes, because every part has answered or they were restored.
@@ -101,7 +104,7 @@ pub(crate) struct Topology {
     pub(super) health: (Health, Option<Reason>),
     /// Whether the seeds have led to the cluster. `None` until that is known.
     pub(super) seeds: Option<SeedStatus>,
-    /// Why the last report was refused.
+    /// Why the last report was refused, in whole or in part.
     pub(super) refusal: Option<Reason>,
     /// Time to live (TTL) of the last report: a node that is not reported again within it is silent.
     ttl: Option<Duration>,
@@ -115,14 +118,15 @@ pub(crate) struct Topology {
     stopped_at: Option<Instant>,
 }
 
-/// Last answer of one part of a source.
-#[derive(Debug)]
-pub(super) struct Answer {
-    pub(super) part: Option<Arc<str>>,
-    /// Time of the last complete list.
-    pub(super) at: Instant,
-    /// Whether the part has only been announced, by an empty partial list.
-    pub(super) is_awaited: bool,
+/// Whether the strategy says that it has a problem. Only a source without parts can fail that way, because nothing says
+/// which part is meant.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Trouble {
+    None,
+    /// It has had one since its last report, so the source fails.
+    Outage,
+    /// It has one, but has sent a report all the same.
+    Partial,
 }
 
 /// A node that has changed in a topology.
@@ -151,8 +155,11 @@ impl NodeChange {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CompleteAnswer {
     /// The part that has answered.
-    pub(super) part: Parts,
+    pub(super) part: PartId,
+    /// Whether the answer counts as empty for the nodes of that part.
     pub(super) is_empty: bool,
+    /// The same for a node that could be in any part. `None` unless all of them have answered.
+    pub(super) is_any_empty: Option<bool>,
     pub(super) at: Now,
 }
 
@@ -170,6 +177,7 @@ impl TopologySpec {
             expects_answers: false,
             allow: Allow::default(),
             prune,
+            parts_may_be_empty: false,
             members_max: 100_000,
         }
     }
@@ -181,7 +189,8 @@ impl Topology {
             spec,
             nodes: BTreeMap::new(),
             unconfirmed: BTreeSet::new(),
-            answers: Vec::new(),
+            parts: Parts::default(),
+            trouble: Trouble::None,
             awaits_list: true,
             has_answered: false,
             local,
@@ -200,13 +209,13 @@ impl Topology {
 
     /// Returns the health that the strategy or its supervisor reported, unless we know of a more specific problem.
     pub(crate) fn health(&self) -> (Health, Option<Reason>) {
+        let refused_list = self.parts.iter().find_map(|(_, part)| part.refusal.as_ref());
+        let refusal = refused_list.or(self.refusal.as_ref());
         let problem = match self.health.0 {
             Health::Denied | Health::Stopped => None,
             // If the source of the seeds fails, that is the better explanation.
-            Health::Degraded => self.refusal.as_ref(),
-            Health::Starting | Health::Running => {
-                self.refusal.as_ref().or_else(|| self.seeds()?.problem.as_ref())
-            }
+            Health::Degraded => refusal,
+            Health::Starting | Health::Running => refusal.or_else(|| self.seeds()?.problem.as_ref()),
         };
         match problem {
             Some(reason) => (Health::Degraded, Some(reason.clone())),
@@ -221,6 +230,37 @@ impl Topology {
 
         // With seeds, a running strategy doesn't mean that the members are known.
         self.has_answered |= health == Health::Running && !self.spec.has_seeds;
+    }
+
+    /// Handles the strategy saying whether it has a problem. Returns the nodes whose timers have stopped or restarted.
+    pub(crate) fn set_failing(&mut self, is_failing: bool, now: Instant) -> Vec<NodeChange> {
+        let trouble = match (is_failing, self.trouble) {
+            (false, _) => Trouble::None,
+            (true, Trouble::None) => Trouble::Outage,
+            (true, known) => known,
+        };
+        self.set_trouble(trouble, now)
+    }
+
+    pub(super) fn set_trouble(&mut self, trouble: Trouble, now: Instant) -> Vec<NodeChange> {
+        if std::mem::replace(&mut self.trouble, trouble) == trouble { Vec::new() } else { self.pause(now) }
+    }
+
+    /// Stops the timers of the missing nodes whose parts fail, and restarts the others (rule 3). Returns those nodes.
+    pub(super) fn pause(&mut self, now: Instant) -> Vec<NodeChange> {
+        let is_outage = self.trouble == Trouble::Outage && self.parts.find(None).is_some();
+        let are_complete = self.parts.are_complete();
+
+        let mut changes = Vec::new();
+        for name in &self.unconfirmed {
+            let Some(node) = self.nodes.get_mut(name) else { continue };
+            let part = node.listed_by.ids().first().and_then(|id| self.parts.get(*id));
+            let is_answered = !is_outage && part.map_or(are_complete, |part| part.answer.is_complete());
+            if node.set_paused(node.is_missing() && !is_answered, now) {
+                changes.push(NodeChange::new(name));
+            }
+        }
+        changes
     }
 
     /// Whether the clock runs for this topology's nodes. It stops with the strategy, whose failure must not remove any.
@@ -311,9 +351,9 @@ impl Topology {
 
     /// Returns when a node was last reported.
     pub(crate) fn reported_at(&self, node: &ReportedNode) -> Instant {
-        let is_listed = |part: usize| node.status == Status::Confirmed && node.parts & (1 << part) != 0;
-        let answers = self.answers.iter().enumerate().filter(|(part, _)| is_listed(*part));
-        answers.fold(node.reported_at, |at, (_, answer)| at.max(answer.at))
+        let listing = if node.status == Status::Confirmed { node.listed_by.ids() } else { &[] };
+        let parts = listing.iter().filter_map(|id| self.parts.get(*id));
+        parts.fold(node.reported_at, |at, part| at.max(part.answered_at))
     }
 
     /// Returns when a node falls silent unless it is reported again.
@@ -371,8 +411,8 @@ impl Topology {
         let name = node.name().clone();
         let absence = if saved.silent { Absence::Silent } else { Absence::Restored };
         let status = Status::Unconfirmed { absence, since: now };
-        // We don't know which parts reported the node, so any of them may.
-        let reported = ReportedNode::new(node.with_readiness(saved.readiness), is_heartbeat, Parts::MAX, now);
+        let node = node.with_readiness(saved.readiness);
+        let reported = ReportedNode::new(node, is_heartbeat, ListedBy::Unknown, now);
         let dead_at = saved.silent.then_some(now.instant);
         self.nodes.insert(name.clone(), ReportedNode { since: saved.since, dead_at, status, ..reported });
         self.unconfirmed.insert(name);
@@ -392,14 +432,26 @@ impl Topology {
             if node.absence() != Some(Absence::Silent) {
                 node.status = Status::Unconfirmed { absence: Absence::Replaced, since: now };
             }
-            node.parts = Parts::MAX;
+            node.paused_at = None;
             node.is_learned = false;
             self.unconfirmed.insert(name.clone());
         }
 
-        self.answers.clear();
-        self.awaits_list = true;
+        self.forget_parts(now.instant);
         self.ttl = None;
+    }
+
+    /// Forgets what the parts have said, since the strategy's next run may have other ones.
+    fn forget_parts(&mut self, now: Instant) {
+        let reported_at = Vec::from_iter(self.nodes.values().map(|node| self.reported_at(node)));
+        for (node, reported_at) in self.nodes.values_mut().zip(reported_at) {
+            node.reported_at = reported_at;
+            node.listed_by = ListedBy::Unknown;
+        }
+        self.parts = Parts::default();
+        self.trouble = Trouble::None;
+        self.awaits_list = true;
+        self.pause(now);
     }
 
     /// Removes the nodes that `allow` excludes.
@@ -435,43 +487,41 @@ impl Topology {
         }
     }
 
-    /// Handles a node leaving some parts of the source. It is only removed if no other part reports it or still might.
-    /// Returns whether it was.
-    pub(super) fn leave(&mut self, name: &NodeName, parts: Parts) -> bool {
-        let other_parts = self.known_parts() & !parts;
+    /// Handles a node leaving one part of the source, or all of them. It is only removed if no other part reports it or
+    /// still might. Returns whether it was.
+    pub(super) fn leave(&mut self, name: &NodeName, part: Option<PartId>) -> bool {
         let Some(node) = self.nodes.get_mut(name) else { return false };
         let is_absent = matches!(node.absence(), Some(Absence::Missing { .. } | Absence::Silent));
-        if is_absent || node.parts & other_parts == 0 {
-            // This is the source's last word, which matters if the node is the local one.
-            let readiness = if self.missing_is_leaving { Readiness::Leaving } else { Readiness::NotReady };
-            node.node = node.node.clone().with_readiness(readiness).with_not_serving();
-            self.remove(name);
-            return true;
+        if let Some(part) = part
+            && !is_absent
+            && self.parts.is_elsewhere(&node.listed_by, part)
+        {
+            node.listed_by.remove(part);
+            return false;
         }
-        node.parts &= other_parts;
-        false
-    }
 
-    /// Returns the set of all parts that have sent a report.
-    fn known_parts(&self) -> Parts {
-        (0..self.answers.len()).fold(0, |parts, index| parts | 1 << index)
+        // This is the source's last word, which matters if the node is the local one.
+        let readiness = if self.missing_is_leaving { Readiness::Leaving } else { Readiness::NotReady };
+        node.node = node.node.clone().with_readiness(readiness).with_not_serving();
+        self.remove(name);
+        true
     }
 
     /// Handles a known node that a complete answer lacks. Returns the change, unless another part still has the node or
     /// its status stays the same.
     pub(super) fn miss(&mut self, name: &NodeName, answer: CompleteAnswer) -> Option<NodeChange> {
-        let CompleteAnswer { part, is_empty, at } = answer;
-        let known_parts = self.known_parts();
+        let CompleteAnswer { part, is_empty, is_any_empty, at } = answer;
         let node = self.nodes.get_mut(name).filter(|node| !node.is_hearsay)?;
 
-        let others = node.parts & !part & known_parts;
-        if others != 0 {
+        let is_empty = match node.listed_by {
+            ListedBy::Unknown => is_any_empty?,
+            ListedBy::One(only) if only == part => is_empty,
             // The node belongs to another part, whose own answers decide.
-            if !matches!(node.absence(), Some(Absence::Missing { .. } | Absence::Silent)) {
-                node.parts = others;
+            ListedBy::One(_) | ListedBy::Several(_) => {
+                node.listed_by.remove(part);
+                return None;
             }
-            return None;
-        }
+        };
 
         // If the source had already reported the node as not ready or terminating, its absence is no glitch and needs
         // no grace period.
@@ -503,6 +553,7 @@ impl Topology {
         if let Some(node) = self.nodes.get_mut(name) {
             debug!(node = %name, topology = %self.spec.name, ?absence, "node unconfirmed");
             node.status = Status::Unconfirmed { absence, since };
+            node.paused_at = None;
             self.unconfirmed.insert(name.clone());
         }
     }
@@ -613,7 +664,6 @@ impl Topology {
 
     /// Handles the strategy starting.
     pub(crate) fn start(&mut self, now: Now) {
-        self.awaits_list = true;
         // Without a time to live, only the strategy can report a node as silent, and the new instance doesn't know the
         // old one's nodes.
         if self.spec.has_heartbeats && self.ttl.is_none() {
@@ -626,6 +676,7 @@ impl Topology {
 
         let stopped_at = self.stopped_at.take().unwrap_or(now.instant);
         self.skip(now.instant.saturating_duration_since(stopped_at), now.instant);
+        self.forget_parts(now.instant);
     }
 
     /// Discounts a period in which no report could arrive: every node gets its full time to live again, and removals

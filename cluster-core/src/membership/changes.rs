@@ -90,6 +90,16 @@ impl Membership {
         }
     }
 
+    /// Records that the daemon at a member's address has another name. That changes no state, only the reason why the
+    /// member hasn't answered.
+    pub fn set_name_at_address(&mut self, node: &NodeName, real: NodeName, now: Now) {
+        let Some(record) = self.records.get_mut(node) else { return };
+        if record.name_at_address.as_ref() != Some(&real) {
+            record.name_at_address = Some(real);
+            self.handle_input(now, |this| this.refresh(node, &Cause::default(), now));
+        }
+    }
+
     /// Records a test of a member's addresses, which changes no state either. If its result is a new one, returns the
     /// previous result.
     pub fn set_tested_hosts(

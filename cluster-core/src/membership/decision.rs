@@ -459,7 +459,7 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
     let reason = (source.connection.and_then(|it| it.reason.cloned()))
         .or_else(|| absence.map(|absence| absence.reason(&source.prune, removed_at.is_some())))
         .or_else(|| not_ready.map(|reason| ReasonCode::NotReady.because(reason)))
-        .or_else(|| if unanswered { Liveness::Unanswered.reason() } else { None });
+        .or_else(|| if unanswered { unanswered_reason(evidence) } else { None });
 
     let is_silent = absence == Some(Absence::Silent);
     SourceDecision {
@@ -469,6 +469,13 @@ fn decide_source(evidence: &Evidence<'_>, source: &Source<'_>) -> SourceDecision
         is_silent,
         reason,
     }
+}
+
+/// Says why a member has never answered. Names are exact, as in Erlang, so another spelling of the host is enough.
+fn unanswered_reason(evidence: &Evidence<'_>) -> Option<Reason> {
+    let Some(real) = evidence.name_at_address else { return Liveness::Unanswered.reason() };
+    let reason = ReasonCode::Unanswered.because(format!("the daemon at its address belongs to {real}"));
+    Some(reason.with_help("if that's the same node, spell its name alike in the source and in its `[node]`"))
 }
 
 /// Rule 2: whether a source has dropped a member, by no longer listing it or by listing it as terminating.
@@ -505,7 +512,7 @@ fn dial(evidence: &Evidence<'_>, source: &Source<'_>) -> Wanted {
     }
 }
 
-/// Rules 1, 2 and 5: returns when a topology removes the member, unless its source reports it again.
+/// Rules 1, 2, 3 and 5: returns when a topology removes the member, unless its source reports it again.
 fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
     let Status::Unconfirmed { absence, since } = source.status else { return None };
     let has_left = evidence.description.readiness == Readiness::Left;
@@ -525,6 +532,8 @@ fn removed_at(evidence: &Evidence<'_>, source: &Source<'_>) -> Option<Now> {
             ends.max_by_key(|end| end.instant).map(|end| end.later(FORGET_AFTER))
         }
 
+        // A source in trouble often gives a bad answer first, and errors afterwards.
+        Absence::Missing { .. } if source.is_paused => None,
         // The source and the connection agree that the node is gone, so there is nothing to wait for.
         Absence::Missing { .. } if down_since(source).is_some() => Some(since),
         Absence::Missing { others_since } => {

@@ -7,6 +7,7 @@ use crate::{
     connections::Reachability,
     discovery::{PrunePolicy, Status},
     member::MemberState,
+    name::NodeName,
     node::Readiness,
     observation::Liveness,
     reason::Reason,
@@ -25,6 +26,8 @@ pub(super) struct Evidence<'a> {
     /// The current state and reason. A new member is `discovered`.
     pub(super) previous: (MemberState, Option<&'a Reason>),
     pub(super) has_been_up: bool,
+    /// The name of the daemon that answers at the node's address instead of it.
+    pub(super) name_at_address: Option<&'a NodeName>,
 }
 
 /// What one topology reports about a member, and the state of its connection.
@@ -32,6 +35,8 @@ pub(super) struct Evidence<'a> {
 pub(super) struct Source<'a> {
     pub(super) claim: Claim,
     pub(super) status: Status,
+    /// Whether the node is missing from a part of the source that has failed since.
+    pub(super) is_paused: bool,
     /// What the source says about the node. For a heartbeat it's always ready, since the content goes in the
     /// description.
     pub(super) service: Service<'a>,
@@ -101,6 +106,7 @@ impl Source<'_> {
         Self {
             claim: Claim::Listed,
             status: Status::Confirmed,
+            is_paused: false,
             service: Service { readiness, ..Service::default() },
             is_serving: true,
             prune: PrunePolicy::default(),

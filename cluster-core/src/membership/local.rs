@@ -79,6 +79,7 @@ impl Membership {
             // The previous state only counts while evidence is awaited, which it never is for a node that answers.
             previous: (MemberState::Discovered, None),
             has_been_up: old.is_some_and(|old| old.has_been_up()),
+            name_at_address: None,
         }
     }
 

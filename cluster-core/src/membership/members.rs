@@ -59,6 +59,7 @@ impl Membership {
             description: record.and_then(Record::description).map(service).unwrap_or_default(),
             previous: old.map_or((MemberState::Discovered, None), |old| (old.state, old.reason.as_ref())),
             has_been_up: old.is_some_and(|old| old.has_been_up()),
+            name_at_address: record.and_then(|record| record.name_at_address.as_ref()),
         })
     }
 
@@ -84,8 +85,15 @@ impl Membership {
             reason: connection.and_then(Connection::reason),
         });
 
-        let is_serving = reported.node.is_serving();
-        Source { claim, status: reported.status, service, is_serving, prune: spec.prune, connection }
+        Source {
+            claim,
+            status: reported.status,
+            is_paused: reported.is_paused(),
+            service,
+            is_serving: reported.node.is_serving(),
+            prune: spec.prune,
+            connection,
+        }
     }
 
     /// Returns a node's readiness according to one source.

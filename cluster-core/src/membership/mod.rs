@@ -384,6 +384,16 @@ impl Membership {
         });
     }
 
+    /// Sets whether a topology's strategy says that it has a problem. From the start of one until the next report,
+    /// missing nodes stay. A source with parts reports a partial list of the part that fails instead.
+    pub fn set_failing(&mut self, name: &TopologyName, is_failing: bool, now: Now) {
+        self.handle_input(now, |this| {
+            let Some(topology) = this.topologies.get_mut(name) else { return };
+            let changes = topology.set_failing(is_failing, now.instant);
+            this.apply(name, changes, now);
+        });
+    }
+
     /// Handles news about a topology with seeds.
     pub fn handle_seed_event(&mut self, name: &TopologyName, event: SeedEvent, now: Now) {
         self.handle_input(now, |this| {
@@ -407,7 +417,7 @@ impl Membership {
     /// the topology has [`members_max`](TopologySpec::members_max) nodes.
     ///
     /// # Errors
-    /// [`ReportRefused`]: the report changed nothing, and the topology is degraded until the next valid report.
+    /// [`ReportRefused`]: the members stay as they were, and the topology is degraded until the next valid report.
     pub fn handle_report(
         &mut self,
         name: &TopologyName,
@@ -421,7 +431,8 @@ impl Membership {
 
             let living =
                 |node: &NodeName| this.records.get(node).map(|it| it.living(now.instant)).unwrap_or_default();
-            let accepted = topology.handle_report(report, living, now)?;
+            let accepted = topology.handle_report(report, living, now);
+            let accepted = accepted.inspect_err(|_| this.refresh_unconfirmed(name, now))?;
             this.apply(name, accepted.changes, now);
             this.resume_attempts(now);
             Ok(accepted.refused)

@@ -14,6 +14,7 @@ use crate::{
     connections::Sighting,
     discovery::{Living, ReportedNode},
     member::Member,
+    name::NodeName,
     node::Node,
     observation::{Liveness, Observation},
     reason::{Reason, ReasonCode},
@@ -42,6 +43,8 @@ pub(super) struct Record {
     /// Whether the heartbeats are ignored until then, because they come from an earlier incarnation.
     ignores_heartbeats: bool,
     pub(super) paths: Paths,
+    /// The name of the daemon that answers at the node's address instead of it.
+    pub(super) name_at_address: Option<NodeName>,
 }
 
 /// What the failure detector last found out about the current incarnation.
@@ -170,6 +173,7 @@ impl Record {
                     self.adopt(answer.clone());
                 }
                 self.answer = Some(answer);
+                self.name_at_address = None;
                 self.damping.handle_answer(now.instant);
             }
             // The verdict is about another incarnation than the one that sends heartbeats, so it must not take that one

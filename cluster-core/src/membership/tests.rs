@@ -19,6 +19,7 @@ mod scenario;
 mod script;
 mod sharing;
 mod situations;
+mod sources;
 mod world;
 
 use expect_test::Expect;

@@ -9,6 +9,7 @@ use std::{
 };
 
 use ipnet::IpNet;
+use libcluster::engine::limits::split_seeds;
 use serde_json::Value;
 
 use super::{CLUSTER_DEFAULT, settings::SYSTEM_DIRECTORY, state::state_home};
@@ -71,7 +72,7 @@ impl AddressHints {
         let topologies = config.get("topologies").and_then(Value::as_object).into_iter().flatten();
         let tables = topologies.map(|(_, topology)| topology).chain([config]);
         let lists = tables.filter_map(|table| table.get("seeds")?.as_array());
-        let seeds = lists.flatten().filter_map(Value::as_str).map(str::to_owned).collect();
+        let seeds = lists.flatten().filter_map(Value::as_str).flat_map(split_seeds).collect();
         Self { file, seeds, pod_ip: env("POD_IP") }
     }
 

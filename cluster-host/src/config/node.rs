@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, num::NonZeroU16};
 
-use cluster_core::NodeName;
+use cluster_core::{Address, Host, HostError, NodeName};
 use cluster_sdk::config::key_path;
 use libcluster::engine::limits::{
-    ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, address_error, attribute_error,
-    is_cluster_name, is_service_name,
+    ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, attribute_error, is_cluster_name,
+    is_service_name,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, de::Error};
@@ -79,9 +79,13 @@ impl NodeConfig {
             }
         }
         for (index, address) in self.addresses.iter().enumerate() {
-            if let Some(problem) = address_error(address) {
-                errors.add(format!("node.addresses[{index}]"), format!("{address:?} {problem}"));
-            }
+            let Err(error) = Address::try_new(address) else { continue };
+            let help = match error {
+                HostError::Listen => "replace `addresses` with `port`, which uses this machine's address",
+                HostError::Url | HostError::Invalid => "write ip:port, host:port or a host",
+                other => other.help(),
+            };
+            errors.add_with_help(format!("node.addresses[{index}]"), format!("{address:?} {error}"), help);
         }
 
         if let Some(check) = &self.check {
@@ -153,5 +157,9 @@ fn node_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<NodeName, D::
         // Erlang completes `-sname app` in the same way.
         name = format!("{name}@{}", rustix::system::uname().nodename().to_string_lossy());
     }
-    NodeName::try_new(&name).map_err(D::Error::custom)
+    let name = NodeName::try_new(&name).map_err(D::Error::custom)?;
+    match Host::of(&name) {
+        Ok(_) => Ok(name),
+        Err(error) => Err(D::Error::custom(format_args!("{:?} {error}; {}", name.as_str(), error.help()))),
+    }
 }

@@ -3,9 +3,9 @@
 
 use std::net::IpAddr;
 
-use cluster_core::SERVICE_ATTRIBUTE;
+use cluster_core::{Address, SERVICE_ATTRIBUTE};
 use cluster_sdk::config::key_path;
-use libcluster::engine::limits::{address_error, is_service_name};
+use libcluster::engine::limits::is_service_name;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 
@@ -163,7 +163,7 @@ impl Expansion {
 
     fn add_port(&mut self, addresses: &mut Value, port: u16) {
         for address in addresses.as_array_mut().into_iter().flatten() {
-            match address.as_str().filter(|it| address_error(it).is_none()).map(host_and_port) {
+            match address.as_str().filter(|it| Address::try_new(it).is_ok()).map(host_and_port) {
                 Some((host, None)) => *address = with_port(host, port).into(),
                 Some((_, Some(other))) if other != port => {
                     self.errors.add_with_help(
@@ -228,5 +228,5 @@ impl Expansion {
 /// Returns the valid entries of `addresses`.
 fn addresses(node: &Map<String, Value>) -> impl Iterator<Item = &str> {
     let entries = node.get("addresses").and_then(Value::as_array).into_iter().flatten();
-    entries.filter_map(Value::as_str).filter(|address| address_error(address).is_none())
+    entries.filter_map(Value::as_str).filter(|address| Address::try_new(address).is_ok())
 }

@@ -1,11 +1,11 @@
 //! `[topologies.NAME]`: a topology's strategy, seeds and connector, and their options.
 
-use std::num::NonZeroUsize;
+use std::{iter, num::NonZeroUsize};
 
-use cluster_core::{Allow, TopologyName};
+use cluster_core::{Address, Allow, HostError, TopologyName};
 use cluster_loader::{PluginHandle, PluginRegistry};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
-use libcluster::engine::{DesiredTopology, Identity, inherit_secret, limits::address_error};
+use libcluster::engine::{DesiredTopology, Identity, inherit_secret, limits::split_seeds};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -42,7 +42,8 @@ pub(crate) struct TopologyConfig {
     /// only while it answers. Set `false` for machines without a daemon.
     #[serde(default = "failure_detector_default")]
     pub(crate) failure_detector: bool,
-    /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. The list stands alone, or next to a
+    /// Daemons to join through, such as ["10.0.0.5", "seed.example"]. One entry can hold several, separated by commas or
+    /// spaces. The list stands alone, or next to a
     /// strategy whose nodes announce themselves. `true` treats any strategy's nodes as seeds instead. Needs
     /// `cluster`, the failure detector, and the same topology name on all daemons.
     #[serde(default)]
@@ -56,7 +57,8 @@ pub(crate) struct TopologyConfig {
     /// When to remove nodes that the strategy no longer reports.
     #[serde(default)]
     pub(crate) prune: Prune,
-    /// Most nodes that the strategy may report. Further ones are ignored.
+    /// Most nodes that the strategy may report, counted after `allow`. A longer list is refused whole. Where nodes announce
+    /// themselves, further ones are ignored.
     #[serde(default = "members_max_default")]
     pub(crate) members_max: NonZeroUsize,
     /// What the strategy says about its source. Until its plugin is asked, these are the defaults.
@@ -114,7 +116,7 @@ impl TopologyConfig {
 
     /// Whether the members are learned from seeds.
     pub(crate) fn has_seeds(&self) -> bool {
-        self.reports_seeds() || !self.seed_list().is_empty()
+        self.reports_seeds() || !self.seed_entries().is_empty()
     }
 
     /// Whether the strategy's nodes are seeds rather than members.
@@ -123,7 +125,12 @@ impl TopologyConfig {
     }
 
     /// Returns the seeds that the config file lists.
-    pub(crate) fn seed_list(&self) -> &[String] {
+    pub(crate) fn seed_list(&self) -> Vec<String> {
+        self.seed_entries().iter().flat_map(|entry| split_seeds(entry)).collect()
+    }
+
+    /// Returns the list as it was written. An entry can hold several seeds.
+    fn seed_entries(&self) -> &[String] {
         match &self.seeds {
             SeedsConfig::List(seeds) => seeds,
             SeedsConfig::FromStrategy(_) => &[],
@@ -152,7 +159,8 @@ impl TopologyConfig {
 
     /// Adds the errors that the types don't rule out, with keys relative to the topology.
     pub(super) fn validate(&self, has_detector: bool, errors: &mut Problems) {
-        if self.strategy.is_none() && (self.seed_list().is_empty() || self.config != PluginConfig::default())
+        if self.strategy.is_none()
+            && (self.seed_entries().is_empty() || self.config != PluginConfig::default())
         {
             let help = "name a strategy, or write just a list of seeds, such as seeds = [\"10.0.0.5\"]";
             errors.add_with_help("strategy", "missing", help);
@@ -161,12 +169,17 @@ impl TopologyConfig {
             let help = "set `secret` at the top of the file, or add [failure_detector]; in Elixir, set `failure_detector: true`";
             errors.add_with_help("seeds", "seeds need the failure detector", help);
         }
-        for (index, seed) in self.seed_list().iter().enumerate() {
-            if address_error(seed).is_some() || host_and_port(seed).1 == Some(GOSSIP_PORT) {
-                let message = format!("{seed:?} is not the address of a failure detector");
-                let help = "write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one";
-                errors.add_with_help(format!("seeds[{index}]"), message, help);
-            }
+        let entries = self.seed_entries().iter().enumerate();
+        for (index, seed) in entries.flat_map(|(index, entry)| iter::repeat(index).zip(split_seeds(entry))) {
+            let help = match Address::try_new(&seed) {
+                Ok(address) if address.port != Some(GOSSIP_PORT) => continue,
+                Err(error @ (HostError::Variable | HostError::Missing)) => error.help(),
+                _ => {
+                    "write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one"
+                }
+            };
+            let message = format!("{seed:?} is not the address of a failure detector");
+            errors.add_with_help(format!("seeds[{index}]"), message, help);
         }
         if let Err(invalid) = Allow::try_new(self.allow.as_deref()) {
             errors.add("allow", invalid.to_string());
@@ -179,7 +192,7 @@ impl TopologyConfig {
         let message =
             format!("a list can't be combined with {}, which only lists nodes", self.strategy_name());
         let help = "write `seeds = true` in the topology to use its nodes as seeds, or remove `strategy` and `config`";
-        (!self.seed_list().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
+        (!self.seed_entries().is_empty()).then(|| ConfigError::new("seeds", message).with_help(help))
     }
 
     /// Passes the cluster secret on to a strategy that needs it.

@@ -44,18 +44,17 @@ impl Discover for NewcomerStrategy {
     }
 
     /// Looks up the nodes once. Return an error if this fails, never an empty view.
-    async fn discover(&mut self, config: &Config, _ctx: &Context) -> Result<View> {
+    async fn discover(&mut self, config: &Config, ctx: &Context) -> Result<View> {
         let host = config.host.as_str();
         let found = lookup_host((host, 0))
             .await
             .with_context(|| format!("looking up {host:?}"))?;
-        let mut nodes = Vec::new();
-        for address in found {
+        // An entry that gives no valid node is skipped, with a note.
+        ctx.complete_view(found.map(|address| -> Result<Node> {
             let ip = address.ip().to_string();
             let name = config.name.name(&[("host", host), ("ip", &ip)])?;
-            nodes.push(Node::new(name).address(&ip));
-        }
-        Ok(View::complete(nodes))
+            Ok(Node::new(name).address(&ip))
+        }))
     }
 }
 

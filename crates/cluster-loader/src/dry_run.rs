@@ -2,7 +2,11 @@
 //!
 //! The strategy announces nothing, because it's told that the local node isn't present. No node is connected.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use cluster_core::{Completeness, Health, Node, NodeList, NodeName, Reason, Report};
 use cluster_sdk::{
@@ -34,6 +38,8 @@ pub struct DryRunResult {
     pub discovered: Option<Discovered>,
     /// The last status that the strategy reported.
     pub status: Option<InstanceStatus>,
+    /// The parts whose last list was partial.
+    incomplete: BTreeSet<Option<Arc<str>>>,
     exit: Option<Exit>,
 }
 
@@ -57,6 +63,7 @@ impl DryRun {
         let mut args = InstanceArgs::new(kind, name, config, label);
         args.local = local.with_present(false);
         args.log_level = LevelFilter::current();
+        args.members_max = Some(NODES_MAX);
         Self(args)
     }
 
@@ -179,9 +186,12 @@ impl DryRunResult {
                     nodes: BTreeMap::new(),
                 });
                 discovered.nodes.extend(by_name(&view.nodes));
-                if view.completeness == Completeness::Partial {
-                    discovered.completeness = Completeness::Partial;
-                }
+                match view.completeness {
+                    Completeness::Complete => self.incomplete.remove(&view.part),
+                    Completeness::Partial => self.incomplete.insert(view.part),
+                };
+                discovered.completeness =
+                    if self.incomplete.is_empty() { Completeness::Complete } else { Completeness::Partial };
             }
             Report::Apply(changes) => {
                 if let Some(discovered) = &mut self.discovered {

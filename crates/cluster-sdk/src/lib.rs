@@ -152,8 +152,8 @@ mod tools;
 pub mod abi;
 
 pub use cluster_core::{
-    Allow, Backoff, Changes, Completeness, NODE_ENTRIES_MAX, NameError, NetworkError, Node, NodeError,
-    NodeList, NodeName, Now, Reason, Report, View,
+    Address, Allow, Backoff, Changes, Completeness, Host, HostError, NODE_ENTRIES_MAX, NameError,
+    NetworkError, Node, NodeError, NodeList, NodeName, Now, Reason, Report, View, is_missing_value,
 };
 pub use serde;
 pub use serde_json;
@@ -179,6 +179,7 @@ pub use self::{
         context::{COUNTERS_MAX, Context},
         diagnosis::{CHECKS_MAX, Check, CheckResult, DiagnosisContext},
         discover::Discover,
+        parts::discover_parts,
         registry::Registry,
         strategy::Strategy,
     },
@@ -200,12 +201,13 @@ pub use self::{
         config_error::ConfigError,
         export_kind::ExportKind,
         jitter::poll_delay,
+        list_limit::ListLimit,
         local::{LocalIdentity, LocalNode, LocalReport},
         properties::StrategyProperties,
         report_error::ReportError,
         requests::{Operation, StopReason},
         secret::{SECRET_BYTES_MAX, Secret, SecretError},
-        text::{NotTextError, decode_text},
+        text::{NotTextError, decode_text, split_lines},
     },
 };
 #[cfg(feature = "abi")]

@@ -138,19 +138,18 @@ fn an_outage_is_reported_and_silences_no_node() {
 }
 
 #[test]
-fn an_invalid_node_is_skipped() {
+fn an_invalid_node_is_skipped_and_an_oversized_one_is_trimmed() {
     let node = || Node::try_new("bad@h").unwrap();
-    let invalid = [
-        node().attribute("", "no key"),
-        node().attribute("large", &"x".repeat(20_000)),
-        (0..200).fold(node(), |node, _| node.address("h:1")),
-    ];
-    for (name, node) in ["key", "size", "count"].into_iter().zip(invalid) {
+    for (name, node, expected) in [
+        ("key", node().attribute("", "no key"), &["b@h"][..]),
+        ("size", node().attribute("large", &"x".repeat(20_000)), &["b@h", "bad@h"]),
+        ("count", (0..200).fold(node(), |node, _| node.address("h:1")), &["b@h", "bad@h"]),
+    ] {
         change(name, |store| store.entries.insert("bad@h".to_owned(), node));
         let host = start(name, &TestOptions::with_fake_clock());
-        assert_eq!(host.next_view().unwrap().names(), ["b@h"]);
+        assert_eq!(host.next_view().unwrap().names(), expected);
         let note = host.wait_for_status(|status| status.reason.is_some()).unwrap().reason.unwrap();
-        assert!(note.message().contains("entries skipped: bad@h: "), "{note}");
+        assert!(note.message().contains("bad@h"), "{note}");
     }
 }
 

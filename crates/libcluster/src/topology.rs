@@ -14,6 +14,7 @@ use crate::{
             inherit_secret,
         },
         identity::Identity,
+        limits::split_seeds,
         restart::RestartPolicy,
     },
 };
@@ -76,7 +77,7 @@ impl Topology {
     /// One running seed is enough, and the list may include this node. A name can have several addresses, and is looked up
     /// again every 5 s. The port is the one that the seed [binds](crate::ClusterBuilder::bind), not that of its service.
     pub fn seeds(mut self, seeds: impl IntoIterator<Item: ToString>) -> Self {
-        self.seeds.extend(seeds.into_iter().map(|seed| seed.to_string()));
+        self.seeds.extend(seeds.into_iter().flat_map(|seed| split_seeds(&seed.to_string())));
         self
     }
 
@@ -216,6 +217,7 @@ impl Topology {
             allow: Allow::default(),
             prune: PrunePolicy::default(),
             missing_is_leaving: properties.missing_is_leaving,
+            parts_may_be_empty: properties.parts_may_be_empty,
             members_max: DesiredTopology::MEMBERS_MAX_DEFAULT,
         };
         desired.topologies.insert(name, topology);

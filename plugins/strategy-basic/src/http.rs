@@ -30,6 +30,9 @@ use crate::{
 
 /// The header in which Nomad announces another page.
 const NOMAD_NEXT: &str = "X-Nomad-NextToken";
+/// The header in which Consul says that the token's rights have hidden a part of the list.
+/// <https://developer.hashicorp.com/consul/api-docs/api-structure#results-filtered-by-acls>
+const CONSUL_FILTERED: &str = "X-Consul-Results-Filtered-By-ACLs";
 
 /// The `http` strategy.
 #[derive(Debug)]
@@ -41,13 +44,11 @@ pub struct Http {
     pagination: Option<Pagination>,
     blocking_query: Option<BlockingQuery>,
     known: KnownNodes,
-    /// The last response's `Retry-After`, if that response was an error.
-    retry_after: Option<Duration>,
 }
 
 parser_options! {
     /// Polls an HTTP API that returns JSON or one name per line. If a request fails or can't be parsed, the
-    /// known nodes are kept and the topology is degraded. If a later page fails, its nodes are kept. An
+    /// known nodes are kept and the topology is degraded. If a later page fails, no node is removed. An
     /// invalid item doesn't affect the others.
     #[non_exhaustive]
     pub struct HttpConfig {
@@ -65,15 +66,15 @@ parser_options! {
         /// each response until the list changes, for up to `interval`, which is added to `timeout`. Can't be
         /// combined with `next`.
         pub index_header: Option<String>,
-        /// Delay between polls, ±10 %. After a failure, retries start at 500 ms and back off, honoring
-        /// `Retry-After`.
+        /// Delay between polls, ±10 %. After a failure, retries start at 500 ms and back off. After a throttled
+        /// request, they wait this long, or for `Retry-After` if that's longer.
         #[serde(default = "default_interval")]
         pub interval: ConfigDuration,
         /// Time limit per attempt, from the DNS lookup to a page's last byte.
         #[serde(default = "default_timeout")]
         pub timeout: ConfigDuration,
-        /// Immediate retries per page after a connection error, a timeout, a temporary status such as 429 or 503, or a
-        /// truncated response. At most 10.
+        /// Immediate retries per page after a connection error, a timeout, a temporary status such as 502 or 503, or a
+        /// truncated response, unless the request was throttled. At most 10.
         #[serde(default = "default_retries")]
         pub retries: u32,
         /// Maximum page size in bytes.
@@ -173,21 +174,20 @@ impl Discover for Http {
             pagination: config.next.clone().map(|next| next.0),
             blocking_query: config.index_header.clone().map(|header| BlockingQuery::new(header, wait)),
             known: KnownNodes::default(),
-            retry_after: None,
         })
     }
 
     async fn discover(&mut self, _: &HttpConfig, ctx: &Context) -> Result<View> {
+        self.mapping.limit = ctx.list_limit();
         let mut nodes = None;
         let error = self.fetch(&mut nodes, ctx).await.err();
-        self.retry_after = error.as_ref().and_then(|error| error.retry_after);
         self.known.handle_fetch(ctx, nodes, error)
     }
 
     fn next_delay(&self, failures: u32, default: Duration) -> Duration {
         match &self.blocking_query {
             Some(query) if failures == 0 => query.pause(),
-            _ => default.max(self.retry_after.unwrap_or_default()),
+            _ => default,
         }
     }
 }
@@ -234,12 +234,12 @@ impl Http {
         let last = if let Some(query) = &mut self.blocking_query {
             query.send(request).await?
         } else if let Some(pagination) = &self.pagination {
-            return self.add_pages(request.revalidated().pages(pagination.clone()), nodes, ctx).await;
+            return self.add_pages(request.pages(pagination.clone()), nodes, ctx).await;
         } else {
             request.revalidated().send().await?
         };
         self.add(&last, nodes, ctx).map_err(|error| last.unexpected(error.reason()))?;
-        check_last_page(&last, nodes)
+        check_last_page(&last, nodes.as_ref())
     }
 
     /// Any page of a filtered listing can be empty. Google's APIs then omit the list, and Go writes `null`.
@@ -269,19 +269,29 @@ impl Http {
             previous = Some(page);
         }
         outcome?;
-        previous.map_or(Ok(()), |last| check_last_page(&last, nodes))
+        previous.map_or(Ok(()), |last| check_last_page(&last, nodes.as_ref()))
     }
 
     fn add(&self, page: &Response, nodes: &mut Option<ParsedNodes>, ctx: &Context) -> Result<(), ParseError> {
         ctx.count("pages", 1);
         ctx.count("unchanged_pages", u64::from(page.is_unchanged()));
+        let added = self.add_parsed(page, nodes);
+        if matches!(added, Err(ParseError::TooLong(_))) {
+            // Such a list is refused whole, with the pages that came before.
+            *nodes = None;
+        }
+        added
+    }
+
+    fn add_parsed(&self, page: &Response, nodes: &mut Option<ParsedNodes>) -> Result<(), ParseError> {
         let parsed = parser::parse_page(page.bytes(), &self.mapping)?;
         // `[*]` also selects the values of an object, so an error in place of the list would pass for a page.
         if parsed.is_keyed && nodes.as_ref().is_some_and(|earlier| !earlier.is_keyed) {
             return Err(ParseError::ChangedShape);
         }
-        nodes.get_or_insert_default().extend(parsed);
-        Ok(())
+        let all = nodes.get_or_insert_default();
+        all.extend(parsed);
+        all.check_limit(self.mapping.limit)
     }
 }
 
@@ -294,13 +304,18 @@ fn has_new_keys(page: &Response, previous: Option<&Response>) -> bool {
     }
 }
 
-/// If the last page announces another one, `next` is missing or wrong, so this marks the list as partial and fails.
-fn check_last_page(page: &Response, nodes: &mut Option<ParsedNodes>) -> Result<(), HttpError> {
+/// Fails if the last page says that the list is incomplete. If it announces another page, `next` is missing or wrong.
+fn check_last_page(page: &Response, nodes: Option<&ParsedNodes>) -> Result<(), HttpError> {
     let Some(nodes) = nodes else { return Ok(()) };
+    if page.header(CONSUL_FILTERED) == Some("true") {
+        let help = "give the token service:read and node:read for all instances, or leave the others out with `filter`";
+        let reason = Reason::new("Consul's ACLs hide a part of the list, so no node is removed");
+        return Err(page.unexpected(reason.with_help(help)));
+    }
+
     let link = page.next_link().map(|_| "link");
     let nomad = page.header(NOMAD_NEXT).is_some_and(|token| !token.is_empty()).then_some(NOMAD_NEXT);
     let Some(place) = nodes.next_page.as_deref().or(link).or(nomad) else { return Ok(()) };
-    nodes.is_partial = true;
     let help = format!("set next to follow {place:?}, or request all nodes in one page");
     Err(page.unexpected(Reason::new("the list has further pages").with_help(help)))
 }

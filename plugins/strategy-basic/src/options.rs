@@ -57,6 +57,7 @@ macro_rules! parser_options {
                     port: self.port.clone(),
                     attributes: self.attributes.clone(),
                     ready: self.ready.clone(),
+                    limit: cluster_sdk::ListLimit::default(),
                 }
             }
         }

@@ -6,7 +6,7 @@ use cluster_sdk::{Context, Reason, Result, View, anyhow::bail, http::HttpError};
 
 use crate::parser::ParsedNodes;
 
-/// The nodes from the last complete list. An invalid item or a failed page falls back on these.
+/// The nodes from the last complete list. An invalid item falls back on these.
 #[derive(Debug, Default)]
 pub(crate) struct KnownNodes(ParsedNodes);
 
@@ -16,7 +16,7 @@ pub(crate) struct FetchError {
     pub(crate) reason: Reason,
     /// Whether the source denied access.
     pub(crate) is_denied: bool,
-    /// The minimum delay before the next fetch.
+    /// The minimum delay before the next fetch, if the source has throttled us or asked for one.
     pub(crate) retry_after: Option<Duration>,
 }
 
@@ -28,7 +28,8 @@ impl From<Reason> for FetchError {
 
 impl From<HttpError> for FetchError {
     fn from(error: HttpError) -> Self {
-        Self { reason: error.reason(), is_denied: error.is_denied(), retry_after: error.retry_after() }
+        let retry_after = error.retry_after().or(error.is_throttled().then_some(Duration::ZERO));
+        Self { reason: error.reason(), is_denied: error.is_denied(), retry_after }
     }
 }
 
@@ -41,11 +42,12 @@ impl KnownNodes {
         mut nodes: Option<ParsedNodes>,
         error: Option<FetchError>,
     ) -> Result<View> {
+        if let Some(retry_after) = error.as_ref().and_then(|error| error.retry_after) {
+            ctx.throttled(retry_after);
+        }
         if let Some(nodes) = &mut nodes {
             nodes.keep_invalid(&self.0);
-            if error.is_some() {
-                nodes.add_failed_pages(&self.0);
-            }
+            nodes.is_partial |= error.is_some();
             if !nodes.is_partial {
                 self.0.clone_from(nodes);
             }

@@ -1,20 +1,19 @@
 //! Runs a round of lookups. All three strategies share this code.
 
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::{cell::Cell, collections::BTreeMap, fmt, time::Duration};
 
-use cluster_sdk::{Completeness, Context, Reason, Result, View, anyhow::Context as _};
-use futures_util::{StreamExt as _, stream};
+use cluster_sdk::{Completeness, Context, Reason, Result, View, discover_parts};
 use hickory_resolver::proto::rr::RecordType;
 use tokio::time::Instant;
 use tracing::info;
 
 use crate::{
     basename::Basename,
-    discovery::{Discovery, DiscoveryResult},
+    discovery::Discovery,
     naming::Naming,
     options::CommonOptions,
     query::Query,
-    resolver::{CONCURRENT_LOOKUPS_MAX, InUse, Lookup, Resolver},
+    resolver::{InUse, Lookup, Resolver},
     resolver_config::create_resolver,
     schedule::Schedule,
     selection::Selection,
@@ -31,8 +30,6 @@ pub(crate) struct Poller {
     histories: Vec<History>,
     /// How long until the first of the last round's answers expires.
     ttl: Duration,
-    /// Whether the last answers had no records. We track this so that only changes are logged.
-    is_empty: bool,
 }
 
 /// How many of a name's records an answer contains.
@@ -51,6 +48,21 @@ pub(crate) enum Coverage {
 struct History {
     in_use: InUse,
     selections: BTreeMap<RecordType, Selection>,
+    /// Whether the last answer had no records. We track this so that only changes are logged.
+    is_empty: bool,
+}
+
+/// One query in a round, which is a part of the source.
+struct Part<'a> {
+    query: &'a Query,
+    basename: &'a Basename,
+    history: &'a mut History,
+}
+
+impl fmt::Display for Part<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.query.fmt(f)
+    }
 }
 
 impl Poller {
@@ -67,43 +79,11 @@ impl Poller {
             coverage,
             schedule: Schedule::new(options.polling_interval.get(), options.max_ttl.get()),
             ttl: Duration::ZERO,
-            is_empty: false,
         }
     }
 
-    /// Looks up all names. Each name is a part with its own view: the last view is returned, and the others are
-    /// reported. If any name fails, all views are reported and this returns an error.
+    /// Looks up all names, each of which is a part of the source.
     pub(crate) async fn discover(&mut self, options: CommonOptions<'_>, ctx: &Context) -> Result<View> {
-        let DiscoveryResult { mut views, reason, note, ttl } = self.look_up_all(options, ctx).await?;
-        self.ttl = ttl.unwrap_or_default();
-        self.log_change(&views);
-        // A node that has moved to another name, or was restored, must not go missing before its name is reported.
-        if views.len() > 1 {
-            for mut view in views.iter().filter(|view| view.completeness == Completeness::Complete).cloned() {
-                view.completeness = Completeness::Partial;
-                ctx.report(view)?;
-            }
-        }
-        let last = ttl.and_then(|_| views.pop());
-        for view in views {
-            ctx.report(view)?;
-        }
-        match (reason, note) {
-            (Some(reason), _) => ctx.degraded(reason),
-            (None, Some(note)) => ctx.healthy_with_note(note),
-            (None, None) => {}
-        }
-        last.context("the lookup failed")
-    }
-
-    pub(crate) fn next_delay(&self, failures: u32, default: Duration) -> Duration {
-        match failures {
-            0 => default.max(self.schedule.until_expiry(self.ttl, fastrand::f64())),
-            _ => self.schedule.after_failures(failures, fastrand::f64()),
-        }
-    }
-
-    async fn look_up_all(&mut self, options: CommonOptions<'_>, ctx: &Context) -> Result<DiscoveryResult> {
         let local = local_basename(ctx);
         let basenames = self.queries.iter().map(|query| query.basename.as_ref().or(local.as_ref()));
         let Some(basenames) = basenames.collect::<Option<Vec<_>>>() else {
@@ -114,21 +94,29 @@ impl Poller {
         };
         let resolver = create_resolver(options).await?;
 
-        let mut histories = mem::take(&mut self.histories);
-        let pending = self
-            .queries
-            .iter()
-            .zip(&mut histories)
-            .map(|(query, history)| self.look_up(&resolver, query, history));
-        let lookups: Vec<_> = stream::iter(pending).buffered(CONCURRENT_LOOKUPS_MAX).collect().await;
-        self.histories = histories;
+        let mut histories = std::mem::take(&mut self.histories);
+        let parts = self.queries.iter().zip(basenames).zip(&mut histories);
+        let parts = parts.map(|((query, basename), history)| Part { query, basename, history });
+        let ttl = Cell::new(Duration::MAX);
+        let look_up = async |Part { query, basename, history }: Part<'_>| {
+            let lookup = self.look_up(&resolver, query, history).await;
+            let discovery = Discovery::new(&lookup, &self.naming, basename);
+            ttl.set(ttl.get().min(discovery.ttl));
+            history.log_change(query, &discovery.view);
+            discovery.into_result(ctx)
+        };
+        let result = discover_parts(ctx, parts, look_up).await;
 
-        let mut discovery = Discovery::default();
-        for ((query, basename), lookup) in self.queries.iter().zip(basenames).zip(lookups) {
-            let part = (self.queries.len() > 1).then(|| query.to_string());
-            discovery.add_lookup(part.as_deref(), &lookup, &self.naming, basename);
+        self.histories = histories;
+        self.ttl = ttl.get();
+        result
+    }
+
+    pub(crate) fn next_delay(&self, failures: u32, default: Duration) -> Duration {
+        match failures {
+            0 => default.max(self.schedule.until_expiry(self.ttl, fastrand::f64())),
+            _ => self.schedule.after_failures(failures, fastrand::f64()),
         }
-        Ok(discovery.finish())
     }
 
     async fn look_up(&self, resolver: &Resolver, query: &Query, history: &mut History) -> Lookup {
@@ -163,19 +151,19 @@ impl Poller {
         }
         lookup
     }
+}
 
-    fn log_change(&mut self, views: &[View]) {
-        let is_empty =
-            views.iter().all(|view| view.completeness == Completeness::Complete && view.nodes.is_empty());
-        if views.is_empty() || mem::replace(&mut self.is_empty, is_empty) == is_empty {
+impl History {
+    fn log_change(&mut self, query: &Query, view: &View) {
+        let is_empty = view.nodes.is_empty();
+        if (is_empty && view.completeness == Completeness::Partial) || self.is_empty == is_empty {
             return;
         }
-        let names: Vec<_> = self.queries.iter().map(|query| query.domain.to_string()).collect();
-        let names = names.join(", ");
+        self.is_empty = is_empty;
         if is_empty {
-            info!(names, "no DNS records");
+            info!(name = %query.domain, "no DNS records");
         } else {
-            info!(names, "DNS records found again");
+            info!(name = %query.domain, "DNS records found again");
         }
     }
 }

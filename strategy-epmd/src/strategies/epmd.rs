@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, future};
 
 use cluster_sdk::{
-    ConfigError, Context, LocalNode, Node, NodeName, Result, Strategy, View, schemars::JsonSchema,
+    ConfigError, Context, Host, LocalNode, Node, NodeName, Result, Strategy, View, schemars::JsonSchema,
     serde::Deserialize,
 };
 
@@ -62,9 +62,13 @@ fn name_error(host: &str, local: &LocalNode) -> Option<String> {
         let plain = host.trim_start_matches(':').replace(['"', '\''], "");
         return Some(format!("node name {host:?} is written as an atom; write {plain:?}"));
     }
-    match NodeName::try_new(host) {
-        Ok(name) => name_type::mismatch(name.host(), local),
-        Err(err) => Some(err.to_string()),
+    let name = match NodeName::try_new(host) {
+        Ok(name) => name,
+        Err(err) => return Some(err.to_string()),
+    };
+    match Host::of(&name) {
+        Ok(host) => name_type::mismatch(host.as_str(), local),
+        Err(err) => Some(format!("{host:?} {err}; {}", err.help())),
     }
 }
 

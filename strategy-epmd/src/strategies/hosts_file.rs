@@ -10,7 +10,7 @@
 
 use std::{env, ffi::OsString, fs, io, path::PathBuf};
 
-use cluster_sdk::{Reason, decode_text};
+use cluster_sdk::{Reason, decode_text, split_lines};
 
 use super::local_epmd::host_error;
 use crate::small_file;
@@ -92,7 +92,7 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<String>, Reason> {
 /// Returns the hosts in a file's text. An error begins with the number of its line.
 fn parse(text: &str) -> Result<Vec<String>, String> {
     let mut hosts = Vec::new();
-    for (line, content) in (1..).zip(text.lines()) {
+    for (line, content) in (1..).zip(split_lines(text)) {
         let mut rest = content.trim();
         // A line can hold several hosts, and a comment after them.
         while !rest.is_empty() && !rest.starts_with('%') {

@@ -3,8 +3,8 @@
 use std::{num::NonZeroU16, time::Duration};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, Discover, LocalNode, NodeName, Result, View, anyhow,
-    schemars::JsonSchema, serde::Deserialize,
+    ConfigDuration, ConfigError, Context, Discover, Host, HostError, LocalNode, NodeName, Result, View,
+    anyhow, schemars::JsonSchema, serde::Deserialize,
 };
 
 use super::{hidden_nodes::query_name, name_type, node_lister::NodeLister};
@@ -84,8 +84,13 @@ impl Discover for LocalEpmd {
 
 /// Explains why a host can't be part of a node name, if it can't.
 pub(super) fn host_error(host: &str) -> Option<String> {
-    let is_invalid = host.contains('@') || NodeName::check(&format!("n@{host}")).is_err();
-    is_invalid.then(|| format!("{host:?} is not a valid host; write the part of the node names after the @"))
+    let error = Host::try_new(host).err()?;
+    Some(match error {
+        HostError::Invalid => {
+            format!("{host:?} is not a valid host; write the part of the node names after the @")
+        }
+        _ => format!("{host:?} {error}; {}", error.help()),
+    })
 }
 
 /// Rejects a polling interval that is too short.

@@ -141,8 +141,7 @@ fn stops_without_waiting_for_a_strategy() {
     }
 }
 
-/// If a strategy reports more than `members_max` nodes, the topology takes as many as the limit allows, and
-/// shows the reason.
+/// If a strategy reports more than `members_max` nodes, the topology takes none, and shows the reason.
 #[test]
 fn members_max_limits_one_topology() {
     let plugins = Plugins::with(&[FAULTY]);
@@ -151,10 +150,15 @@ fn members_max_limits_one_topology() {
         let host = isolated(&plugins, isolation, faulty);
         let topology = host.wait_topology("faulty", "degraded", |topology| topology["health"] == "degraded");
         let reason = topology["reason"].as_str().unwrap_or_default();
-        assert!(reason.ends_with("the topology has 5 members"), "{reason}");
+        assert_eq!(reason, "the list has 6 nodes, but members_max is 5");
         host.wait("the nodes of steady", |view| STEADY.iter().all(|node| view.state(node) == Some("up")));
         let view = host.view();
-        assert_eq!(view.members.keys().filter(|name| name.starts_with('n')).count(), 5, "{view}");
+        assert_eq!(view.members.keys().filter(|name| name.starts_with('n')).count(), 0, "{view}");
+
+        // The strategy only reports once, so the reload has to ask it again.
+        let config = std::fs::read_to_string(host.config_file()).unwrap();
+        std::fs::write(host.config_file(), config.replace("members_max = 5", "members_max = 6")).unwrap();
+        host.wait("all six", |view| view.members.keys().filter(|name| name.starts_with('n')).count() == 6);
         check_steady(&host);
     }
 }

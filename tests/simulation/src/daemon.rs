@@ -291,7 +291,7 @@ impl Daemon {
                 Finding::Seeds(_, SeedEvent::Excluded(..)) | Finding::Forgotten(_) => {
                     self.rules.handle_exclusion();
                 }
-                Finding::Seeds(..) | Finding::Heard(..) => {}
+                Finding::Seeds(..) | Finding::Heard(..) | Finding::Misnamed(..) => {}
             }
             detector.apply(finding, &mut self.membership, now);
         }

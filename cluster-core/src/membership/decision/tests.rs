@@ -271,6 +271,7 @@ impl Values {
                     connections.into_iter().chain([None]).map(|connection| (*status, connection))
                 }) {
                     sources.push(Source {
+                        is_paused: false,
                         is_serving: true,
                         claim,
                         status,
@@ -312,7 +313,14 @@ impl Values {
             for description in services().take(if sources.len() == 1 { usize::MAX } else { 2 }) {
                 all.extend(histories.map(|(state, has_been_up)| {
                     let previous = (state, (state != MemberState::Up).then_some(&self.earlier));
-                    Evidence { sources: sources.to_vec(), probe, description, previous, has_been_up }
+                    Evidence {
+                        name_at_address: None,
+                        sources: sources.to_vec(),
+                        probe,
+                        description,
+                        previous,
+                        has_been_up,
+                    }
                 }));
             }
         }

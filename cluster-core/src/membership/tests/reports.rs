@@ -151,7 +151,7 @@ fn changes_before_the_first_list_are_refused() {
 
 /// Known nodes in the same report are renewed. An ignored node becomes a member when there is room.
 #[test]
-fn members_max_ignores_only_new_nodes() {
+fn members_max_ignores_new_nodes_in_changes_and_refuses_a_list() {
     check(expect![[r#"
         small topology t
             0.0 topology_changed t
@@ -165,17 +165,18 @@ fn members_max_ignores_only_new_nodes() {
             0.0 topology_changed t
         wait 8 s
         t +[a b c d] -[] for 10 s
-            8.0 topology_changed t: new nodes are ignored (1): the topology has 3 members
+            8.0 topology_changed t: new nodes are ignored (1): the topology has 3 members, and members_max is 3
         wait 8 s
         t is [a b c d]
-        t is [a b c d]
+            refused: the list has 4 nodes, but members_max is 3
+            16.0 topology_changed t: the list has 4 nodes, but members_max is 3
         t +[] -[c]
             16.0 node_down c down t=none: the node left
             16.0 node_left c: the node left
-            16.0 topology_changed t
         t is [a b d]
             16.0 node_discovered d discovered t=none
             16.0 node_up d up t=none
+            16.0 topology_changed t
     "#]]);
 }
 
@@ -208,7 +209,7 @@ fn a_source_that_always_reports_new_nodes_is_limited() {
             0.0 node_updated d up t=none
             0.0 node_updated e up t=none
             0.0 node_updated f up t=none
-            0.0 topology_changed t: new nodes are ignored (3): the topology has 3 members
+            0.0 topology_changed t: new nodes are ignored (3): the topology has 6 members, and members_max is 3
         wait 10 s
             10.0 node_down a down t=none: no longer reported by its strategy
             10.0 node_left a: no longer reported by its strategy

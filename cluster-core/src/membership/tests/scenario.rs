@@ -245,6 +245,12 @@ impl Scenario {
         self.membership.change_topology(spec, self.now());
     }
 
+    /// The strategy says that an empty part is normal.
+    pub(super) fn allow_empty_parts(&mut self) {
+        let spec = TopologySpec { parts_may_be_empty: true, ..self.spec(2_000) };
+        self.membership.change_topology(spec, self.now());
+    }
+
     /// A reload sets `prune.after`.
     pub(super) fn prune_after(&mut self, seconds: u64) {
         let mut spec = self.spec(2_000);
@@ -501,6 +507,7 @@ impl Scenario {
 
     /// The source fails.
     pub(super) fn fail(&mut self, reason: &str) {
+        self.membership.set_failing(&topology(), true, self.now());
         self.membership.set_health(&topology(), Health::Degraded, Some(reason.into()), self.now());
         self.follow();
     }

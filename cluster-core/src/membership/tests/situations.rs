@@ -663,6 +663,19 @@ fn one_of_two_dns_names_never_answers_again() {
 }
 
 #[test]
+fn a_list_spells_a_host_differently() {
+    let mut cluster = Scenario::new(NONE);
+    cluster.use_detector(true);
+    cluster.run();
+    cluster.list("a");
+    cluster.membership.set_name_at_address(&name("a"), "a@H".parse().unwrap(), cluster.now());
+    cluster.declare("a", Unanswered);
+    let member = &cluster.membership.snapshot().members["a@h"];
+    assert_eq!(member.reason.as_ref().unwrap().message(), "the daemon at its address belongs to a@H");
+    assert_eq!(member.reason_code(), Some(ReasonCode::Unanswered));
+}
+
+#[test]
 fn a_node_returns_with_a_new_address() {
     let mut cluster = Scenario::with(Tcp, "a:1.1 b:1.2");
     cluster.crash("a");

@@ -68,7 +68,7 @@ impl TopologyCheck<'_> {
             None => Nodes::new(),
         };
 
-        let mut seeds = topology.seed_list().to_vec();
+        let mut seeds = topology.seed_list();
         if topology.reports_seeds() {
             // Seeds aren't members, and their names may be made up.
             seeds.extend(std::mem::take(&mut nodes).values().flat_map(seed_addresses).map(str::to_owned));

@@ -43,7 +43,8 @@ fn each_mistake_gets_one_error_at_its_line_and_key() {
         ("seeds = []", "3: seeds: is empty"),
         ("seeds = '10.0.0.2'", "3: seeds: expected a list"),
         ("seeds = true", "3: seeds: expected a list"),
-        ("seeds = ['10.0.0.2', 'a b']", "3: seeds[1]: \"a b\" is not the address"),
+        ("seeds = ['10.0.0.2 10.0.0.3', 'a, b/c']", "3: seeds[1]: \"b/c\" is not the address"),
+        ("seeds = ['10.0.0.2', ' , ']", "3: seeds[1]: \" , \" is not the address"),
         ("seeds = ['10.0.0.2', 5]", "3: seeds[1]: expected a string"),
         ("seeds = ['${UNSET}']", "3: seeds[0]: environment variable UNSET is not set"),
         ("seeds = ['10.0.0.2']\n[topologies.default]\nseeds = ['10.0.0.3']", "3: seeds: is also set in"),
@@ -97,7 +98,6 @@ fn a_seed_must_be_the_address_of_a_failure_detector() {
         "#,
         &expect![[r#"
             host.toml:6: topologies.a.seeds[3]: "10.0.0.5:45892" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
-            host.toml:6: topologies.a.seeds[4]: "a b" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
             host.toml:6: topologies.a.seeds[5]: "a:b" is not the address of a failure detector; write 10.0.0.5 or seed.example; add a port only if the seed's [failure_detector] has another one
         "#]],
     );
@@ -119,4 +119,28 @@ fn warns_that_learned_members_are_always_watched() {
             host.toml:8: warning: topologies.a.failure_detector: has no effect, because members that are learned from seeds are always watched; remove it
         "#]],
     );
+}
+
+#[test]
+fn one_entry_can_hold_several_seeds() {
+    let config =
+        parse(&format!("{HEAD}seeds = ['10.0.0.2,10.0.0.3, seed.example:7000', \"a b\\n\"]")).unwrap();
+    let seeds = config.config.topologies.values().next().unwrap().seed_list();
+    assert_eq!(seeds, ["10.0.0.2", "10.0.0.3", "seed.example:7000", "a", "b"]);
+}
+
+#[test]
+fn a_nodes_name_needs_a_possible_host() {
+    for (host, fix) in [
+        ("$POD_IP", "only expands ${NAME}"),
+        ("$(POD_IP)", "only expands ${NAME}"),
+        ("{{ip}}", "only expands ${NAME}"),
+        ("10.9.0.2:4369", "leave the port out"),
+        ("10.9.0.2,", "has a comma"),
+        ("10.9.0.256", "such as 10.0.0.5"),
+        ("null", "missing value"),
+    ] {
+        let errors = lines(&parse(&format!("[node]\nname = 'web@{host}'")).unwrap_err());
+        assert!(errors.starts_with("host.toml:2: node.name: ") && errors.contains(fix), "{errors}");
+    }
 }

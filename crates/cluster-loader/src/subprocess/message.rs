@@ -81,6 +81,7 @@ pub(super) struct StartRequest {
     topology: String,
     local: LocalNode,
     log_level: String,
+    members_max: Option<usize>,
     diagnose: Option<DiagnosisContext>,
     pub(super) keep_alive: Duration,
 }
@@ -94,6 +95,7 @@ impl StartRequest {
             topology: start.topology.clone(),
             local: start.local.clone(),
             log_level: start.log_level.to_string(),
+            members_max: start.members_max,
             diagnose: start.diagnose.clone(),
             keep_alive,
         }
@@ -103,6 +105,7 @@ impl StartRequest {
         let mut start = InstanceArgs::new(self.kind, &self.name, self.config, &self.topology);
         start.local = self.local;
         start.log_level = self.log_level.parse().unwrap_or(tracing::level_filters::LevelFilter::INFO);
+        start.members_max = self.members_max;
         start.diagnose = self.diagnose;
         start
     }

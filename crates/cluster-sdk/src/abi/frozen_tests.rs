@@ -59,6 +59,7 @@ fn the_start_context_keeps_its_keys() {
         local: LocalNode::default().with_cluster("shop".to_owned()).with_incarnation(7),
         log_level: "debug".to_owned(),
         diagnose: Some(DiagnosisContext::about(Some(&node))),
+        members_max: None,
     };
 
     check("context", &context);

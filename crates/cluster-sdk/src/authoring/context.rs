@@ -1,25 +1,29 @@
 //! The handle that strategies use to report to the daemon.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
+    time::Duration,
 };
 
 use anyhow::{Error, Result};
-use cluster_core::{Changes, Node, Reason, Report, View};
+use cluster_core::{Changes, Completeness, Node, PARTS_MAX, Reason, Report, View};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
 };
 
-use super::{error_reason::error_reason, host_client::HostClient};
+use super::{
+    error_reason::{error_reason, throttling},
+    host_client::HostClient,
+};
 use crate::{
     interface::{mutex::lock, table::HealthCode},
-    values::{local::LocalNode, report_error::ReportError, requests::StopReason},
+    values::{list_limit::ListLimit, local::LocalNode, report_error::ReportError, requests::StopReason},
 };
 
 /// The most counters that one instance can have. Any further ones are ignored.
@@ -80,6 +84,19 @@ pub(crate) struct SharedState {
     pub(crate) counted: Notify,
     local: watch::Sender<(u64, LocalNode)>,
     status: Mutex<Status>,
+    limit: ListLimit,
+    /// The last list of each part, or of the source if it has no parts.
+    lists: Mutex<BTreeMap<Option<Arc<str>>, LastList>>,
+    /// The longest wait that the source has asked for, if it has throttled a request since we last looked.
+    throttling: Mutex<Option<Duration>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LastList {
+    completeness: Completeness,
+    ttl: Option<Duration>,
+    /// Whether the current lookup has sent it.
+    is_fresh: bool,
 }
 
 /// A request to stop.
@@ -95,7 +112,7 @@ struct Status {
     reason: Option<Reason>,
     /// Whether a `Discover` lookup is in flight. While it is, health changes go to `deferred` instead of being sent.
     is_deferring: bool,
-    deferred: Option<(HealthCode, Option<Reason>)>,
+    deferred: Vec<(HealthCode, Option<Reason>)>,
     counters: BTreeMap<&'static str, u64>,
     counters_sent: bool,
 }
@@ -143,12 +160,83 @@ impl Context {
     /// List each node once. If several ready nodes share a name, the last one becomes the member and the daemon marks
     /// the topology as degraded.
     ///
+    /// The daemon skips a node whose host can't exist, drops an address that nobody can connect to, and takes the largest
+    /// attributes off a node of more than 16 KiB. It refuses a list of more than `members_max` nodes. The topology's
+    /// status says so in each case.
+    ///
     /// # Errors
-    /// Returns a [`ReportError`] if the view is too large or contains an invalid node, or if the instance has exited.
-    /// Earlier reports stay in effect. The daemon only applies `members_max` later: it leaves out the new nodes that
-    /// don't fit, and says so in the topology's status.
+    /// Returns a [`ReportError`] if the view is too large to send, or if the instance has exited. Earlier reports stay
+    /// in effect.
     pub fn report(&self, view: View) -> Result<(), ReportError> {
-        self.shared.host.report(&Report::Reset(view))
+        let part = view.part.clone();
+        let list = LastList { completeness: view.completeness, ttl: view.ttl, is_fresh: true };
+        self.shared.host.report(&Report::Reset(view))?;
+
+        let mut lists = lock(&self.shared.lists);
+        if lists.len() < PARTS_MAX || lists.contains_key(&part) {
+            lists.insert(part, list);
+        }
+        Ok(())
+    }
+
+    /// Returns the limit for a list, so that you can stop reading pages at it.
+    ///
+    /// There is none if the topology has `allow`, which can make a long list short, or if its nodes announce themselves.
+    #[must_use]
+    pub fn list_limit(&self) -> ListLimit {
+        self.shared.limit
+    }
+
+    /// Returns a view, unless the daemon would refuse it. That saves sending it.
+    pub(crate) fn within_limit(&self, view: View) -> Result<View, Reason> {
+        self.list_limit().check(view.nodes.len()).map(|()| view)
+    }
+
+    /// Builds a complete view from the results of converting your source's entries.
+    ///
+    /// An entry that has failed is skipped, with a note in the topology's status.
+    ///
+    /// ```
+    /// # use cluster_sdk::{Context, Node, Result, View};
+    /// fn view(text: &str, ctx: &Context) -> Result<View> {
+    ///     ctx.complete_view(text.lines().map(Node::try_new))
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if there are entries but none is valid, since that's no sign that the nodes are gone. It also stops and
+    /// fails at the [limit](Context::list_limit).
+    pub fn complete_view<E: Into<Error>>(
+        &self,
+        entries: impl IntoIterator<Item = Result<Node, E>>,
+    ) -> Result<View> {
+        let mut entries = entries.into_iter();
+        let mut nodes = Vec::new();
+        let mut skipped = 0_usize;
+        let mut first_error = None;
+        while let Some(entry) = entries.next() {
+            match entry {
+                Ok(node) => nodes.push(node),
+                Err(err) => {
+                    skipped += 1;
+                    first_error.get_or_insert_with(|| error_reason(&err.into()));
+                }
+            }
+            if self.list_limit().check(nodes.len()).is_err() {
+                // Count the rest too, if that's free, to show how far off the limit is.
+                self.list_limit().check(nodes.len().saturating_add(entries.size_hint().0))?;
+            }
+        }
+
+        match first_error {
+            Some(error) if nodes.is_empty() => return Err(error.context("no entry is valid").into()),
+            Some(error) if skipped == 1 => self.healthy_with_note(error.context("an entry is skipped")),
+            Some(error) => {
+                self.healthy_with_note(error.context(format_args!("{skipped} entries are skipped")))
+            }
+            None => {}
+        }
+        Ok(View::complete(nodes))
     }
 
     /// Reports nodes that were added, changed or removed. This doesn't block.
@@ -172,8 +260,8 @@ impl Context {
         self.shared.set_health(HealthCode::RUNNING, Some(note.into()));
     }
 
-    /// Reports a problem. Nodes that were already reported remain members, although their TTLs keep running.
-    /// Repeating the same reason has no effect.
+    /// Reports a problem. Nodes that were already reported remain members, although their TTLs keep running. Those that
+    /// the last list lacked stay too, until your next report. Repeating the same reason has no effect.
     pub fn degraded(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DEGRADED, Some(reason.into()));
     }
@@ -182,6 +270,12 @@ impl Context {
     /// already reported remain members.
     pub fn denied(&self, reason: impl Into<Reason>) {
         self.shared.set_health(HealthCode::DENIED, Some(reason.into()));
+    }
+
+    /// Reports that the source has throttled a request, so that the next lookup waits for the interval or for
+    /// `retry_after`, whichever is longer. You don't need this if you return the HTTP client's error.
+    pub fn throttled(&self, retry_after: Duration) {
+        self.shared.throttle(retry_after);
     }
 
     /// Builds the view for a multi-step lookup that may have partly failed.
@@ -229,6 +323,7 @@ impl Context {
             None => Ok(View::complete(nodes)),
             Some(err) if nodes.is_empty() => Err(err),
             Some(err) => {
+                self.shared.notice_throttling(&err);
                 self.degraded(error_reason(&err));
                 Ok(View::partial(nodes))
             }
@@ -278,12 +373,12 @@ impl fmt::Debug for Context {
 }
 
 impl SharedState {
-    pub(crate) fn new(topology: String, local: LocalNode, host: HostClient) -> Self {
+    pub(crate) fn new(topology: String, local: LocalNode, limit: ListLimit, host: HostClient) -> Self {
         let status = Status {
             health: HealthCode::STARTING,
             reason: None,
             is_deferring: false,
-            deferred: None,
+            deferred: Vec::new(),
             counters: BTreeMap::new(),
             counters_sent: true,
         };
@@ -295,6 +390,9 @@ impl SharedState {
             counted: Notify::new(),
             local: watch::Sender::new((0, local)),
             status: Mutex::new(status),
+            limit,
+            lists: Mutex::default(),
+            throttling: Mutex::default(),
         }
     }
 
@@ -319,21 +417,85 @@ impl SharedState {
         }
     }
 
-    pub(crate) fn defer_health(&self) {
+    /// Begins a lookup. Its health is held back until its view is in, or the strategy would briefly look healthy with no
+    /// nodes.
+    pub(crate) fn begin_lookup(&self) {
         lock(&self.status).is_deferring = true;
+        for list in lock(&self.lists).values_mut() {
+            list.is_fresh = false;
+        }
     }
 
-    /// Undoes [`Self::defer_health`], and returns the latest health that was set in the meantime.
+    /// Ends a lookup, and returns the latest health that was set in the meantime.
     pub(crate) fn take_deferred_health(&self) -> Option<(HealthCode, Option<Reason>)> {
         let mut status = lock(&self.status);
         status.is_deferring = false;
-        status.deferred.take()
+        std::mem::take(&mut status.deferred).pop()
+    }
+
+    /// Takes every health that has been deferred so far.
+    pub(crate) fn drain_deferred_health(&self) -> Vec<(HealthCode, Option<Reason>)> {
+        std::mem::take(&mut lock(&self.status).deferred)
+    }
+
+    /// Whether the daemon was last told of a problem.
+    pub(crate) fn has_problem(&self) -> bool {
+        [HealthCode::DEGRADED, HealthCode::DENIED].contains(&lock(&self.status).health)
+    }
+
+    /// Returns the named parts that have been reported.
+    pub(crate) fn parts(&self) -> BTreeSet<Arc<str>> {
+        lock(&self.lists).keys().flatten().cloned().collect()
+    }
+
+    pub(crate) fn forget_part(&self, part: Option<Arc<str>>) {
+        lock(&self.lists).remove(&part);
+    }
+
+    /// Returns the parts whose last list was complete, but came from an earlier lookup.
+    pub(crate) fn outdated_parts(&self) -> Vec<Option<Arc<str>>> {
+        let lists = lock(&self.lists);
+        let outdated =
+            lists.iter().filter(|(_, it)| it.completeness == Completeness::Complete && !it.is_fresh);
+        outdated.map(|(part, _)| part.clone()).collect()
+    }
+
+    /// Returns the list which says that a part fails. It keeps the part's time to live running.
+    pub(crate) fn failure_of(&self, part: Option<Arc<str>>) -> View {
+        let mut view = View::partial([]);
+        view.ttl = lock(&self.lists).get(&part).and_then(|list| list.ttl);
+        view.part = part;
+        view
+    }
+
+    /// Whether a list could tell the daemon anything. An empty partial one can't, unless the last one was complete.
+    pub(crate) fn is_news(&self, view: &View) -> bool {
+        let was_partial = |list: &LastList| list.completeness == Completeness::Partial;
+        let is_blank = view.completeness == Completeness::Partial && view.nodes.is_empty();
+        !(is_blank && lock(&self.lists).get(&view.part).is_some_and(was_partial))
+    }
+
+    fn throttle(&self, retry_after: Duration) {
+        let mut throttling = lock(&self.throttling);
+        *throttling = Option::max(*throttling, Some(retry_after));
+    }
+
+    /// Remembers if an error says that the source has throttled us.
+    pub(crate) fn notice_throttling(&self, error: &Error) {
+        if let Some(retry_after) = throttling(error) {
+            self.throttle(retry_after);
+        }
+    }
+
+    /// Returns how long the source has asked us to wait, if it has throttled a request since the last call.
+    pub(crate) fn take_throttling(&self) -> Option<Duration> {
+        lock(&self.throttling).take()
     }
 
     pub(crate) fn set_health(&self, health: HealthCode, reason: Option<Reason>) {
         let mut status = lock(&self.status);
         if status.is_deferring {
-            status.deferred = Some((health, reason));
+            status.deferred.push((health, reason));
         } else if status.health != health || status.reason != reason {
             status.health = health;
             status.reason = reason;

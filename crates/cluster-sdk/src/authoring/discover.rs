@@ -13,8 +13,8 @@ use crate::values::{config_error::ConfigError, local::LocalNode, properties::Str
 /// A strategy that polls its source. The implementing type holds any state between lookups, such as a client.
 ///
 /// The SDK repeats the lookup at an [interval](Discover::interval) with 10% jitter, and right away if the local node's
-/// name changes. After an error, it retries with exponential backoff, and known nodes remain members. The topology's
-/// status includes the counters `rounds` and `failed_rounds`.
+/// name changes. After an error, it retries with exponential backoff, and known nodes remain members. If the source has
+/// [throttled](Context::throttled) a request, it waits at least the interval instead. The topology's status includes the counters `rounds` and `failed_rounds`.
 ///
 /// ```
 /// use cluster_sdk::{Context, Discover, Node, Result, View, anyhow::Context as _, schemars, serde};
@@ -37,9 +37,9 @@ use crate::values::{config_error::ConfigError, local::LocalNode, properties::Str
 ///         Ok(Self)
 ///     }
 ///
-///     async fn discover(&mut self, Config { path }: &Config, _ctx: &Context) -> Result<View> {
+///     async fn discover(&mut self, Config { path }: &Config, ctx: &Context) -> Result<View> {
 ///         let text = std::fs::read_to_string(path).with_context(|| format!("reading {path:?}"))?;
-///         Ok(View::complete(text.lines().map(Node::try_new).collect::<Result<Vec<_>, _>>()?))
+///         ctx.complete_view(text.lines().map(Node::try_new))
 ///     }
 /// }
 /// cluster_sdk::plugin!(discover: [File]);
@@ -93,16 +93,16 @@ pub trait Discover: Sized + 'static {
     /// Looks up the nodes once. Returning a view marks the strategy as healthy, and an error marks it as degraded.
     ///
     /// To override that, call [`Context::degraded`], [`Context::denied`] or [`Context::healthy_with_note`]. The last
-    /// such call takes effect when the lookup returns, after its view has been reported. To report additional
-    /// [parts](View::of_part), or the nodes that you found before an error, call [`Context::report`].
+    /// such call takes effect when the lookup returns, after its view has been reported. If the source has several
+    /// parts, use [`discover_parts`](crate::discover_parts). To report the nodes that you found before an error, call
+    /// [`Context::report`].
     ///
     /// # Errors
     /// Return an error if the source is unreachable, refuses the request or sends an invalid response. Don't return an
     /// empty view instead, as that would remove the members.
     fn discover(&mut self, config: &Self::Config, ctx: &Context) -> impl Future<Output = Result<View>>;
 
-    /// Returns how long to wait before the next lookup. Override this if the source decides, as with a TTL
-    /// or `Retry-After`.
+    /// Returns how long to wait before the next lookup. Override this if the source decides, as with a TTL.
     ///
     /// `failures` counts consecutive errors. After a success, it is 0 and `default` is the interval with jitter. After
     /// an error, `default` follows a [`Backoff`](crate::Backoff) from 500 ms up to 30 s, or up to the interval if that is longer.

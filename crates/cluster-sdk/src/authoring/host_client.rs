@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use cluster_core::{Completeness, Node, NodeList, NodeName, Reason, Report};
+use cluster_core::{Completeness, Node, NodeList, NodeName, Reason, Report, shorten_record};
 
 use crate::{
     interface::{
@@ -124,7 +124,15 @@ impl HostClient {
     }
 
     fn section(&self, section: SectionCode, nodes: &NodeList) -> Result<(), ReportError> {
-        chunks(nodes.as_bytes()).try_for_each(|chunk| self.chunk(section, chunk))
+        for chunk in chunks(nodes.as_bytes()) {
+            if chunk.len() <= CHUNK_BYTES_MAX {
+                self.chunk(section, chunk)?;
+            } else {
+                // One record is too large to send. What's left of it is still oversized, so the host says what it lost.
+                self.chunk(section, &shorten_record(chunk, CHUNK_BYTES_MAX))?;
+            }
+        }
+        Ok(())
     }
 
     fn chunk(&self, section: SectionCode, bytes: &[u8]) -> Result<(), ReportError> {

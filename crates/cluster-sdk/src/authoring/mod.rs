@@ -6,5 +6,6 @@ pub(crate) mod diagnosis;
 pub(crate) mod discover;
 pub(crate) mod error_reason;
 pub(crate) mod host_client;
+pub(crate) mod parts;
 pub(crate) mod registry;
 pub(crate) mod strategy;

@@ -14,6 +14,8 @@ pub struct InstanceStatus {
     pub reason: Option<Reason>,
     /// Totals since the instance started, by name. See [`Context::count`](crate::Context::count).
     pub counters: BTreeMap<String, u64>,
+    /// Whether the instance itself says that it has a problem. The health also covers what the host finds in its lists.
+    pub is_failing: bool,
 }
 
 /// The result of a connector operation.
@@ -80,7 +82,8 @@ impl InstanceStatus {
     /// Creates a status without counters.
     #[must_use]
     pub fn new(health: Health, reason: Option<Reason>) -> Self {
-        Self { health, reason, counters: BTreeMap::new() }
+        let is_failing = matches!(health, Health::Degraded | Health::Denied);
+        Self { health, reason, counters: BTreeMap::new(), is_failing }
     }
 }
 

@@ -65,6 +65,8 @@ pub struct InstanceArgs {
     pub local: LocalNode,
     /// The most verbose log level to forward.
     pub log_level: LevelFilter,
+    /// The number of nodes beyond which the strategy's lists are refused, whatever is in them.
+    pub members_max: Option<usize>,
     /// If set, the instance only runs a diagnosis, and neither connects nor reports. Requires [`Export::diagnoses`].
     ///
     /// The instance exits with [`ExitKind::Finished`](crate::host::ExitKind::Finished), and the exit reason is a JSON
@@ -105,6 +107,7 @@ impl InstanceArgs {
             topology: topology.to_owned(),
             local: LocalNode::default(),
             log_level: LevelFilter::INFO,
+            members_max: None,
             #[cfg(feature = "abi")]
             diagnose: None,
         }

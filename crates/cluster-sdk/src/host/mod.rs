@@ -5,6 +5,7 @@ mod callbacks;
 mod error;
 mod events;
 mod export;
+mod findings;
 mod handle;
 #[cfg(feature = "abi")]
 pub(crate) mod loading;
@@ -16,6 +17,7 @@ pub use self::{
     error::{LoadError, NotRunning, PluginError},
     events::{ConnectionChange, Exit, ExitKind, InstanceStatus, OperationOutcome},
     export::{Export, InstanceArgs},
+    findings::Findings,
     handle::{Instance, InstanceHandle, Plugin, PluginHandle, fallback_properties},
     logging::LogRecord,
     strategies::Strategies,

@@ -19,6 +19,7 @@ use crate::{
         context::Context,
         diagnosis::{Check, DiagnosisContext},
         discover::Discover,
+        error_reason::error_reason,
         registry::Registry,
         strategy::Strategy,
     },
@@ -86,7 +87,7 @@ impl ExportDef {
             properties: |config, local| Some(S::properties(&parse(config).ok()?, local)),
             run: |config, ctx, _| {
                 Box::pin(async move {
-                    until_stopped(ctx.shared(), async { S::run(parse(config)?, ctx.clone()).await }).await
+                    until_stopped(ctx.shared(), async { watch::<S>(parse(config)?, &ctx).await }).await
                 })
             },
             diagnose: |config, local, _| {
@@ -183,6 +184,17 @@ impl fmt::Debug for ExportDef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.kind, self.name)
     }
+}
+
+/// Runs a [`Strategy`]. If it fails because it was throttled, its exit waits, since the daemon restarts it soon after.
+async fn watch<S: Strategy>(config: S::Config, ctx: &Context) -> anyhow::Result<()> {
+    let Err(err) = S::run(config, ctx.clone()).await else { return Ok(()) };
+    ctx.shared().notice_throttling(&err);
+    if let Some(retry_after) = ctx.shared().take_throttling() {
+        ctx.degraded(error_reason(&err));
+        drop(tokio::time::timeout(retry_after, ctx.shared().stop_requested()).await);
+    }
+    Err(err)
 }
 
 /// Returns the answer to `describe`.

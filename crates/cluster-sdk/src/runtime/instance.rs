@@ -25,6 +25,7 @@ use crate::{
     },
     interface::{handshake::ExportKind, table::Code},
     values::{
+        list_limit::ListLimit,
         local::LocalNode,
         requests::{Operation, StopReason},
     },
@@ -44,6 +45,9 @@ pub(crate) struct StartContext {
     /// If set, only run a diagnosis of this subject.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) diagnose: Option<DiagnosisContext>,
+    /// See [`Context::list_limit`](crate::Context::list_limit).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) members_max: Option<usize>,
 }
 
 /// A handle to an instance's thread.
@@ -71,7 +75,8 @@ impl Thread {
             diagnose: context.diagnose,
             clock: clock.clone(),
         };
-        let shared = Arc::new(SharedState::new(context.topology, context.local, host));
+        let limit = ListLimit::new(context.members_max);
+        let shared = Arc::new(SharedState::new(context.topology, context.local, limit, host));
         let (requests, received) = mpsc::unbounded_channel();
         let thread = Builder::new().name(shared.topology.clone());
         let handle = thread.spawn({

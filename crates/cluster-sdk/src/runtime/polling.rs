@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use cluster_core::{Backoff, NodeName, Reason, View};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::{
     authoring::{context::Context, discover::Discover, error_reason::error_reason},
@@ -20,10 +20,12 @@ pub(super) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
     let mut failures: u32 = 0;
     loop {
         let name = ctx.local().name;
-        // Hold back the health until the view is in, or the strategy would briefly look healthy with no nodes.
-        ctx.shared().defer_health();
+        ctx.shared().begin_lookup();
         let found = match timeout(time_limit, strategy.discover(&config, &ctx)).await {
-            Ok(found) => found,
+            Ok(found) => found.and_then(|view| {
+                // A note from the lookup must not hide that the list is too long.
+                Ok(ctx.within_limit(view).inspect_err(|reason| ctx.degraded(reason.clone()))?)
+            }),
             Err(_elapsed) => {
                 // Whatever the lookup has said about its health must not hide the timeout.
                 drop(ctx.shared().take_deferred_health());
@@ -40,7 +42,16 @@ pub(super) async fn poll<D: Discover>(config: D::Config, ctx: Context) -> Result
             0 => poll_delay(interval),
             _ => backoff.wait(failures, fastrand::f64()),
         };
-        let _elapsed = timeout(strategy.next_delay(failures, delay), renamed(&ctx, name)).await;
+        let delay = strategy.next_delay(failures, delay);
+        match ctx.shared().take_throttling() {
+            // All nodes share the source's quota, so a quick retry would only prolong the trouble. The jitter keeps
+            // them from coming back together.
+            Some(retry_after) => {
+                let least = interval.max(retry_after);
+                sleep(delay.max(least).saturating_add(least.mul_f64(0.1 * fastrand::f64()))).await;
+            }
+            None => drop(timeout(delay, renamed(&ctx, name)).await),
+        }
     }
 }
 
@@ -56,9 +67,28 @@ fn report(ctx: &Context, found: Result<View>) {
             };
             (HealthCode::DEGRADED, Reason::join([refused.to_string().into()].into_iter().chain(problem)))
         }
-        Err(err) => deferred.unwrap_or_else(|| (HealthCode::DEGRADED, Some(error_reason(&err)))),
+        Err(err) => {
+            ctx.shared().notice_throttling(&err);
+            let (health, reason) =
+                deferred.unwrap_or_else(|| (HealthCode::DEGRADED, Some(error_reason(&err))));
+            report_failure(ctx, health);
+            (health, reason)
+        }
     };
     ctx.shared().set_health(health, reason);
+}
+
+/// Tells the daemon that the earlier lists no longer say who is gone, unless the change of health is about to.
+fn report_failure(ctx: &Context, health: HealthCode) {
+    let is_new_problem = health != HealthCode::RUNNING && !ctx.shared().has_problem();
+    for part in ctx.shared().outdated_parts() {
+        if part.is_none() && is_new_problem {
+            ctx.shared().forget_part(None);
+        } else {
+            // If this is refused, the next failure repeats it.
+            ctx.report(ctx.shared().failure_of(part)).unwrap_or_default();
+        }
+    }
 }
 
 /// Waits until the local node's name changes, since strategies derive other nodes' names from it.

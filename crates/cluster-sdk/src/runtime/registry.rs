@@ -2,8 +2,8 @@
 
 use std::{future::Future, pin::Pin, time::Duration};
 
-use anyhow::{Context as _, Result};
-use cluster_core::{Node, NodeList, Reason, Report};
+use anyhow::Result;
+use cluster_core::{Node, Reason, Report};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::protocol::{Protocol, StoreOperation};
@@ -11,7 +11,7 @@ use crate::{
     authoring::{
         context::Context,
         diagnosis::{Check, CheckResult},
-        error_reason::error_reason,
+        error_reason::{error_reason, throttling},
         registry::Registry,
     },
     values::{local::LocalNode, requests::StopReason},
@@ -199,7 +199,10 @@ impl RunningRegistry {
 
     fn handle_failure(&mut self, err: &anyhow::Error) {
         self.ctx.count("failures", 1);
-        if self.protocol.handle_failure(err.is::<NoAnswer>(), now(), fastrand::f64()) {
+        if let Some(retry_after) = throttling(err) {
+            self.protocol.handle_throttling(retry_after, now(), fastrand::f64());
+            self.ctx.degraded(error_reason(err));
+        } else if self.protocol.handle_failure(err.is::<NoAnswer>(), now(), fastrand::f64()) {
             self.ctx.degraded(error_reason(err));
         } else {
             tracing::debug!(reason = %error_reason(err), "connection to the store ended");
@@ -251,12 +254,11 @@ fn now() -> std::time::Instant {
     Instant::now().into_std()
 }
 
-/// Returns the valid nodes in a list, and why the other entries were skipped. A single invalid node would make the
-/// daemon reject the whole report.
+/// Returns the valid nodes in a list, and why the other entries were skipped.
 fn valid_nodes(entries: Vec<Result<Node>>) -> (Vec<Node>, Option<Reason>) {
     let (mut nodes, mut errors) = (Vec::new(), Vec::new());
     for entry in entries {
-        match entry.and_then(validate) {
+        match entry {
             Ok(node) => nodes.push(node),
             Err(err) => errors.push(err),
         }
@@ -266,13 +268,4 @@ fn valid_nodes(entries: Vec<Result<Node>>) -> (Vec<Node>, Option<Reason>) {
         Reason::new(format!("{} of {total} entries skipped: {first}", errors.len())).with_help(SKIPPED_HELP)
     });
     (nodes, skipped)
-}
-
-fn validate(node: Node) -> Result<Node> {
-    let mut bytes = Vec::new();
-    node.encode(&mut bytes);
-    let decoded =
-        NodeList::parse(bytes).and_then(|list| list.iter().try_for_each(|record| record.to_node().map(drop)));
-    decoded.with_context(|| node.name().to_string())?;
-    Ok(node)
 }

@@ -189,6 +189,7 @@ impl TestOptions {
         let mut start = InstanceArgs::new(kind, name, config, &self.topology);
         start.local = self.local.clone();
         start.log_level = self.log_level;
+        start.members_max = Some(self.members_max);
         if self.fake_clock {
             return self.start_with_fake_clock(plugin, &start);
         }

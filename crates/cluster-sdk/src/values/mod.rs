@@ -4,6 +4,7 @@ pub(crate) mod builders;
 pub(crate) mod config_error;
 pub(crate) mod export_kind;
 pub(crate) mod jitter;
+pub(crate) mod list_limit;
 pub(crate) mod local;
 pub(crate) mod properties;
 pub(crate) mod report_error;

@@ -26,6 +26,9 @@ pub struct StrategyProperties {
     /// Whether the source drops a node before it stops, as a Kubernetes Service does. This is the default for the
     /// topology's `prune.leaving`.
     pub missing_is_leaving: bool,
+    /// Whether it's normal for one part of the source to be empty, as it is for a host or a region. The topology's
+    /// `prune.hold` then only applies while all parts are.
+    pub parts_may_be_empty: bool,
     /// Set if the source may list only nodes that are ready. Its message says why, and its help how to list all nodes.
     /// The daemon shows it if `ready.min_members` could make the nodes wait for each other.
     pub lists_only_ready: Option<ConfigError>,

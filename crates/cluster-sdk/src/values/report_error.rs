@@ -11,8 +11,7 @@ pub enum ReportError {
     /// The encoded nodes exceed 1 GiB, or the part's name exceeds 1 KiB.
     #[error("report has too many bytes")]
     TooLarge,
-    /// A node can't be decoded, for example because it is larger than 16 KiB or has more than
-    /// [`NODE_ENTRIES_MAX`](crate::NODE_ENTRIES_MAX) addresses and attributes.
+    /// The records are cut off, or one of the removed or silent nodes is larger than 16 KiB.
     #[error("report contains an invalid record")]
     Malformed,
     /// The instance has exited.

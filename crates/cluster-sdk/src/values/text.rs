@@ -32,6 +32,20 @@ pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, NotTextError> {
     Ok(text)
 }
 
+/// Splits a user's text into lines, whether they end in LF, CRLF or CR.
+///
+/// A line loses the invisible characters that surround it after files were joined, or text was copied from a web page.
+///
+/// ```
+/// let lines = cluster_sdk::split_lines("a\r\n\u{feff}b\rc\u{200b}\n");
+/// assert_eq!(Vec::from_iter(lines), ["a", "b", "c"]);
+/// ```
+pub fn split_lines(text: &str) -> impl Iterator<Item = &str> {
+    let is_invisible =
+        |it: char| it.is_whitespace() || matches!(it, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}');
+    text.lines().flat_map(|line| line.split('\r')).map(move |line| line.trim_matches(is_invisible))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

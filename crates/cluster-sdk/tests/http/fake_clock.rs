@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster_sdk::{
-    Context, Discover, Node, Result, View,
+    Context, Discover, Node, Result, Strategy, View,
     http::{HttpClient, Url},
     schemars::JsonSchema,
     serde::Deserialize,
@@ -51,4 +51,55 @@ fn fake_clock_stands_still_during_requests() {
         let apart = host.elapsed().checked_sub(before).unwrap();
         assert!(apart > Duration::from_secs(3200) && apart < Duration::from_secs(4000), "{apart:?}");
     }
+}
+
+/// Returns how many requests a server gets in the first ten hours, if it refuses them all.
+fn refused_requests(reply: fn() -> Reply) -> usize {
+    let server = Server::http(move |_| reply());
+    let config = json!({ "url": server.url("/"), "http": {} });
+    let host = TestOptions::with_fake_clock().discover::<Cloud>(config).unwrap();
+    host.run_for(10 * Cloud::INTERVAL).unwrap();
+    server.requests().len()
+}
+
+/// The bodies are the examples in the API references of EC2 and ECS.
+#[test]
+fn a_throttled_source_gets_one_request_per_interval() {
+    let throttling: [fn() -> Reply; 4] = [
+        || Reply::new(429, ""),
+        || Reply::new(503, "").header("retry-after", "1"),
+        || {
+            Reply::new(
+                503,
+                "<Response><Errors><Error><Code>RequestLimitExceeded</Code></Error></Errors></Response>",
+            )
+        },
+        || Reply::new(400, r#"{"__type": "ThrottlingException", "message": "Rate exceeded"}"#),
+    ];
+    for reply in throttling {
+        assert_eq!(refused_requests(reply), 10);
+    }
+    assert!(refused_requests(|| Reply::new(503, "")) > 50, "a restarting source is retried quickly");
+}
+
+/// Watches a URL, and fails with the first error.
+struct Watch;
+
+impl Strategy for Watch {
+    const NAME: &'static str = "watch";
+    type Config = Config;
+
+    async fn run(config: Config, _: Context) -> Result<()> {
+        config.http.get(&config.url).lines().await?;
+        Ok(())
+    }
+}
+
+#[test]
+fn a_throttled_watch_is_not_restarted_before_retry_after() {
+    let server = Server::http(|_| Reply::new(429, "").header("retry-after", "90"));
+    let config = json!({ "url": server.url("/"), "http": {} });
+    let host = TestOptions::with_fake_clock().strategy::<Watch>(config).unwrap();
+    assert!(host.exit().unwrap().to_string().contains("429"));
+    assert_eq!(host.elapsed().as_secs(), 90);
 }

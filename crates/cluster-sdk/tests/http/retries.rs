@@ -21,7 +21,7 @@ fn failing(times: usize, status: u16) -> Server {
 
 #[tokio::test(start_paused = true)]
 async fn temporary_errors_are_retried() {
-    for status in [429, 500, 502, 503, 504] {
+    for status in [500, 502, 503, 504] {
         let server = failing(2, status);
         client(json!({})).get(server.url("/")).send().await.unwrap();
         assert_eq!(server.requests().len(), 3);
@@ -76,7 +76,7 @@ async fn long_retry_after_pauses_all_requests_to_the_server() {
 async fn delays_take_no_time_with_a_paused_clock() {
     let server = Server::http(|request| match request.line.as_str() {
         "GET /quiet" => Reply::new(503, "").header("retry-after", "3600"),
-        "GET /busy" => Reply::new(503, "").header("retry-after", "4"),
+        "GET /busy" => Reply::new(502, "").header("retry-after", "4"),
         _ => Reply::ok("{}"),
     });
     let begin = Instant::now();

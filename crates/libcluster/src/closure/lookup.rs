@@ -7,22 +7,22 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Backoff, Health, Node, Reason, Report, View};
+use cluster_core::{Address, Backoff, Health, Node, NodeList, NodeName, Reason, Report, View};
 use cluster_detector::ADVERTISE_ATTRIBUTE;
 use cluster_sdk::{
-    host::{HostCallbacks, InstanceStatus},
+    host::{Findings, HostCallbacks, InstanceStatus},
     poll_delay,
 };
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::time::{sleep, timeout};
 
 use super::outcome::{catch_panic, reason_for};
-use crate::engine::limits::address_error;
 
 /// The time limit for one lookup. Plugins have the same default.
 const LOOKUP_MAX: Duration = Duration::from_secs(60);
 
-type Found = Result<Vec<Node>, Reason>;
+/// The entries that a lookup has found, each of which may be invalid.
+type Found = Result<Vec<Result<Node, Reason>>, Reason>;
 
 /// What a [`discover`](crate::Topology::discover) closure can return: a node's address, or a whole [`Node`].
 ///
@@ -86,7 +86,8 @@ impl Lookup {
     {
         let closure = Arc::new(move || {
             let found = closure();
-            async move { found.await.map_err(reason_for)?.into_iter().map(T::into_node).collect() }.boxed()
+            async move { Ok(found.await.map_err(reason_for)?.into_iter().map(T::into_node).collect()) }
+                .boxed()
         });
         Self { closure, has_names: T::IS_NAMED }
     }
@@ -99,9 +100,9 @@ impl Lookup {
 
         loop {
             let delay = match self.report(host).await {
-                Ok(()) => {
+                Ok(status) => {
                     failures = 0;
-                    host.status(InstanceStatus::new(Health::Running, None));
+                    host.status(status);
                     poll_delay(interval)
                 }
                 Err(reason) => {
@@ -114,22 +115,37 @@ impl Lookup {
         }
     }
 
-    async fn report(&self, host: &dyn HostCallbacks) -> Result<(), Reason> {
+    /// Reports one lookup's nodes, by the same rules as a plugin's, and returns the status.
+    async fn report(&self, host: &dyn HostCallbacks) -> Result<InstanceStatus, Reason> {
         // The closure can panic before it returns its future, so the call belongs inside.
         let lookup = catch_panic(async { (self.closure)().await });
-        let nodes = timeout(LOOKUP_MAX, lookup)
+        let entries = timeout(LOOKUP_MAX, lookup)
             .await
             .map_err(|_elapsed| format!("the lookup timed out after {LOOKUP_MAX:?}"))??;
-        host.report(Report::Reset(View::complete(nodes))).map_err(reason_for)
+
+        let skipped = entries.iter().find_map(|entry| entry.as_ref().err()).cloned();
+        let mut view = View::complete(entries.into_iter().flatten());
+        if let Some(skipped) = &skipped
+            && view.nodes.is_empty()
+        {
+            return Err(skipped.clone());
+        }
+
+        let (nodes, flaws) = NodeList::clean(view.nodes.as_bytes().to_vec()).map_err(reason_for)?;
+        view.nodes = nodes;
+        let mut report = Report::Reset(view);
+        let findings = Findings::default().after(&mut report, flaws);
+        host.report(report).map_err(reason_for)?;
+
+        let note = skipped.map(|reason| reason.context("an entry is skipped"));
+        Ok(findings.add_to(InstanceStatus::new(Health::Running, note)))
     }
 }
 
 /// Describes a seed as a strategy would. Only a port in this attribute is taken to be the failure detector's.
-fn seed_at(address: &str) -> Result<Node, Reason> {
-    if address_error(address).is_some() {
-        let reason = Reason::new(format!("the seed {address:?} is not a node's address"));
-        return Err(reason.with_help("return host names or IP addresses, each with an optional port"));
-    }
-    let node = Node::try_new(&format!("seed@{address}")).map_err(reason_for)?;
-    Ok(node.attribute(ADVERTISE_ATTRIBUTE, address))
+fn seed_at(text: &str) -> Result<Node, Reason> {
+    let Address { host, port, .. } = Address::try_new(text).map_err(|error| error.reason(text))?;
+    // Seeds on one host differ in their ports.
+    let name = format!("seed{}@{}", port.map(|port| format!("-{port}")).unwrap_or_default(), host.as_str());
+    Ok(Node::new(NodeName::try_new(&name).map_err(reason_for)?).attribute(ADVERTISE_ATTRIBUTE, text))
 }

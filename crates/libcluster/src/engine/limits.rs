@@ -2,9 +2,9 @@
 //!
 //! The engine enforces these itself. They are public so that a config file can point at the offending line.
 
-use std::{net::IpAddr, num::NonZeroU16, time::Duration};
+use std::{num::NonZeroU16, time::Duration};
 
-use cluster_core::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, host_and_port};
+use cluster_core::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE};
 use cluster_sdk::LocalNode;
 
 /// Suggested fix for a [`role_like_tag`].
@@ -45,29 +45,12 @@ pub fn is_service_name(name: &str) -> bool {
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it))
 }
 
-/// Returns why clients couldn't connect to an address, if there is a reason.
-pub fn address_error(address: &str) -> Option<&'static str> {
-    let (host, port) = host_and_port(address);
-    let (is_listen_address, is_host) = match host.parse::<IpAddr>() {
-        Ok(ip) => (ip.is_unspecified(), !ip.is_multicast()),
-        Err(_) => (port.is_some() && matches!(host, "" | "*"), is_host_name(host)),
-    };
-
-    if address.contains('/') {
-        Some("is a URL or a subnet; write ip:port, host:port or a host")
-    } else if is_listen_address {
-        Some(
-            "is a listen address, which others can't connect to; replace `addresses` with `port`, which uses this machine's address",
-        )
-    } else if !is_host || port == Some(0) {
-        Some("is not a valid address; write ip:port, host:port or a host")
-    } else {
-        None
-    }
-}
-
-fn is_host_name(host: &str) -> bool {
-    host.chars().all(|it| it.is_alphanumeric() || "-_.".contains(it)) && host.contains(char::is_alphabetic)
+/// Splits an entry of a list of seeds at commas and white space, so that one variable can hold them all.
+pub fn split_seeds(entry: &str) -> Vec<String> {
+    let seeds = entry.split(|it: char| it == ',' || it.is_whitespace()).filter(|seed| !seed.is_empty());
+    let seeds = Vec::from_iter(seeds.map(str::to_owned));
+    // A variable that is empty by mistake must not pass for a list without seeds.
+    if seeds.is_empty() { vec![entry.to_owned()] } else { seeds }
 }
 
 /// Returns why an attribute is invalid, if it is.

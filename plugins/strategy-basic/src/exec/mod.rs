@@ -101,6 +101,7 @@ impl Discover for Exec {
     }
 
     async fn discover(&mut self, config: &ExecConfig, ctx: &Context) -> Result<View> {
+        self.mapping.limit = ctx.list_limit();
         let nodes = self.read(config).await?;
         self.known.handle_fetch(ctx, Some(nodes), None)
     }

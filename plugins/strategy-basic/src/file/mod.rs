@@ -22,7 +22,7 @@ use tracing::info;
 use self::snapshot::{FileSnapshot, FileVersion};
 use crate::{
     options::{interval_error, parser_options, range_error},
-    parser,
+    parser::{self, Mapping},
     poll::report,
 };
 
@@ -105,8 +105,9 @@ async fn read(config: &FileConfig, ctx: &Context) -> Result<Option<FileVersion>>
     let read = spawn_blocking(move || FileSnapshot::read(&path, bytes_max)).await?;
     ctx.count("reads", 1);
     let version = read.as_ref().ok().map(|snapshot| snapshot.version);
+    let mapping = Mapping { limit: ctx.list_limit(), ..config.mapping() };
     let nodes = read.and_then(|snapshot| {
-        let nodes = parser::parse(&snapshot.bytes, &config.mapping()).map_err(|error| error.reason())?;
+        let nodes = parser::parse(&snapshot.bytes, &mapping).map_err(|error| error.reason())?;
         // A single invalid item invalidates the whole file. Its author can fix it, and we keep the previous
         // list until then.
         nodes.item_errors().map_or(Ok(nodes), Err)

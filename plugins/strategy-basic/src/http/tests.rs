@@ -10,7 +10,7 @@ use cluster_core::Health;
 use cluster_sdk::{
     Completeness, Reason, Report,
     serde_json::{Value, json},
-    testing::TestHost,
+    testing::{TestHost, TestOptions},
 };
 use test_support::server::{Authority, Reply, Server};
 
@@ -108,8 +108,7 @@ fn keeps_a_list_that_the_server_reports_as_unchanged() {
     wait_names(&host, &["b@h"]);
 }
 
-/// If the first page fails, nothing is reported. If a later page fails, its nodes stay, and other nodes can
-/// leave.
+/// If the first page fails, nothing is reported. If a later page fails, the list is partial.
 #[test]
 fn joins_all_pages_into_one_list() {
     let failing = Arc::new(AtomicUsize::new(0));
@@ -130,7 +129,7 @@ fn joins_all_pages_into_one_list() {
     let host = start(&server, json!({ "next": { "pointer": "/meta/next", "query": "page" } }));
     assert_eq!(wait_names(&host, &["a@h", "b@h", "c@h"]).completeness, Completeness::Complete);
     failing.store(2, Ordering::Relaxed);
-    assert_eq!(wait_names(&host, &["b@h", "c@h"]).completeness, Completeness::Complete);
+    assert_eq!(wait_names(&host, &["b@h"]).completeness, Completeness::Partial);
     let reason = wait_reason(&host);
     assert!(reason.starts_with(&format!("GET {}: 500 Internal", server.url("/…"))), "{reason}");
     failing.store(1, Ordering::Relaxed);
@@ -359,4 +358,59 @@ fn blocking_queries_require_the_header_and_a_single_page() {
         json!({ "url": "http://consul/", "index_header": "X-Index", "next": "link" }),
         &["index_header: is not allowed together with next"],
     );
+}
+
+/// <https://developer.hashicorp.com/consul/api-docs/api-structure#results-filtered-by-acls>
+#[test]
+fn a_list_that_consuls_acls_have_filtered_is_partial() {
+    let (server, state) = changing(|state| match state {
+        0 => Reply::ok(r#"["a@h", "b@h"]"#),
+        _ => Reply::ok(r#"["a@h"]"#).header("X-Consul-Results-Filtered-By-ACLs", "true"),
+    });
+    let host = start(&server, json!({}));
+    assert_eq!(wait_names(&host, &["a@h", "b@h"]).completeness, Completeness::Complete);
+    state.store(1, Ordering::Relaxed);
+    assert_eq!(wait_names(&host, &["a@h"]).completeness, Completeness::Partial);
+    assert!(wait_reason(&host).contains("Consul's ACLs hide a part of the list"));
+}
+
+/// GitHub's `ETag`s cover the body, but not the `Link` header.
+#[test]
+fn a_list_can_grow_and_shrink_behind_an_unchanged_page() {
+    let has_second_page = Arc::new(AtomicUsize::new(0));
+    let state = Arc::clone(&has_second_page);
+    let server = Server::http(move |request| {
+        let is_long = state.load(Ordering::Relaxed) == 1;
+        if request.line.contains("page=2") {
+            return if is_long { Reply::ok("b@h") } else { Reply::new(404, "") };
+        }
+        let is_known = request.headers.contains_key("if-none-match");
+        let reply = if is_known { Reply::new(304, "") } else { Reply::ok("a@h") }.header("etag", r#""1""#);
+        if is_long { reply.header("link", r#"</?page=2>; rel="next""#) } else { reply }
+    });
+
+    let host = start(&server, json!({ "next": "link" }));
+    for (state, expected) in [(0, &["a@h"][..]), (1, &["a@h", "b@h"]), (0, &["a@h"])] {
+        has_second_page.store(state, Ordering::Relaxed);
+        let is_expected =
+            |view: &View| view.completeness == Completeness::Complete && names(view) == expected;
+        host.wait_for_report(|report| matches!(report, Report::Reset(view) if is_expected(view))).unwrap();
+    }
+}
+
+#[test]
+fn no_page_is_read_past_members_max() {
+    let server = Server::http(|request| {
+        let page: usize = request.line.rsplit_once("page=").map_or(0, |(_, page)| page.parse().unwrap());
+        let names = Vec::from_iter((0..10).map(|number| format!("n{number}@h{page}")));
+        Reply::ok(names.join("\n")).header("link", &format!(r#"</?page={}>; rel="next""#, page + 1))
+    });
+    let config = json!({ "url": server.url("/"), "next": "link" });
+    let host = TestOptions::with_fake_clock().with_members_max(25).discover::<Http>(config).unwrap();
+    check_failure(
+        &host,
+        "GET",
+        "the list has at least 30 nodes, but members_max is 25; correct the list, or raise members_max of the topology",
+    );
+    assert_eq!(server.requests().len(), 3);
 }

@@ -24,10 +24,12 @@ pub enum Port {
 impl<'de> Deserialize<'de> for Port {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = Value::deserialize(deserializer)?;
-        if let Some(field) = value.as_str() {
+        // A number is in quotes if it comes from a variable.
+        let number = value.as_u64().or_else(|| value.as_str()?.parse().ok());
+        if let (None, Some(field)) = (number, value.as_str()) {
             return field.parse().map(Self::Field).map_err(de::Error::custom);
         }
-        match value.as_u64().map(u16::try_from) {
+        match number.map(u16::try_from) {
             Some(Ok(port @ 1..)) => Ok(Self::Number(port)),
             _ => Err(de::Error::custom("is not a port from 1 to 65535")),
         }

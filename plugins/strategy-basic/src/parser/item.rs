@@ -1,12 +1,14 @@
 //! Parses one item of a JSON list.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, net::IpAddr};
 
-use cluster_sdk::{Node, NodeError, NodeName, Reason, UnnamedError, serde_json::Value};
+use cluster_sdk::{
+    Address, Host, HostError, NODE_ENTRIES_MAX, NameError, Node, NodeName, Reason, UnnamedError,
+    serde_json::Value,
+};
 
 use super::{
     field::{Port, text, type_name},
-    host,
     mapping::Mapping,
 };
 
@@ -22,9 +24,9 @@ pub(crate) enum ItemError {
     /// The name is invalid.
     #[error("{0}")]
     Unnamed(#[from] UnnamedError),
-    /// The name's host can't be one.
-    #[error("{0:?} is neither a host name nor an IP address")]
-    Host(String),
+    /// No node can have this name, or this part of one.
+    #[error("{0:?} {1}")]
+    Impossible(String, HostError),
     /// There is no name, and no template for it.
     #[error("the key \"name\" is missing")]
     NoName,
@@ -40,15 +42,12 @@ pub(crate) enum ItemError {
     /// A field's value isn't a valid port.
     #[error("{0}: {1} is not a port from 1 to 65535")]
     Port(String, String),
-    /// The node exceeds a limit.
-    #[error("{0}")]
-    Node(#[from] NodeError),
 }
 
 impl ItemError {
     /// Whether the item has a name, but not one that a node could have.
     pub(super) fn is_invalid_name(&self) -> bool {
-        matches!(self, Self::Host(_) | Self::Unnamed(UnnamedError::Name(_)))
+        matches!(self, Self::Impossible(..) | Self::Unnamed(UnnamedError::Name(_)))
     }
 
     /// Returns the error with a suggested fix.
@@ -58,8 +57,17 @@ impl ItemError {
             Self::NoName => reason.with_help("set name_template, for example \"app@{address}\""),
             Self::UnknownKey(_) => reason
                 .with_help("move the key into \"attributes\", or set name_template, addresses or attributes"),
-            Self::Missing { .. } | Self::Port(..) | Self::Host(_) => {
+            Self::Missing { .. } | Self::Port(..) => {
                 reason.with_help("correct the option, or the item at the source")
+            }
+            Self::Impossible(_, error) => reason.with_help(error.help()),
+            Self::Unnamed(UnnamedError::Name(NameError::NotNameAtHost(name)))
+                if Address::split(name).is_ok() =>
+            {
+                reason.with_help("for a list of hosts, set name_template, for example \"app@{value}\"")
+            }
+            Self::Unnamed(UnnamedError::Name(NameError::NodeNameUnprintable(_))) => {
+                reason.with_help(HostError::Several.help())
             }
             _ => reason,
         }
@@ -75,9 +83,23 @@ pub(super) fn parse(item: &Value, mapping: &Mapping) -> Result<Node, (Option<Nod
 
 /// Returns a name with a plain host, and the port that followed it.
 fn without_port(name: &NodeName) -> Result<(NodeName, Option<u16>), ItemError> {
-    let (host, port) = host::split(name.host()).ok_or_else(|| ItemError::Host(name.host().to_owned()))?;
+    let invalid = |text: &str, error| ItemError::Impossible(text.to_owned(), error);
+    let Address { host, port, .. } =
+        Address::split(without_prefix_length(name.host())).map_err(|error| invalid(name.host(), error))?;
+
     let basename = name.as_str().strip_suffix(name.host()).unwrap_or_default();
-    Ok((NodeName::try_new(&format!("{basename}{host}")).map_err(UnnamedError::from)?, port))
+    let name = NodeName::try_new(&format!("{basename}{}", host.as_str())).map_err(UnnamedError::from)?;
+    Host::of(&name).map_err(|error| invalid(name.as_str(), error))?;
+    Ok((name, port))
+}
+
+/// Drops the prefix length that Docker and NetBox append to an IP address, as in `10.0.1.2/24`.
+fn without_prefix_length(text: &str) -> &str {
+    let Some((address, length)) = text.split_once('/') else { return text };
+    match (address.parse(), length.parse::<u8>()) {
+        (Ok(IpAddr::V4(_)), Ok(..=32)) | (Ok(IpAddr::V6(_)), Ok(..=128)) => address,
+        _ => text,
+    }
 }
 
 /// Whether an item has failed only because it isn't ready, and still lacks a value for its name or its port.
@@ -90,7 +112,12 @@ pub(super) fn is_pending(item: &Value, error: &ItemError, mapping: &Mapping) -> 
 
 fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
     let name = match (item, &mapping.name) {
-        (Value::Object(_) | Value::String(_), Some(template)) => return Ok(template.name(item)?),
+        (Value::Object(_) | Value::String(_), Some(template)) => {
+            return match template.missing_value(item) {
+                Some(word) => Err(ItemError::Impossible(word.into_owned(), HostError::Missing)),
+                None => Ok(template.name(item)?),
+            };
+        }
         (Value::String(name), None) => name,
         (Value::Object(_), None) => match item.get("name").and_then(Value::as_str) {
             Some(name) => name,
@@ -98,7 +125,7 @@ fn name(item: &Value, mapping: &Mapping) -> Result<NodeName, ItemError> {
         },
         (other, _) => return Err(ItemError::Type(type_name(Some(other)))),
     };
-    Ok(NodeName::try_new(name).map_err(UnnamedError::from)?)
+    Ok(NodeName::try_new(name.trim()).map_err(UnnamedError::from)?)
 }
 
 /// Returns an item's node with its addresses, readiness and attributes.
@@ -119,25 +146,25 @@ fn describe(
         }
     }
 
-    let mut node = Node::new(name.clone());
-    for address in addresses {
-        node = match port {
-            Some(port) => node.address(&with_port(address, port)),
-            None => node.address(address),
-        };
-    }
+    // One address too many is enough for the daemon to say that the node has lost some.
+    addresses.truncate(NODE_ENTRIES_MAX + 1);
+    let addresses = Vec::from_iter(addresses.into_iter().map(|address| match port {
+        Some(port) => Cow::Owned(with_port(address, port)),
+        None => Cow::Borrowed(address),
+    }));
+    let mut node = Node::new(name.clone()).with_addresses(addresses.iter().map(AsRef::as_ref));
     if !is_ready(item, mapping)? {
         node = node.with_not_ready();
     }
     let attributes = attributes(item, mapping)?;
     let attributes = attributes.iter().map(|(key, value)| (*key, value.as_str()));
-    checked(&node.with_attributes(attributes))
+    Ok(node.with_attributes(attributes))
 }
 
 /// Rejects unknown keys, because a misspelled key would silently have no effect. This is skipped if an option maps the
 /// fields, since the format is then defined by a third party.
 fn check_keys(item: &Value, mapping: &Mapping) -> Result<(), ItemError> {
-    let Mapping { select: _, name, addresses, port, attributes, ready } = mapping;
+    let Mapping { select: _, name, addresses, port, attributes, ready, limit: _ } = mapping;
     let has_port_field = matches!(port, Some(Port::Field(_)));
     if name.is_some() || addresses.is_some() || has_port_field || attributes.is_some() || ready.is_some() {
         return Ok(());
@@ -159,9 +186,9 @@ fn addresses<'a>(item: &'a Value, mapping: &Mapping) -> Result<Vec<&'a str>, Ite
         for value in values.into_iter().filter(|value| !value.is_null()) {
             let list = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
             for address in list {
-                match address.as_str() {
+                match address.as_str().map(str::trim) {
                     Some("") => {}
-                    Some(address) => addresses.push(host::without_prefix_length(address)),
+                    Some(address) => addresses.push(without_prefix_length(address)),
                     None => return Err(wrong(field, address, "an address or a list of addresses")),
                 }
             }
@@ -212,6 +239,16 @@ fn is_ready(item: &Value, mapping: &Mapping) -> Result<bool, ItemError> {
     Ok(is_ready)
 }
 
+/// Describes a value that would make the item ready, but for its case or its spaces.
+pub(super) fn almost_ready(item: &Value, mapping: &Mapping) -> Option<Reason> {
+    mapping.ready.iter().flatten().find_map(|(field, ready)| {
+        let mut values = field.values(item).into_iter().filter_map(text);
+        let (value, similar) = values.find_map(|value| Some((value.clone(), ready.similar(&value)?)))?;
+        let message = format!("`{}` is {value:?}, but a node is only ready with {similar:?}", field.as_str());
+        Some(Reason::new(message).with_help("write the value in `ready` exactly as the source does"))
+    })
+}
+
 fn attributes<'a>(item: &'a Value, mapping: &'a Mapping) -> Result<Vec<(&'a str, String)>, ItemError> {
     const FORM: &str = "a string, a number, a boolean or a list of strings";
     let sources: Vec<(&str, &str, Vec<&Value>)> = match &mapping.attributes {
@@ -247,9 +284,4 @@ fn joined(value: &Value) -> Option<Cow<'_, str>> {
 
 fn wrong(name: &str, value: &Value, form: &'static str) -> ItemError {
     ItemError::Field(name.to_owned(), type_name(Some(value)), form)
-}
-
-/// Returns an error if the node exceeds a limit, which would make the daemon reject the whole report.
-pub(super) fn checked(node: &Node) -> Result<Node, ItemError> {
-    Ok(Node::from_entry_bytes(node.name().clone(), node.entry_bytes())?)
 }

@@ -1,17 +1,18 @@
 //! Parses the format with one name per line.
 
-use cluster_sdk::serde_json::Value;
+use cluster_sdk::{serde_json::Value, split_lines};
 
 use super::{Mapping, ParseError, ParsedNodes, item};
 
-/// Parses one name per line, skipping blank lines and comments. A `#` at the start of a word begins a comment.
+/// What begins a comment at the start of a word. People use whichever their own language has.
+const COMMENT_MARKS: [&str; 3] = ["#", ";", "//"];
+
+/// Parses one name per line, skipping blank lines and comments.
 pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let mut found = ParsedNodes::default();
-    for (line, text) in (1..).zip(text.lines()) {
-        let words = text.split_inclusive(char::is_whitespace);
-        let before_comment: String = words.take_while(|word| !word.starts_with('#')).collect();
-        let name = before_comment.trim();
-        if name.is_empty() {
+    for (line, text) in (1..).zip(split_lines(text)) {
+        let name = without_comment(text).trim();
+        if name.is_empty() || !found.wants_entry(mapping.limit) {
             continue;
         }
         let item = Value::from(name);
@@ -23,4 +24,10 @@ pub(super) fn parse(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseE
         }
     }
     Ok(found)
+}
+
+fn without_comment(line: &str) -> &str {
+    let words = line.split_inclusive(char::is_whitespace);
+    let before = words.take_while(|word| !COMMENT_MARKS.iter().any(|mark| word.starts_with(mark)));
+    line.split_at(before.map(str::len).sum()).0
 }

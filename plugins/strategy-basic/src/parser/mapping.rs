@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster_sdk::ListLimit;
+
 use super::{
     field::Port, path::Field, readiness::ReadyValues, selection::Selection, template::FieldTemplate,
 };
@@ -15,4 +17,6 @@ pub(crate) struct Mapping {
     pub(crate) port: Option<Port>,
     pub(crate) attributes: Option<BTreeMap<String, Field>>,
     pub(crate) ready: Option<BTreeMap<Field, ReadyValues>>,
+    /// Where to stop parsing, because the daemon would refuse the list.
+    pub(crate) limit: ListLimit,
 }

@@ -8,7 +8,6 @@
 //! ```
 
 mod field;
-mod host;
 mod item;
 mod lines;
 mod mapping;
@@ -26,7 +25,9 @@ use std::{
     fmt::Display,
 };
 
-use cluster_sdk::{Node, NotTextError, Reason, View, decode_text};
+use cluster_sdk::{
+    Address, ListLimit, NODE_ENTRIES_MAX, Node, NodeName, NotTextError, Reason, View, decode_text,
+};
 use serde_json::Value;
 
 pub(crate) use self::mapping::Mapping;
@@ -82,6 +83,12 @@ pub(crate) struct ParsedNodes {
     skipped: Option<(usize, Reason)>,
     /// The fields named in `addresses` and `attributes`, and whether any item has them.
     fields: BTreeMap<String, bool>,
+    /// A value that would have made its node ready, but for its case or spaces.
+    almost_ready: Option<Reason>,
+    /// The names of the first nodes, which are only collected once there may be too many.
+    counted: (usize, HashSet<NodeName>),
+    /// How many entries weren't parsed, because the list was already too long.
+    unread: usize,
 }
 
 /// Why a list can't be parsed at all.
@@ -93,6 +100,9 @@ pub(crate) enum ParseError {
     /// No entry has a valid name, so the text may not be a list at all.
     #[error("no entry is valid; {0}")]
     NoValidEntry(Reason),
+    /// The list has more nodes than `members_max`.
+    #[error("{0}")]
+    TooLong(Reason),
     /// A line lacks something that an option requires.
     #[error("line {line}: {error}")]
     Line {
@@ -121,6 +131,9 @@ impl ParseError {
         let reason = Reason::from(self.to_string());
         match self {
             Self::NoList(..) => reason.with_help("set select to the JSONPath of the items"),
+            Self::NoValidEntry(cause) | Self::TooLong(cause) => {
+                cause.clone().map_message(|_| self.to_string())
+            }
             _ => reason,
         }
     }
@@ -140,6 +153,7 @@ impl ParsedNodes {
         self.is_partial |= page.is_partial;
         self.is_keyed |= page.is_keyed;
         self.next_page = page.next_page;
+        self.almost_ready = self.almost_ready.take().or(page.almost_ready);
         if let Some((count, reason)) = page.skipped {
             self.skipped.get_or_insert((0, reason)).0 += count;
         }
@@ -148,25 +162,23 @@ impl ParsedNodes {
         self.item_errors.extend(page.item_errors.into_iter().take(room));
     }
 
-    /// Fills in the pages that failed, using the nodes that came after the last known one in the previous list.
-    ///
-    /// A new node pushes others onto the next page, so a missing node may be on a page that failed. But if a node that
-    /// came after it is still listed, the missing node has left. If the order has changed, we can't tell, so the list
-    /// is partial.
-    pub(crate) fn add_failed_pages(&mut self, previous: &Self) {
-        let previous: Vec<_> = previous.nodes.iter().chain(&previous.invalid).collect();
-        let positions: HashMap<_, _> =
-            previous.iter().zip(1..).map(|(node, end)| (node.name(), end)).collect();
-        let known = self.nodes.iter().filter_map(|node| positions.get(node.name()));
-        let is_sorted = known.clone().is_sorted();
-        match known.max() {
-            Some(end) if is_sorted => {
-                let invalid: HashSet<_> = self.invalid.iter().map(Node::name).collect();
-                let failed = previous.into_iter().skip(*end).filter(|node| !invalid.contains(node.name()));
-                self.nodes.extend(failed.cloned());
-            }
-            _ => self.is_partial = true,
+    /// Fails if the daemon would refuse the list for its length.
+    pub(crate) fn check_limit(&mut self, limit: ListLimit) -> Result<(), ParseError> {
+        if limit.check(self.nodes.len()).is_ok() {
+            return Ok(());
         }
+        // A node can have an entry for each of its ports.
+        let (entries, names) = &mut self.counted;
+        names.extend(self.nodes.iter().skip(*entries).map(Node::name).cloned());
+        *entries = self.nodes.len();
+        limit.check(names.len() + self.unread).map_err(ParseError::TooLong)
+    }
+
+    /// Whether the next entry is worth parsing. Past the limit, entries are only counted.
+    fn wants_entry(&mut self, limit: ListLimit) -> bool {
+        let has_room = self.unread == 0 && self.check_limit(limit).is_ok();
+        self.unread += usize::from(!has_room);
+        has_room
     }
 
     /// Restores the previous description of each invalid item's node, so that its member doesn't change.
@@ -197,7 +209,12 @@ impl ParsedNodes {
     fn add_item(&mut self, number: usize, item: &Value, mapping: &Mapping) {
         self.note_fields(item, mapping);
         match item::parse(item, mapping) {
-            Ok(node) => self.nodes.push(node),
+            Ok(node) => {
+                if !node.is_ready() && self.almost_ready.is_none() {
+                    self.almost_ready = item::almost_ready(item, mapping);
+                }
+                self.nodes.push(node);
+            }
             // A machine that is still starting is listed before it has an address.
             Err((name, error)) if item::is_pending(item, &error, mapping) => {
                 self.nodes.extend(name.map(|name| Node::new(name).with_not_ready()));
@@ -239,7 +256,8 @@ impl ParsedNodes {
             1 => first.context("an entry is skipped"),
             _ => first.context(format_args!("{count} entries are skipped")),
         });
-        Reason::join(partial.into_iter().chain(skipped).chain(self.warning.clone()).chain(unused))
+        let others = [skipped, self.warning.clone(), self.almost_ready.clone()];
+        Reason::join(partial.into_iter().chain(others.into_iter().flatten()).chain(unused))
     }
 
     fn skip(&mut self, place: impl Display, error: &ItemError) {
@@ -280,8 +298,8 @@ impl ParsedNodes {
 /// are left for the daemon to report.
 fn merge_ports(nodes: Vec<Node>) -> Vec<Node> {
     let without_ports = |node: &Node| {
-        let mut hosts = node.addresses().map(|address| host::split(address).map(|(host, _)| host.to_owned()));
-        let host = hosts.next().flatten().unwrap_or_else(|| node.name().host().to_owned());
+        let address = node.addresses().next().and_then(|address| Address::split(address).ok());
+        let host = address.map_or(node.name().host(), |address| address.host.as_str()).to_owned();
         (host, node.attribute_map(), node.is_ready())
     };
 
@@ -291,12 +309,11 @@ fn merge_ports(nodes: Vec<Node>) -> Vec<Node> {
         let position = *positions.entry(node.name().clone()).or_insert(merged.len());
         match merged.get_mut(position) {
             Some(first) if without_ports(first) == without_ports(&node) => {
-                for address in node.addresses() {
-                    let longer = first.clone().address(address);
-                    if first.addresses().all(|known| known != address) && item::checked(&longer).is_ok() {
-                        *first = longer;
-                    }
-                }
+                // One address too many is enough for the daemon to say that the node has lost some.
+                let room = (NODE_ENTRIES_MAX + 1).saturating_sub(first.addresses().count());
+                let new =
+                    node.addresses().take(room).filter(|new| first.addresses().all(|known| known != *new));
+                *first = first.clone().with_addresses(Vec::from_iter(new));
             }
             _ => merged.push(node),
         }
@@ -314,7 +331,7 @@ pub(crate) fn parse(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, Pars
 /// Parses JSON or one name per line. The first character decides which, unless `select` requires JSON.
 pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes, ParseError> {
     let text = &*decode_text(bytes)?;
-    let found = if mapping.select.is_some()
+    let mut found = if mapping.select.is_some()
         || (text.trim_start().starts_with(['[', '{']) && !starts_with_ipv6(text))
     {
         parse_json(text, mapping)?
@@ -322,6 +339,7 @@ pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes,
         lines::parse(text, mapping)?
     };
 
+    found.check_limit(mapping.limit)?;
     match found.skipped {
         Some((_, first)) if found.nodes.is_empty() && found.invalid.is_empty() => {
             Err(ParseError::NoValidEntry(first))
@@ -332,7 +350,8 @@ pub(crate) fn parse_page(bytes: &[u8], mapping: &Mapping) -> Result<ParsedNodes,
 
 /// Whether the first line is an address such as `[fd00::1]:9090`, which only looks like JSON.
 fn starts_with_ipv6(text: &str) -> bool {
-    text.split_whitespace().next().and_then(host::split).is_some_and(|(host, _)| host.contains(':'))
+    let address = text.split_whitespace().next().and_then(|word| Address::split(word).ok());
+    address.is_some_and(|address| address.host.as_str().contains(':'))
 }
 
 /// Parses one item at a time, because a tree of the whole document would take far more memory than its nodes.
@@ -359,11 +378,15 @@ fn parse_json(text: &str, mapping: &Mapping) -> Result<ParsedNodes, ParseError> 
         let mut number = 0;
         selection.for_each(document, &mut |item| {
             number += 1;
-            found.add_item(number, item, mapping);
+            if found.wants_entry(mapping.limit) {
+                found.add_item(number, item, mapping);
+            }
         })?;
     } else {
         for (number, item) in (1..).zip(list.children()?) {
-            found.add_item(number, &item.parse()?, mapping);
+            if found.wants_entry(mapping.limit) {
+                found.add_item(number, &item.parse()?, mapping);
+            }
         }
     }
     Ok(found)

@@ -19,6 +19,12 @@ impl ReadyValues {
     pub(super) fn contains(&self, value: &str) -> bool {
         self.0.iter().any(|ready| ready == value)
     }
+
+    /// Returns the ready value from which another one differs only in its case or its spaces.
+    pub(super) fn similar(&self, value: &str) -> Option<&str> {
+        let similar = self.0.iter().find(|ready| ready.trim().eq_ignore_ascii_case(value.trim()))?;
+        (!self.contains(value)).then_some(similar)
+    }
 }
 
 impl<'de> Deserialize<'de> for ReadyValues {

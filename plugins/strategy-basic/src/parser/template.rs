@@ -1,8 +1,8 @@
 //! The `name_template` option, which builds a node's name from an item's fields.
 
-use std::str::FromStr;
+use std::{borrow::Cow, str::FromStr};
 
-use cluster_sdk::{NameTemplate, NodeName, UnnamedError, anyhow, serde_json::Value};
+use cluster_sdk::{NameTemplate, NodeName, UnnamedError, anyhow, is_missing_value, serde_json::Value};
 
 use super::{field::text, path::Field};
 
@@ -15,8 +15,16 @@ pub struct FieldTemplate {
 
 impl FieldTemplate {
     pub(super) fn name(&self, item: &Value) -> Result<NodeName, UnnamedError> {
-        let values = self.fields.iter().filter_map(|field| Some((field.as_str(), text(field.first(item)?)?)));
-        self.template.name(&values.collect::<Vec<_>>())
+        self.template.name(&self.values(item).collect::<Vec<_>>())
+    }
+
+    /// Returns a value such as `null`, which a template like `app@{value}.internal` would turn into a plausible name.
+    pub(super) fn missing_value<'a>(&'a self, item: &'a Value) -> Option<Cow<'a, str>> {
+        self.values(item).map(|(_, value)| value).find(|value| is_missing_value(value))
+    }
+
+    fn values<'a>(&'a self, item: &'a Value) -> impl Iterator<Item = (&'a str, Cow<'a, str>)> {
+        self.fields.iter().filter_map(|field| Some((field.as_str(), text(field.first(item)?)?)))
     }
 }
 

@@ -344,9 +344,6 @@ fn skips_invalid_items_and_reports_them() {
     assert!(
         errors.unwrap().ends_with("; item 3: expected a string or an object, found a number; and 2 more")
     );
-    let large = json!([{ "name": "a@h", "attributes": { "a": "x".repeat(20_000) } }]).to_string();
-    let (nodes, errors) = shown(&large, json!({})).unwrap();
-    assert!(nodes.is_empty() && errors.unwrap().contains("the maximum is 16384"));
 }
 
 #[test]
@@ -362,31 +359,86 @@ fn reports_where_json_is_invalid() {
 
 /// In these lists, each letter is a node.
 #[test]
-fn nodes_of_failed_pages_stay() {
-    let list = |names: &str| ParsedNodes {
-        nodes: names.chars().map(|name| Node::try_new(&format!("{name}@h")).unwrap()).collect(),
-        ..ParsedNodes::default()
-    };
-    for (previous, pages, expected) in [
-        ("abcd", "ab", Some("abcd")),
-        // Nodes have left, and others moved up.
-        ("abcd", "bc", Some("bcd")),
-        // A new node moved another one to the next page.
-        ("abcd", "na", Some("nabcd")),
-        ("abcd", "abcde", Some("abcde")),
-        // The order has changed, or nothing is known.
-        ("abcd", "da", None),
-        ("abcd", "no", None),
-        ("", "ab", None),
+fn a_list_gives_the_same_nodes_however_it_was_saved() {
+    for text in [
+        "\u{feff}app@10.9.0.1\r\n\u{feff}app@10.9.0.2\r\n",
+        "app@10.9.0.1\u{a0}\n\u{200b}app@10.9.0.2\n",
+        "# nodes\rapp@10.9.0.1\rapp@10.9.0.2\r",
+        "app@10.9.0.1 ; old\napp@10.9.0.2 // new\n;app@10.9.0.3\n//app@10.9.0.4\n",
+        r#"[" app@10.9.0.1", "app@10.9.0.2\n"]"#,
     ] {
-        let mut found = list(pages);
-        found.add_failed_pages(&list(previous));
-        let partial = ParsedNodes { is_partial: true, ..list(pages) };
-        assert_eq!(found, expected.map_or(partial, list), "{previous} {pages}");
+        check(text, json!({}), &["app@10.9.0.1", "app@10.9.0.2"]);
     }
 }
 
-/// Generates JSON of any shape.
+#[test]
+fn a_line_that_is_no_name_gets_its_number_and_a_fix() {
+    let template = json!({ "name_template": "app@{value}" });
+    for (line, options, help) in [
+        ("north,app@10.9.0.1", json!({}), "use only letters"),
+        ("10.9.0.1", json!({}), "set name_template"),
+        ("10.9.0.1 10.9.0.3", template.clone(), "one per line"),
+        ("10.9.0.1,10.9.0.3", template, "one per line"),
+    ] {
+        let error = parse(format!("# nodes\n{line}").as_bytes(), &mapping(options)).unwrap_err();
+        let text = text_of(&error.reason());
+        assert!(text.starts_with("no entry is valid; line 2: ") && text.contains(help), "{text}");
+    }
+}
+
+/// `jq -r` prints `null` for a field that is gone, the AWS CLI prints `None`, and Go writes `null` for an empty slice.
+#[test]
+fn a_missing_value_is_no_host() {
+    for template in ["web@{value}", "web@{value}.internal"] {
+        for text in ["null\nnull\n", "None", "nil", "undefined", r#"["null"]"#] {
+            check_error(text, json!({ "name_template": template }), "no entry is valid");
+        }
+    }
+}
+
+#[test]
+fn a_ready_value_in_other_letters_gets_a_note() {
+    let options = json!({ "name_template": "app@{ip}", "ready": { "status": "running" } });
+    let note = |status: &str| {
+        let list = json!([{ "ip": "10.9.0.1", "status": status }]).to_string();
+        parse(list.as_bytes(), &mapping(options.clone())).unwrap().note().map(|note| note.to_string())
+    };
+    assert_eq!(note("RUNNING").unwrap(), r#"`status` is "RUNNING", but a node is only ready with "running""#);
+    assert_eq!((note("running"), note("stopped")), (None, None));
+}
+
+#[test]
+fn a_port_in_quotes_is_a_number() {
+    check("app@h", json!({ "port": "8080" }), &["app@h h:8080"]);
+}
+
+/// The daemon takes it from there, and says that the node has lost addresses.
+#[test]
+fn addresses_are_cut_off_just_past_the_limit() {
+    let addresses = Vec::from_iter((1..=60_000).map(|port| format!("h:{port}")));
+    let in_one_item = json!([{ "name": "a@h", "addresses": addresses }]).to_string();
+    let in_many_lines = String::from_iter(addresses.iter().take(300).map(|it| format!("a@{it}\n")));
+    for text in [in_one_item, in_many_lines] {
+        let view = parse(text.as_bytes(), &mapping(json!({}))).unwrap().into_view();
+        let (nodes, flaws) = cluster_sdk::NodeList::clean(view.nodes.as_bytes().to_vec()).unwrap();
+        assert_eq!(nodes.iter().next().unwrap().to_node().unwrap().addresses().count(), 128);
+        assert!(flaws.has_lost_addresses() && view.nodes.as_bytes().len() < 4_096);
+    }
+}
+
+#[test]
+fn parsing_stops_at_members_max_but_a_node_may_have_many_entries() {
+    let limited = Mapping { limit: ListLimit::new(Some(10)), ..Mapping::default() };
+    let names = Vec::from_iter((0..100).map(|number| format!("a@h{number}")));
+    for text in [names.join("\n"), json!(names).to_string()] {
+        let error = parse(text.as_bytes(), &limited).unwrap_err();
+        assert_eq!(error.to_string(), "the list has at least 100 nodes, but members_max is 10");
+    }
+
+    let ports = String::from_iter((1..=100).map(|port| format!("a@h:{port}\n")));
+    assert_eq!(parse(ports.as_bytes(), &limited).unwrap().into_view().names(), ["a@h"]);
+}
+
 fn any_json() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -416,6 +468,7 @@ fn any_mapping() -> impl Strategy<Value = Mapping> {
     let template = prop_oneof![Just("app@{a.name}"), Just("{value}"), Just("{a[0]}")];
     let option = (prop::option::of(template), prop::option::of(field), any::<bool>());
     option.prop_map(|(template, field, is_port)| Mapping {
+        limit: ListLimit::default(),
         name: template.map(|template| template.parse().unwrap()),
         addresses: field.map(|field| vec![field.parse().unwrap()]),
         port: if is_port { field.map(|field| Port::Field(field.parse().unwrap())) } else { None },

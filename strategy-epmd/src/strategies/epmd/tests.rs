@@ -20,6 +20,13 @@ fn check(local: &str, config: Value, errors: &[&str]) {
 fn reports_all_invalid_names_together() {
     let a = "a@10.0.0.5";
     check(a, json!({ "hosts": [a, "b@10.0.0.6", a] }), &[]);
+    check(
+        "",
+        json!({ "hosts": ["b@$POD_IP"] }),
+        &[
+            r#"hosts[0]: "b@$POD_IP" has a variable that wasn't expanded; put the value itself there; a config file only expands ${NAME}"#,
+        ],
+    );
     check("", json!({ "hosts": ["a@db1", "b@db1.example"], "timeout": "infinity" }), &[]);
     check(
         a,

@@ -1,4 +1,4 @@
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use cluster_sdk::{Completeness, Reason, Report, config, serde_json::json, testing::TestHost};
 use tempfile::TempDir;
@@ -15,63 +15,35 @@ fn is_complete(report: &Report, wanted: &[&str]) -> bool {
     view.completeness == Completeness::Complete && names(view) == wanted
 }
 
-/// Creates the responses of one round. A host without nodes does not answer.
-fn round(hosts: &[(&str, Option<&[&str]>)]) -> Responses {
-    let answer = |host: &str, nodes: &Option<&[&str]>| match nodes {
-        Some(nodes) => {
-            Ok(nodes.iter().map(|node| Node::try_new(&format!("{node}@{host}")).unwrap()).collect())
+#[test]
+#[ignore = "needs erlang"]
+fn long_each_of_200_hosts_is_a_part_and_a_silent_one_is_never_taken_for_empty() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let epmd = RealEpmd::start();
+    let _registered = runtime.block_on(epmd.register("a", NodeKind::Visible)).unwrap();
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join(".hosts.erlang");
+    // These all mean 127.0.0.1, on which epmd listens: glibc reads a part that begins with 0x as hexadecimal.
+    let zeros = |count| "0".repeat(count);
+    let hosts = Vec::from_iter((0..200).map(|n| format!("0x{}7f.0x{}1", zeros(n / 20), zeros(n % 20))));
+    let lines = String::from_iter(hosts.iter().map(|host| format!("'{host}'.\n")));
+    fs::write(&file, lines + "'127.0.0.2'.\n").unwrap();
+
+    let config = json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port });
+    let host = TestHost::discover::<ErlangHosts>(config).unwrap();
+    let status = host.wait_for_status(|status| status.counters.get("rounds") > Some(&13)).unwrap();
+    assert!(status.reason.unwrap().message().contains("127.0.0.2"));
+
+    let mut answered = BTreeSet::new();
+    for report in host.reports() {
+        let Report::Reset(view) = report else { panic!("no list: {report:?}") };
+        if view.completeness == Completeness::Complete {
+            let part = view.part.as_deref().unwrap();
+            assert_eq!(names(&view), [format!("a@{part}")]);
+            answered.insert(part.to_owned());
         }
-        None => Err(EpmdError::Timeout { at: host.to_owned() }),
-    };
-    hosts.iter().map(|(host, nodes)| ((*host).to_owned(), answer(host, nodes))).collect()
-}
-
-#[track_caller]
-fn check(table: &mut HostTable, responses: Responses, expected: &str) {
-    let (view, errors) = table.handle_responses(responses);
-    let view = view.map_or_else(
-        || "nothing".to_owned(),
-        |view| format!("{:?} {}", view.completeness, names(&view).join(" ")),
-    );
-    let errors = errors.map_or_else(String::new, |errors| format!(" ({errors})"));
-    assert_eq!(format!("{view}{errors}"), expected);
-}
-
-/// If a host never answered, the result is partial. If no host ever answered, there is no result.
-#[test]
-fn a_host_that_does_not_answer_keeps_its_nodes() {
-    let silent = |hosts: &[&str]| {
-        hosts.iter().map(|host| format!("epmd on {host} does not answer")).collect::<Vec<_>>().join("; ")
-    };
-    let mut table = HostTable::default();
-    check(&mut table, round(&[("h1", None), ("h2", None)]), &format!("nothing ({})", silent(&["h1", "h2"])));
-    let first = [("h1", Some(&["a", "b"][..])), ("h2", None)];
-    check(&mut table, round(&first), &format!("Partial a@h1 b@h1 ({})", silent(&["h2"])));
-    check(&mut table, round(&[("h1", Some(&["a"])), ("h2", Some(&["c"]))]), "Complete a@h1 c@h2");
-    let second = [("h1", None), ("h2", Some(&["c", "d"][..]))];
-    check(&mut table, round(&second), &format!("Complete a@h1 c@h2 d@h2 ({})", silent(&["h1"])));
-    check(&mut table, round(&[("h2", Some(&[]))]), "Complete ");
-    check(&mut table, round(&[("h1", None), ("h2", Some(&[]))]), &format!("Partial  ({})", silent(&["h1"])));
-}
-
-#[test]
-fn a_host_that_never_answers_does_not_make_all_results_partial() {
-    let mut table = HostTable::default();
-    let responses = || round(&[("h1", Some(&["a"])), ("h2", None)]);
-    let mut completeness = || table.handle_responses(responses()).0.unwrap().completeness;
-    for _ in 0..PARTIAL_ROUNDS_MAX {
-        assert_eq!(completeness(), Completeness::Partial);
     }
-    assert_eq!(completeness(), Completeness::Complete);
-    check(&mut table, round(&[("h1", Some(&["a"])), ("h2", Some(&["b"]))]), "Complete a@h1 b@h2");
-}
-
-#[test]
-fn shortens_many_errors() {
-    let reasons = |count: usize| join_errors((0..count).map(|number| number.to_string()).collect());
-    assert_eq!(reasons(0), None);
-    assert_eq!(reasons(4).unwrap(), "0; 1; 2; 3");
-    assert_eq!(reasons(6).unwrap(), "0; 1; 2; 3; and 2 more");
+    assert_eq!(answered, BTreeSet::from_iter(hosts));
 }
 
 /// The file is created, changed, made invalid and corrected. The reason contains its path, and the known
@@ -101,7 +73,7 @@ fn long_reads_the_file_again_in_each_round() {
     host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1"])).unwrap();
     host.wait_for_status(|status| status.reason.is_none()).unwrap();
     fs::write(&file, "'127.0.0.1'.\nlocalhost.\n").unwrap();
-    host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1", "a@localhost"])).unwrap();
+    host.wait_for_report(|report| is_complete(report, &["a@localhost"])).unwrap();
     fs::write(&file, "'127.0.0.1'.\nlocalhost\n").unwrap();
     degraded(&format!("{shown}:2: expected a host followed by a dot, found \"localhost\""));
     drop(host.reports());
@@ -110,8 +82,10 @@ fn long_reads_the_file_again_in_each_round() {
 
     epmd.kill();
     degraded(&format!("cannot connect to epmd on 127.0.0.1:{}: connection refused", epmd.port));
-    drop(host.reports());
-    host.wait_for_report(|report| is_complete(report, &["a@127.0.0.1"])).unwrap();
+    host.wait_for_report(
+        |report| matches!(report, Report::Reset(it) if it.completeness == Completeness::Partial),
+    )
+    .unwrap();
 }
 
 #[test]

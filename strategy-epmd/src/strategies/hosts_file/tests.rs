@@ -102,7 +102,7 @@ fn long_finds_the_root_of_a_release() {
 proptest! {
     /// Hosts in quotes are parsed without a change.
     #[test]
-    fn no_text_causes_a_panic(text in "[ab'\"\\\\.%@\n -]{0,40}", hosts in proptest::collection::btree_set("[a-z0-9.:-]{1,20}", 0..8)) {
+    fn no_text_causes_a_panic(text in "[ab'\"\\\\.%@\n -]{0,40}", hosts in proptest::collection::btree_set("h[a-z0-9-]{0,9}(\\.[a-z0-9]{1,9}){0,2}|fd00::[0-9a-f]{1,4}", 0..8)) {
         drop(parse(&text));
         let written: String = hosts.iter().map(|host| format!("'{host}'.\n")).collect();
         prop_assert_eq!(parse(&written).unwrap(), hosts.into_iter().collect::<Vec<_>>());

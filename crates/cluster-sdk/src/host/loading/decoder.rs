@@ -1,7 +1,7 @@
 //! Validates an instance's raw calls and dispatches them to its [`HostCallbacks`].
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::HashSet,
     fmt,
     sync::{
         Arc, Mutex,
@@ -10,15 +10,14 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Changes, Completeness, Health, LIST_BYTES_MAX, NodeList, NodeName, Report, View};
+use cluster_core::{Changes, Completeness, Flaws, Health, LIST_BYTES_MAX, NodeList, NodeName, Report, View};
 use tracing::{Dispatch, dispatcher, level_filters::LevelFilter};
 
-use super::conflicts::Conflicts;
 use crate::{
     ReportError,
     host::{
-        Call, ConnectionChange, Exit, ExitKind, HostCallbacks, InstanceStatus, LogRecord, OperationOutcome,
-        RawHostCalls, ReasonBytes,
+        Call, ConnectionChange, Exit, ExitKind, Findings, HostCallbacks, InstanceStatus, LogRecord,
+        OperationOutcome, RawHostCalls, ReasonBytes,
     },
     interface::{
         encoding::{decode_local_report, encode_report_error},
@@ -63,9 +62,9 @@ pub struct CallDecoder {
     /// attribute the host's log lines to the plugin.
     dispatch: Dispatch,
     report: Mutex<Option<Draft>>,
-    /// The instance's latest status, and the conflicts to add to it for the callbacks. The lock is held during the
+    /// The instance's latest status, and the findings to add to it for the callbacks. The lock is held during the
     /// callback, so that changes arrive in order.
-    status: Mutex<(InstanceStatus, Conflicts)>,
+    status: Mutex<(InstanceStatus, Findings)>,
     connections: Mutex<Option<(u64, Vec<u8>)>>,
     generation: AtomicU64,
     in_flight: Mutex<HashSet<u64>>,
@@ -87,9 +86,9 @@ struct Draft {
 }
 
 impl Draft {
-    /// Returns the report, or `None` if its records are invalid.
-    fn into_report(self) -> Option<Report> {
-        let upserts = NodeList::parse(self.upserts).ok()?;
+    /// Returns the report and the flaws that were taken out of it, or `None` if its records are malformed.
+    fn into_report(self) -> Option<(Report, Flaws)> {
+        let (upserts, flaws) = NodeList::clean(self.upserts).ok()?;
         let removals = NodeList::parse(self.removals).ok()?;
         let silent = NodeList::parse(self.silent).ok()?;
 
@@ -97,12 +96,12 @@ impl Draft {
             let mut view = View::partial([]);
             (view.part, view.completeness, view.ttl, view.nodes) =
                 (self.part, self.completeness, self.ttl, upserts);
-            return Some(Report::Reset(view));
+            return Some((Report::Reset(view), flaws));
         }
         let mut changes = Changes::default();
         (changes.part, changes.ttl) = (self.part, self.ttl);
         (changes.upserts, changes.removals, changes.silent) = (upserts, removals, silent);
-        Some(Report::Apply(changes))
+        Some((Report::Apply(changes), flaws))
     }
 }
 
@@ -110,12 +109,12 @@ impl CallDecoder {
     /// Creates a decoder that sends log lines to the current default `tracing` subscriber.
     #[must_use]
     pub fn new(callbacks: Arc<dyn HostCallbacks>) -> Self {
-        let status = InstanceStatus { health: Health::Starting, reason: None, counters: BTreeMap::new() };
+        let status = InstanceStatus::new(Health::Starting, None);
         Self {
             callbacks,
             dispatch: dispatcher::get_default(Clone::clone),
             report: Mutex::new(None),
-            status: Mutex::new((status, Conflicts::default())),
+            status: Mutex::new((status, Findings::default())),
             connections: Mutex::new(None),
             generation: AtomicU64::new(0),
             in_flight: Mutex::default(),
@@ -197,22 +196,22 @@ impl CallDecoder {
         let Some(draft) = lock(&self.report).take() else {
             return Code::OUT_OF_ORDER;
         };
-        let Some(report) = draft.into_report() else {
+        let Some((mut report, flaws)) = draft.into_report() else {
             return Code::MALFORMED;
         };
         if self.has_exited() {
             return Code::STOPPING;
         }
-        let (status, conflicts) = &mut *lock(&self.status);
-        let after = conflicts.after(&report);
+        let (status, findings) = &mut *lock(&self.status);
+        let after = findings.after(&mut report, flaws);
         let result = self.guarded(Err(ReportError::HostFailed), |callbacks| callbacks.report(report));
-        if result.is_ok() && after != *conflicts {
-            *conflicts = after;
+        if result.is_ok() && after != *findings {
+            *findings = after;
             if status.health == Health::Starting {
                 // A non-empty list means that the strategy has finished starting.
                 status.health = Health::Running;
             }
-            self.guarded((), |callbacks| callbacks.status(conflicts.add_to(status.clone())));
+            self.guarded((), |callbacks| callbacks.status(findings.add_to(status.clone())));
         }
         result.map_or_else(encode_report_error, |()| Code::OK)
     }
@@ -225,9 +224,9 @@ impl CallDecoder {
             _ => Health::Degraded,
         };
         let counters = serde_json::from_slice(counters).unwrap_or_default();
-        let (status, conflicts) = &mut *lock(&self.status);
-        *status = InstanceStatus { health, reason: reason.to_reason(), counters };
-        self.guarded((), |callbacks| callbacks.status(conflicts.add_to(status.clone())));
+        let (status, findings) = &mut *lock(&self.status);
+        *status = InstanceStatus { counters, ..InstanceStatus::new(health, reason.to_reason()) };
+        self.guarded((), |callbacks| callbacks.status(findings.add_to(status.clone())));
     }
 
     fn completed(&self, op: u64, outcome: OutcomeCode, reason: ReasonBytes<'_>) {

@@ -180,6 +180,7 @@ impl LoadedPlugin {
             log_level: start.log_level.to_string(),
             heartbeat_ms: keep_alive.map(millis),
             diagnose: start.diagnose.clone(),
+            members_max: start.members_max,
         };
         let (config, context) = (to_json(&start.config), to_json(&context));
         let args = StartArgs {

@@ -4,7 +4,6 @@
 
 mod c_table;
 pub(super) mod calls;
-mod conflicts;
 pub(super) mod decoder;
 mod host_functions;
 pub mod layout;

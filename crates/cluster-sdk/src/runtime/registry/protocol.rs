@@ -173,6 +173,13 @@ impl Protocol {
         is_outage
     }
 
+    /// Handles the store throttling an operation, which is an outage. The next attempt waits for at least the interval.
+    pub(super) fn handle_throttling(&mut self, retry_after: Duration, now: Instant, random: f64) {
+        self.handle_failure(true, now, random);
+        let wait = self.interval.max(retry_after).mul_f64(1.0 + 0.1 * random.clamp(0.0, 1.0));
+        self.connection = Connection::Closed { retry_at: now + wait };
+    }
+
     pub fn handle_announced(&mut self, node: Node, now: Instant, random: f64) {
         self.failures = 0;
         let next = now + self.vary(random);

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use reqwest::header::{ETAG, HeaderMap, HeaderValue};
 
-/// How many responses to cache, such as the pages of a list.
+/// How many responses to cache.
 const RESPONSES_MAX: usize = 256;
 
 /// Responses by URL, with the most recently used last.

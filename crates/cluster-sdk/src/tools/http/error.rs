@@ -3,10 +3,28 @@
 use std::{error::Error, fmt, iter, path::Path, time::Duration};
 
 use cluster_core::Reason;
-use reqwest::{Method, StatusCode};
+use reqwest::{Method, StatusCode, header::HeaderMap};
 
-use super::url::{Url, UrlError};
+use super::{
+    retry,
+    url::{Url, UrlError},
+};
 use crate::tools::tls::{self, TlsError};
+
+/// The error codes with which AWS's services throttle a request, whatever the status.
+/// <https://docs.aws.amazon.com/sdkref/latest/guide/feature-retry-behavior.html>
+const AWS_THROTTLING_CODES: [&str; 10] = [
+    "BandwidthLimitExceeded",
+    "EC2ThrottledException",
+    "ProvisionedThroughputExceededException",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestThrottledException",
+    "SlowDown",
+    "Throttling",
+    "ThrottlingException",
+    "TooManyRequestsException",
+];
 
 /// The error returned when an HTTP request fails.
 ///
@@ -72,6 +90,7 @@ pub(super) struct Failure {
     reason: Reason,
     /// How long the server wants us to wait before the next request.
     pub(super) retry_after: Option<Duration>,
+    pub(super) is_throttled: bool,
 }
 
 impl HttpError {
@@ -121,6 +140,13 @@ impl HttpError {
         self.kind().is_temporary()
     }
 
+    /// Whether the server wants fewer requests: it returned 429, one of AWS's throttling codes, or 503 with `Retry-After`,
+    /// or such a wait isn't over yet. The client doesn't retry then, and the SDK delays the next lookup.
+    #[must_use]
+    pub fn is_throttled(&self) -> bool {
+        self.failure.is_throttled
+    }
+
     /// Returns the delay from the `Retry-After` header (RFC 9110, section 10.2.3). Until it elapses, further requests
     /// fail without being sent.
     #[must_use]
@@ -154,7 +180,13 @@ impl HttpErrorKind {
 
 impl Failure {
     pub(super) fn new(kind: HttpErrorKind, message: impl Into<Reason>) -> Self {
-        Self { kind, reason: message.into(), retry_after: None }
+        Self { kind, reason: message.into(), retry_after: None, is_throttled: false }
+    }
+
+    /// Creates the failure for a request that has to wait for an earlier `Retry-After`.
+    pub(super) fn paused(left: Duration) -> Self {
+        let message = format!("the server accepts no request for {} s more (Retry-After)", left.as_secs());
+        Self { retry_after: Some(left), is_throttled: true, ..Self::new(HttpErrorKind::Paused, message) }
     }
 
     pub(super) fn with_help(self, help: impl Into<Box<str>>) -> Self {
@@ -169,20 +201,29 @@ impl Failure {
     }
 
     /// Creates the failure for an error status. `detail` is the start of the body.
-    pub(super) fn of_status(status: StatusCode, detail: &str) -> Self {
+    pub(super) fn of_status(status: StatusCode, headers: &HeaderMap, detail: &str) -> Self {
+        let retry_after = retry::retry_after(headers);
+        let aws_type = headers.get("x-amzn-errortype").and_then(|it| it.to_str().ok()).unwrap_or_default();
+        let mut words =
+            [aws_type, detail].into_iter().flat_map(|it| it.split(|c: char| !c.is_alphanumeric()));
+        let is_throttled = status == StatusCode::TOO_MANY_REQUESTS
+            || (status == StatusCode::SERVICE_UNAVAILABLE && retry_after.is_some())
+            || words.any(|word| AWS_THROTTLING_CODES.contains(&word));
+
         let colon = if detail.is_empty() { "" } else { ": " };
         let help = match status.as_u16() {
+            _ if is_throttled => "raise the interval",
             400 => "check the query",
             401 => "set a valid token",
             403 => "give the token the right to read this",
             404 | 410 => "check the path of the URL",
             407 => "check the credentials in HTTPS_PROXY or HTTP_PROXY",
-            429 => "raise the interval",
             300..400 => "use the URL that the server redirects to",
             500.. => "read the log of the server",
             _ => "check the URL",
         };
-        Self::new(HttpErrorKind::Status(status), format!("{status}{colon}{detail}")).with_help(help)
+        let failure = Self::new(HttpErrorKind::Status(status), format!("{status}{colon}{detail}"));
+        Self { retry_after, is_throttled, ..failure.with_help(help) }
     }
 
     /// Converts a reqwest error. Its own message may include the URL's query, so only the cause is shown.

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, value::RawValue};
 
 use super::{
@@ -158,7 +159,7 @@ fn token(page: &Response, pointer: &str) -> Result<Option<String>, HttpError> {
 
 /// Returns the value at a JSON pointer ([RFC 6901](https://www.rfc-editor.org/rfc/rfc6901#section-4)). The rest of the page
 /// stays text, because a tree would take many times as much memory.
-fn value_at(json: &[u8], pointer: &str) -> serde_json::Result<Option<Value>> {
+pub(super) fn value_at<T: DeserializeOwned>(json: &[u8], pointer: &str) -> serde_json::Result<Option<T>> {
     let mut value: &RawValue = serde_json::from_slice(json)?;
     let mut steps = pointer.split('/');
     if steps.next() != Some("") {
@@ -193,7 +194,11 @@ mod tests {
         let json = br#" { "a": [ 1, { "b": null } ], "c/d": "2", "~1": 3, "": 4 } "#;
         let tree: Value = serde_json::from_slice(json).unwrap();
         for pointer in ["", "/", "a", "/a/0", "/a/00", "/a/0/b", "/a/1/b", "/a/2", "/c~1d", "/~01", "/e"] {
-            assert_eq!(value_at(json, pointer).unwrap().as_ref(), tree.pointer(pointer), "{pointer}");
+            assert_eq!(
+                value_at::<Value>(json, pointer).unwrap().as_ref(),
+                tree.pointer(pointer),
+                "{pointer}"
+            );
         }
     }
 }

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use reqwest::Method;
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::Value;
 
 use super::{
     error::HttpError,
     lines::Lines,
-    pages::{Pages, Pagination},
+    pages::{Pages, Pagination, value_at},
     request_parts::RequestParts,
     response::Response,
     transport::Transport,
@@ -161,8 +160,11 @@ impl Request {
     }
 
     /// Returns the pages of a list, which are fetched one at a time.
+    ///
+    /// They are never [revalidated](Self::revalidated), because an unchanged page can lead to a different next one.
     #[must_use]
-    pub fn pages(self, pagination: Pagination) -> Pages {
+    pub fn pages(mut self, pagination: Pagination) -> Pages {
+        self.parts.is_revalidated = false;
         Pages::new(self.transport, self.parts, pagination)
     }
 
@@ -179,12 +181,9 @@ impl Request {
         let mut pages = self.pages(pagination);
         let mut items = Vec::new();
         while let Some(page) = pages.next().await? {
-            let mut body: Value = page.json()?;
-            let list = body.pointer_mut(pointer).map(Value::take);
-            let list = list.ok_or_else(|| page.unexpected(format!("there is nothing at {pointer:?}")))?;
-            items.extend(
-                serde_json::from_value::<Vec<T>>(list).map_err(|err| page.unexpected(err.to_string()))?,
-            );
+            let invalid = |err: serde_json::Error| page.unexpected(err.to_string());
+            let list = value_at::<Vec<T>>(page.bytes(), pointer).map_err(invalid)?;
+            items.extend(list.ok_or_else(|| page.unexpected(format!("there is nothing at {pointer:?}")))?);
         }
         Ok(items)
     }

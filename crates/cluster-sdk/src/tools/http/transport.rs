@@ -92,7 +92,7 @@ impl Transport {
             }
 
             let body = read_body(stream, bytes_max).await?;
-            Err(Failure::of_status(head.status, &response::detail(&body, &secrets)))
+            Err(Failure::of_status(head.status, &head.headers, &response::detail(&body, &secrets)))
         });
         opened.await.map_err(|failure| HttpError::new(&request.method, url, failure))
     }
@@ -102,11 +102,7 @@ impl Transport {
         let failure = loop {
             let paused = lock(&self.state).pause_left(url);
             if let Some(left) = paused {
-                let message =
-                    format!("the server accepts no request for {} s more (Retry-After)", left.as_secs());
-                let mut failure = Failure::new(HttpErrorKind::Paused, message);
-                failure.retry_after = paused;
-                break failure;
+                break Failure::paused(left);
             }
 
             attempts += 1;
@@ -115,7 +111,7 @@ impl Transport {
                 Err(failure) => failure,
             };
 
-            let can_retry = failure.kind.is_temporary() && request.is_repeatable;
+            let can_retry = failure.kind.is_temporary() && !failure.is_throttled && request.is_repeatable;
             let delay = retry::delay(attempts, self.options.retries, failure.retry_after, fastrand::f64());
             if let Some(delay) = delay
                 && can_retry
@@ -140,8 +136,10 @@ impl Transport {
 
         if status == StatusCode::NOT_MODIFIED
             && request.is_revalidated
-            && let Some((headers, body)) = lock(&self.state).cache.reuse(url.as_str())
+            && let Some((mut headers, body)) = lock(&self.state).cache.reuse(url.as_str())
         {
+            // A 304 brings the headers up to date (RFC 9111, section 4.3.4), and the `ETag` needn't cover them.
+            headers.extend(response.headers);
             return Ok(Response { status: StatusCode::OK, headers, body, is_unchanged: true, ..response });
         }
         if status == StatusCode::OK && request.is_revalidated {
@@ -154,9 +152,7 @@ impl Transport {
             return Ok(response);
         }
 
-        let mut failure = Failure::of_status(status, &response::detail(&response.body, &secrets));
-        failure.retry_after = retry::retry_after(&response.headers);
-        Err(failure)
+        Err(Failure::of_status(status, &response.headers, &response::detail(&response.body, &secrets)))
     }
 
     async fn with_timeout<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {

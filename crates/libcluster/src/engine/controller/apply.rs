@@ -15,7 +15,7 @@ use super::{
     Controller,
     active::PendingRemoval,
     instance::SupervisedInstance,
-    spec::{InstanceId, InstanceSpec},
+    spec::{InstanceId, InstanceSpec, Lists},
 };
 use crate::{
     engine::{
@@ -172,8 +172,9 @@ impl Controller {
         let id = InstanceId::Strategy(name.clone());
         if change == TopologyChange::Kept {
             let Some(instance) = self.instances.get_mut(&id) else { return };
-            // A reload revives a strategy that we gave up on, since the cause may have been fixed.
-            if !instance.has_given_up() {
+            // A reload revives a strategy that we gave up on, since the cause may have been fixed. With another limit, it
+            // has to send a refused list again.
+            if !instance.has_given_up() && instance.spec.lists == Lists::of(desired) {
                 instance.restarts.policy = desired.restart;
                 return;
             }

@@ -84,7 +84,7 @@ impl HostCallbacks for InstanceCallbacks {
         for topology in self.topologies.lock().iter() {
             self.status.record_counters(topology, &status.counters);
         }
-        self.push(InstanceEvent::Health(status.health, status.reason));
+        self.push(InstanceEvent::Status(status));
     }
 
     fn completed(&self, op: u64, outcome: OperationOutcome) {

@@ -116,6 +116,7 @@ impl SupervisedInstance {
         let mut args = InstanceArgs::new(*kind, name, config.clone(), &self.spec.label());
         args.local = ctx.local_node.local().clone();
         args.log_level = LevelFilter::current();
+        args.members_max = self.spec.lists.members_max();
 
         let plugin = handle.start(&args, Arc::clone(&callbacks) as _);
         let plugin =

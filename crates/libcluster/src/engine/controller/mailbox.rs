@@ -6,8 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster_core::{Completeness, Health, Reason, Report, TopologyName, membership::ConnectorInput};
-use cluster_sdk::{LocalReport, ReportError};
+use cluster_core::{Completeness, Health, Report, TopologyName, membership::ConnectorInput};
+use cluster_sdk::{LocalReport, ReportError, host::InstanceStatus};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -23,7 +23,7 @@ pub(crate) const PENDING_EVENTS_MAX: usize = 200_000;
 /// An event from an instance. Node reports have their own queue.
 #[derive(Debug)]
 pub(crate) enum InstanceEvent {
-    Health(Health, Option<Reason>),
+    Status(InstanceStatus),
     Connector(ConnectorInput),
     /// The local node's state.
     Local(LocalReport),
@@ -39,7 +39,7 @@ impl InstanceEvent {
                 Some(Sign::Breakdown)
             }
             // A plugin that will never work can say that it's starting, too.
-            (InstanceId::Strategy(_), Self::Health(health, _)) if *health != Health::Starting => {
+            (InstanceId::Strategy(_), Self::Status(status)) if status.health != Health::Starting => {
                 Some(Sign::Life)
             }
             // Each connector is asked for its connections when it starts, so there's no need to wait for a node.
@@ -189,9 +189,10 @@ mod tests {
     #[test]
     fn a_strategy_shows_no_life_by_starting_or_by_exiting() {
         let sign = |event: InstanceEvent| event.sign(&InstanceId::Strategy("t".parse().unwrap()));
-        assert_eq!(sign(InstanceEvent::Health(Health::Starting, None)), None);
+        let status = |health| InstanceEvent::Status(InstanceStatus::new(health, None));
+        assert_eq!(sign(status(Health::Starting)), None);
         assert_eq!(sign(InstanceEvent::Exited(ExitReason::Failed("bad".into()))), None);
-        assert_eq!(sign(InstanceEvent::Health(Health::Degraded, Some("no answer".into()))), Some(Sign::Life));
+        assert_eq!(sign(status(Health::Degraded)), Some(Sign::Life));
     }
 
     /// Reports of an earlier start of the strategy are dropped once the later start has reported.

@@ -30,7 +30,7 @@ use cluster_core::{
     Health, Membership, Now, Report, TopologyName, View,
     membership::{ConnectorId, ConnectorInput},
 };
-use cluster_sdk::{ExportKind, LocalNode, LocalReport, StopReason};
+use cluster_sdk::{ExportKind, LocalNode, LocalReport, StopReason, host::InstanceStatus};
 use futures_util::future::Either;
 use tokio::sync::{mpsc, watch};
 use tracing::{debug, info, warn};
@@ -389,11 +389,13 @@ impl Controller {
             // it had a health to report. The other two events only make sense for connectors.
             (
                 InstanceId::Strategy(_),
-                InstanceEvent::Health(Health::Starting, _)
+                InstanceEvent::Status(InstanceStatus { health: Health::Starting, .. })
                 | InstanceEvent::Connector(_)
                 | InstanceEvent::Local(_),
             ) => {}
-            (InstanceId::Strategy(topology), InstanceEvent::Health(health, reason)) => {
+            (InstanceId::Strategy(topology), InstanceEvent::Status(status)) => {
+                let InstanceStatus { health, reason, is_failing, .. } = status;
+                self.membership.set_failing(topology, is_failing, now);
                 self.ctx.status.record_health(topology, health, reason.as_ref());
                 // The reason still shows, as a note.
                 let is_harmless = health == Health::Degraded && self.active.is_strategy_optional(topology);
@@ -404,7 +406,10 @@ impl Controller {
                     now,
                 );
             }
-            (InstanceId::Connector(connector), InstanceEvent::Health(health, reason)) => {
+            (
+                InstanceId::Connector(connector),
+                InstanceEvent::Status(InstanceStatus { health, reason, .. }),
+            ) => {
                 let problem = if matches!(health, Health::Degraded | Health::Denied) {
                     Some((health, reason.unwrap_or_else(|| "the connector gave no reason".into())))
                 } else {

@@ -1,6 +1,6 @@
 //! Identifies a strategy or connector instance, and describes how to start it.
 
-use cluster_core::{TopologyName, membership::ConnectorId};
+use cluster_core::{Allow, TopologyName, membership::ConnectorId};
 
 use crate::engine::desired::{DesiredConnector, DesiredTopology, ResolvedPlugin};
 
@@ -18,6 +18,36 @@ pub(crate) struct InstanceSpec {
     pub(crate) plugin: ResolvedPlugin,
     /// The topologies that use it.
     pub(crate) topologies: Vec<TopologyName>,
+    pub(crate) lists: Lists,
+}
+
+/// Which of an instance's lists the membership refuses for their length.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lists {
+    /// None, because they are heartbeats, seeds or connections.
+    Unlimited,
+    /// Those with more nodes than this.
+    Limited(usize),
+    /// Those that have more after `allow`, which the strategy can't tell.
+    LimitedAfterAllow(usize),
+}
+
+impl Lists {
+    pub(crate) fn of(topology: &DesiredTopology) -> Self {
+        let members_max = topology.members_max.get();
+        if topology.has_heartbeats() {
+            Self::Unlimited
+        } else if topology.allow == Allow::default() {
+            Self::Limited(members_max)
+        } else {
+            Self::LimitedAfterAllow(members_max)
+        }
+    }
+
+    /// Returns the number of nodes at which the strategy can stop reading.
+    pub(crate) fn members_max(self) -> Option<usize> {
+        if let Self::Limited(members_max) = self { Some(members_max) } else { None }
+    }
 }
 
 impl InstanceSpec {
@@ -27,6 +57,7 @@ impl InstanceSpec {
             id: InstanceId::Strategy(name.clone()),
             plugin: topology.strategy.clone()?,
             topologies: vec![name.clone()],
+            lists: Lists::of(topology),
         })
     }
 
@@ -35,6 +66,7 @@ impl InstanceSpec {
             id: InstanceId::Connector(id),
             plugin: connector.plugin.clone(),
             topologies: connector.topologies.clone(),
+            lists: Lists::Unlimited,
         }
     }
 

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use cluster_core::{NodeName, TopologyName};
+use cluster_core::{Address, NodeName, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
 use cluster_sdk::LocalNode;
 
@@ -23,8 +23,8 @@ use crate::{
     engine::{
         check::HealthCheck,
         limits::{
-            ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, address_error, attribute_error,
-            description_bytes, is_cluster_name,
+            ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, attribute_error, description_bytes,
+            is_cluster_name,
         },
         roles::RoleChecks,
     },
@@ -215,7 +215,7 @@ impl DesiredNode {
                 return Err(StartError::invalid(format!("attribute {key:.40?}"), problem));
             }
         }
-        if let Some(address) = self.addresses.iter().find(|address| address_error(address).is_some()) {
+        if let Some(address) = self.addresses.iter().find(|address| Address::try_new(address).is_err()) {
             let problem =
                 format!("other nodes can't connect to {address}; use one of this machine's addresses");
             return Err(StartError::invalid("address", problem));

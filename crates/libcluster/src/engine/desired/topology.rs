@@ -3,16 +3,14 @@
 use std::{num::NonZeroUsize, time::Duration};
 
 use cluster_core::{
-    Allow, Backoff, TopologyName,
+    Address, Allow, Backoff, TopologyName,
     membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
 use serde_json::Value;
 
 use super::ResolvedPlugin;
-use crate::engine::{
-    identity::Identity, limits::address_error, restart::RestartPolicy, status::TopologyStats,
-};
+use crate::engine::{identity::Identity, restart::RestartPolicy, status::TopologyStats};
 
 /// A named group of nodes, and how they are found.
 #[derive(Debug, Clone)]
@@ -41,6 +39,8 @@ pub struct DesiredTopology {
     pub prune: PrunePolicy,
     /// Whether such a node counts as `leaving` until then.
     pub missing_is_leaving: bool,
+    /// See [`TopologySpec::parts_may_be_empty`].
+    pub parts_may_be_empty: bool,
     /// How many nodes the strategy may report.
     pub members_max: NonZeroUsize,
 }
@@ -134,7 +134,7 @@ impl DesiredTopology {
     /// Returns what is wrong with the topology, if anything is.
     pub(super) fn problem(&self, has_detector: bool) -> Option<String> {
         let seeds = self.seed_list();
-        if let Some(seed) = seeds.iter().find(|seed| address_error(seed).is_some()) {
+        if let Some(seed) = seeds.iter().find(|seed| Address::try_new(seed).is_err()) {
             return Some(format!(
                 "the seed {seed:?} is not a node's address; use a host name or an IP address, with an optional port"
             ));
@@ -175,6 +175,7 @@ impl DesiredTopology {
             allow: self.allow.clone(),
             uses_failure_detector: self.uses_failure_detector,
             prune: self.prune,
+            parts_may_be_empty: self.parts_may_be_empty,
             members_max: self.members_max.get(),
         }
     }

@@ -1,0 +1,199 @@
+//! Sources that fail, have many parts, or send too much (rule 3).
+
+use super::{
+    scenario::{Connect, Scenario, topology},
+    script::node,
+};
+use crate::{
+    allow::Allow,
+    discovery::{ReportRefused, TopologySpec},
+    health::Health,
+    node::Node,
+    view::{Changes, PARTS_MAX, Report, View},
+};
+
+/// Each way in which a source without parts can fail.
+const FAILURES: [fn(&mut Scenario); 4] = [
+    |it| it.fail("500"),
+    |it| it.list_some(""),
+    |it| it.list_some("a"),
+    |it| {
+        it.limit(3);
+        assert!(send(it, complete("a x y z")).is_err());
+    },
+];
+
+fn complete(list: &str) -> View {
+    View::complete(list.split(' ').map(node))
+}
+
+fn send(cluster: &mut Scenario, view: View) -> Result<usize, ReportRefused> {
+    cluster.membership.handle_report(&topology(), Report::Reset(view), cluster.now())
+}
+
+fn problem(cluster: &Scenario) -> Option<String> {
+    let status = &cluster.membership.snapshot().topologies[&topology()];
+    (status.health == Health::Degraded).then(|| status.reason.as_ref().unwrap().to_string())
+}
+
+#[test]
+fn a_missing_node_stays_while_the_source_fails_and_then_gets_the_rest_of_its_time() {
+    for fail in FAILURES {
+        let mut cluster = Scenario::with(Connect::None, "a b");
+        cluster.list("a");
+        cluster.wait(4);
+        fail(&mut cluster);
+        cluster.wait(3_600);
+        cluster.check("a b");
+
+        cluster.list("a");
+        cluster.wait(5);
+        cluster.check("a b");
+        cluster.wait(1);
+        cluster.check("a");
+    }
+}
+
+#[test]
+fn one_empty_answer_and_then_only_errors_remove_nobody() {
+    for connect in [Connect::None, Connect::Tcp] {
+        let mut cluster = Scenario::with(connect, "a b");
+        cluster.list("");
+        cluster.fail("500");
+        cluster.wait(3_600);
+        cluster.restart_strategy();
+        cluster.wait(3_600);
+        cluster.check("a b");
+        assert!(cluster.events.iter().all(|event| event.kind != crate::EventKind::NodeDown));
+    }
+}
+
+#[test]
+fn a_goodbye_removes_a_missing_node_while_the_source_fails() {
+    let mut cluster = Scenario::with_detector(Connect::None, false, "a b");
+    cluster.list("a");
+    cluster.fail("500");
+    let goodbye = crate::Observation::Alive(node("b").with_left());
+    cluster.membership.handle_observation(node("b").name(), goodbye, cluster.now());
+    cluster.check("a");
+}
+
+/// NXDOMAIN and a list with one bad item are answers, although their topologies are degraded.
+#[test]
+fn a_degraded_source_that_keeps_answering_removes_its_missing_nodes() {
+    let mut cluster = Scenario::with(Connect::None, "a b");
+    for _ in 0..4 {
+        cluster.list("a");
+        cluster.fail("item 2 is invalid");
+        cluster.wait(5);
+    }
+    cluster.check("a");
+}
+
+#[test]
+fn a_watch_that_recovers_without_a_list_restarts_the_time() {
+    let recoveries: [fn(&mut Scenario); 2] = [
+        |it| it.membership.set_failing(&topology(), false, it.now()),
+        |it| it.report(Report::Apply(Changes::default().with_upserts([node("a")]))),
+    ];
+    for recover in recoveries {
+        let mut cluster = Scenario::with(Connect::None, "a b");
+        cluster.list("a");
+        cluster.fail("timeout");
+        cluster.wait(60);
+        recover(&mut cluster);
+        cluster.wait(10);
+        cluster.check("a");
+    }
+}
+
+#[test]
+fn a_failing_part_keeps_only_its_own_missing_nodes() {
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.run();
+    for (first, second) in [("a b", "c d"), ("a", "c")] {
+        cluster.list_part("first", first);
+        cluster.list_part("second", second);
+    }
+    cluster.announce_part("second");
+    cluster.fail("second: timeout");
+    cluster.wait(3_600);
+    cluster.check("a c d");
+}
+
+#[test]
+fn an_empty_host_is_believed_unless_all_hosts_are_empty() {
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.allow_empty_parts();
+    cluster.run();
+    cluster.list_part("first", "a");
+    cluster.list_part("second", "b");
+
+    cluster.list_part("second", "");
+    cluster.wait(10);
+    cluster.check("a");
+    cluster.list_part("first", "");
+    cluster.wait(299);
+    cluster.check("a");
+}
+
+#[test]
+fn a_part_that_a_restarted_strategy_no_longer_has_loses_its_nodes() {
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.run();
+    cluster.list_part("first", "a");
+    cluster.list_part("second", "b");
+    cluster.restart_strategy();
+    cluster.list_part("first", "a");
+    cluster.wait(10);
+    cluster.check("a");
+}
+
+#[test]
+fn a_new_part_takes_the_place_of_one_that_is_gone() {
+    let mut cluster = Scenario::new(Connect::None);
+    cluster.run();
+    cluster.list_part("0", "a");
+    for part in 1..PARTS_MAX {
+        cluster.announce_part(&part.to_string());
+    }
+    let new = complete("b").of_part("new");
+    assert_eq!(send(&mut cluster, new.clone()), Err(ReportRefused::TooManyParts));
+
+    // The first one still has a missing node.
+    cluster.list_part("0", "");
+    assert_eq!(send(&mut cluster, new.clone()), Err(ReportRefused::TooManyParts));
+    cluster.list_part("1", "");
+    assert_eq!(send(&mut cluster, new), Ok(0));
+    cluster.check("a b");
+}
+
+#[test]
+fn a_list_beyond_members_max_is_refused_whole() {
+    let mut cluster = Scenario::with(Connect::None, "a b");
+    cluster.limit(3);
+    send(&mut cluster, complete("me w x y z")).unwrap_err();
+    cluster.wait(3_600);
+    cluster.check("a b");
+    assert_eq!(problem(&cluster).unwrap(), "the list has 4 nodes, but members_max is 3");
+
+    // A watch's updates still count, but don't make up for its list.
+    cluster.report(Report::Apply(Changes::default().with_upserts([node("c")])));
+    cluster.check("a b c");
+    assert!(problem(&cluster).is_some());
+
+    cluster.list("me a b c");
+    assert_eq!(problem(&cluster), None);
+}
+
+#[test]
+fn a_list_is_counted_after_allow() {
+    let mut cluster = Scenario::new(Connect::None);
+    let allow = Allow::try_new(Some(&["10.0.0.0/31".to_owned()])).unwrap();
+    let spec = TopologySpec { allow, members_max: 2, ..TopologySpec::new(topology()) };
+    cluster.membership.change_topology(spec, cluster.now());
+    cluster.run();
+    let many = (0..200).map(|last| Node::try_new(&format!("n@10.0.0.{last}")).unwrap());
+    assert_eq!(send(&mut cluster, View::complete(many)), Ok(0));
+    assert_eq!(cluster.membership.snapshot().members.len(), 3);
+}
