@@ -58,3 +58,28 @@ fn one_batch_always_fits() {
     publish(&mut writer, 300, &[EventKind::NodeUpdated; 10]);
     assert!(retains(&writer, 3_000));
 }
+
+/// Without a bound in bytes, three members would keep 200,000 events until they had made as many again.
+#[test]
+fn a_cluster_that_was_briefly_huge_does_not_keep_its_events() {
+    let mut writer = writer();
+    publish(&mut writer, 50_000, &[EventKind::NodeDiscovered, EventKind::NodeUp]);
+    assert!(retains(&writer, 100_000));
+
+    publish(&mut writer, 50_000, &[EventKind::NodeDown, EventKind::NodeLeft]);
+    assert!(retains(&writer, 10_000) && !retains(&writer, 20_000));
+}
+
+#[test]
+fn one_large_member_cannot_fill_the_log_of_a_small_cluster() {
+    let mut writer = writer();
+    let mut member = bare_member("large@h", MemberState::Up);
+    member.attributes = [("note", "x".repeat(16_000).as_str())].into_iter().collect();
+    for _ in 0..1_000 {
+        let (_, mut snapshot) = writer.log().snapshot();
+        let event = event(snapshot.revision + 1, EventKind::NodeUpdated, Some(member.clone()));
+        snapshot.apply(&event);
+        writer.publish(vec![event], snapshot);
+    }
+    assert!(retains(&writer, 400) && !retains(&writer, 600));
+}

@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use cluster_core::{Epoch, Event, EventLog, LogOptions, Snapshot, TopologyName};
+use cluster_core::{Batch, Epoch, Event, EventLog, LogOptions, Snapshot, TopologyName};
 use cluster_detector::SavedPeers;
 use futures_util::future::BoxFuture;
 
 use crate::engine::{
     desired::Sources,
     endpoints::Followers,
-    retention::{RETENTION_EVENTS_MIN, Retention},
+    retention::{ByteBudget, RETENTION_EVENTS_MIN, Retention},
 };
 
 /// Saves the event log, which it reads like any other subscriber. The engine calls it, so it must never block.
@@ -50,15 +50,18 @@ pub struct EventWriter {
     /// The last snapshot that was published.
     latest: Snapshot,
     settings: LogSettings,
+    budget: ByteBudget,
     store: Option<Box<dyn EventStore>>,
 }
 
 impl EventWriter {
     /// Creates a writer that continues a log, and saves nothing.
     pub fn new(log: EventLog) -> Self {
+        let (_, latest, batches) = log.retained();
         Self {
             followers: Followers::new(log.clone()),
-            latest: log.snapshot().1,
+            budget: ByteBudget::new(&latest, batches.iter().flat_map(Batch::events)),
+            latest,
             settings: LogSettings::default(),
             store: None,
             log,
@@ -100,9 +103,14 @@ impl EventWriter {
             return;
         }
 
-        self.latest = snapshot.clone();
-        self.settings.retention.record(&events, &snapshot);
-        self.log.set_retention(self.settings.retention.events_max());
+        let before = std::mem::replace(&mut self.latest, snapshot.clone());
+        let retention = &mut self.settings.retention;
+        retention.record(&events, &snapshot);
+        let fitting = self.budget.record(&before, &events, &snapshot, retention.events_max());
+        if let Some(fitting) = fitting {
+            retention.limit(fitting);
+        }
+        self.log.set_retention(fitting.unwrap_or(retention.events_max()));
         self.log.publish(events, snapshot);
         self.followers.notify();
 
