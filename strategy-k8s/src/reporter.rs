@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use cluster_sdk::{Changes, Context, Node, NodeName, Reason, ReportError, View};
+use cluster_sdk::{Changes, Completeness, Context, Node, NodeName, Reason, ReportError, View};
 
 use crate::{
     object::{Object, ObjectKey, Scope},
@@ -55,12 +55,19 @@ struct WatcherState {
     namespace: Option<String>,
     health: Health,
     is_listed: bool,
+    /// Whether it has failed since its last list, so that we don't know who is gone from the namespace.
+    is_failing: bool,
 }
 
 impl<H: ReportSink> Reporter<H> {
     /// Creates a reporter with a watcher for each namespace.
     pub(crate) fn new(sink: H, table: PodTable, namespaces: impl Iterator<Item = Option<String>>) -> Self {
-        let watcher = |namespace| WatcherState { namespace, health: Health::Starting, is_listed: false };
+        let watcher = |namespace| WatcherState {
+            namespace,
+            health: Health::Starting,
+            is_listed: false,
+            is_failing: false,
+        };
         let watchers = namespaces.map(watcher).collect();
         Self { sink, table, watchers, refused: None, shown: Health::Starting }
     }
@@ -69,6 +76,7 @@ impl<H: ReportSink> Reporter<H> {
     pub(crate) fn handle_list<O: Object>(&mut self, id: WatcherId, objects: Vec<O>) {
         let Some(watcher) = self.watchers.get_mut(id) else { return };
         watcher.is_listed = true;
+        watcher.is_failing = false;
         let update = self.table.handle_list(Scope::of(watcher.namespace.as_deref()), objects);
         tracing::debug!(
             namespace = watcher.namespace,
@@ -104,14 +112,18 @@ impl<H: ReportSink> Reporter<H> {
 
     /// Handles the health of a watcher.
     pub(crate) fn handle_health(&mut self, id: WatcherId, health: Health) {
-        if let Some(watcher) = self.watchers.get_mut(id) {
-            watcher.health = health;
-        }
-        self.show();
+        let has_parts = self.watchers.len() > 1;
+        let Some(watcher) = self.watchers.get_mut(id) else { return };
+        let is_failing = matches!(health, Health::Degraded(_) | Health::Denied(_));
+        let has_changed = std::mem::replace(&mut watcher.is_failing, is_failing) != is_failing;
+        watcher.health = health;
+
+        // The topology's health doesn't tell the daemon which namespace fails.
+        if has_parts && has_changed && watcher.is_listed { self.report_all() } else { self.show() }
     }
 
-    /// Reports every namespace's full list of nodes. Namespaces that haven't been listed yet go first, as
-    /// empty partial views. Otherwise the daemon would take the other views for the whole topology, and count
+    /// Reports every namespace's full list of nodes, which is partial while it fails. Those that haven't been listed yet
+    /// go first, as empty partial views. Otherwise the daemon would take the other views for the whole topology, and count
     /// the remaining nodes as missing.
     fn report_all(&mut self) {
         let mut watchers: Vec<_> = self.watchers.iter().collect();
@@ -123,6 +135,9 @@ impl<H: ReportSink> Reporter<H> {
             let mut view =
                 if watcher.is_listed { self.table.view(Scope::of(namespace)) } else { View::partial([]) };
             view.part = self.part(namespace);
+            if view.part.is_some() && watcher.is_failing {
+                view.completeness = Completeness::Partial;
+            }
             // A rejected namespace does not stop the others.
             let error = self.sink.report(view).err();
             refused = refused.or(error);

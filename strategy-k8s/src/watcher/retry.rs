@@ -14,8 +14,8 @@ pub(crate) const BACKOFF: Backoff =
 /// Backoff while every request is refused. The cap is higher, because all pods lack the same permission and
 /// retry together.
 const REFUSAL_BACKOFF: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(30) };
-/// The longest `Retry-After` that we honor.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
+/// The longest `Retry-After` that we honor. An overloaded API server asks for up to 32 s.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// Time without an error after which a watch is healthy.
 const HEALTHY_AFTER: Duration = Duration::from_millis(200);
 /// A watch that ends sooner than this without an event was cut short.

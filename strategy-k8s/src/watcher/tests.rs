@@ -528,18 +528,18 @@ fn polls_if_watches_end_immediately() {
     });
 }
 
-/// The strategy waits for at most five seconds.
+/// An overloaded API server asks for up to 32 s.
 #[test]
 fn respects_retry_after() {
     simulate(async || {
         let server = server(&["10.0.0.1"]);
-        server.fail(Fault::Status(429, Some(3)));
+        server.fail(Fault::Status(429, Some(32)));
         let recorder = follow(&server, &config(json!({})), None);
         recorder.until("the error", |recorder| recorder.reason().contains("429")).await;
         server.forget_requests();
         sleep(Duration::from_secs(60)).await;
         let requests = server.requests().len();
-        assert!((18..=21).contains(&requests), "{requests} requests in a minute");
+        assert_eq!(requests, 1, "in a minute");
         server.heal();
         recorder.until_nodes(&[A]).await;
     });
@@ -608,6 +608,30 @@ fn merges_several_namespaces() {
 
         let all = follow(&server, &config(json!({ "kubernetes_namespace": "*" })), None);
         all.until_nodes(&[A, B, C]).await;
+    });
+}
+
+#[test]
+fn a_namespace_is_partial_while_it_fails() {
+    simulate(async || {
+        let server = server(&["10.0.0.1"]);
+        let recorder = follow(&server, &config(json!({ "kubernetes_namespace": ["demo", "other"] })), None);
+        recorder.until("the healthy topology", Recorder::is_healthy).await;
+        let last_list = || {
+            let history = recorder.history();
+            let [complete, partial] =
+                ["Complete", "Partial"].map(|it| history.rfind(&format!("{it} [\"{A}")));
+            if complete > partial { "complete" } else { "partial" }
+        };
+
+        server.deny_namespace("demo");
+        server.end_watches();
+        recorder.until("the denial", |recorder| matches!(recorder.health(), Health::Denied(_))).await;
+        assert_eq!(last_list(), "partial");
+
+        server.allow_namespace("demo");
+        recorder.until("the recovery", Recorder::is_healthy).await;
+        assert_eq!(last_list(), "complete");
     });
 }
 
