@@ -42,10 +42,14 @@ pub(crate) struct Condition {
 }
 
 impl Condition {
-    /// Applies the API's defaults: a pod is ready unless stated otherwise, and serving if it's ready.
+    /// Applies the API's defaults: a pod is ready and serving unless stated otherwise.
+    /// <https://github.com/kubernetes/api/blob/v0.33.0/discovery/v1/types.go>
     pub(crate) fn new(ready: Option<bool>, serving: Option<bool>, terminating: Option<bool>) -> Self {
-        let ready = ready.unwrap_or(true);
-        Self { ready, serving: serving.unwrap_or(ready), terminating: terminating.unwrap_or(false) }
+        Self {
+            ready: ready.unwrap_or(true),
+            serving: serving.unwrap_or(true),
+            terminating: terminating.unwrap_or(false),
+        }
     }
 
     /// Marks the pod's node as not ready or as leaving. Either way, existing connections stay and no new ones
@@ -102,7 +106,7 @@ mod tests {
             ("published, terminating, not serving", (yes, no, yes), [Leaving; 3]),
             ("terminating, not serving", (no, no, yes), [Leaving; 3]),
             ("no conditions", (None, None, None), [Member; 3]),
-            ("only ready", (no, None, None), [NotReady, NotReady, Member]),
+            ("only ready", (no, None, None), [NotReady, Member, Member]),
         ];
         for (what, (ready, serving, terminating), expected) in rows {
             let condition = Condition::new(ready, serving, terminating);

@@ -79,7 +79,7 @@ impl Address {
         let (pod, namespace) = pod_of(self.target_ref, namespace);
         Endpoint {
             address: self.ip,
-            condition: Some(Condition::new(Some(is_ready), None, None)),
+            condition: Some(Condition::new(Some(is_ready), Some(is_ready), None)),
             hostname: self.hostname,
             namespace,
             pod,

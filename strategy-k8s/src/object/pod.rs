@@ -71,7 +71,7 @@ impl Object for Pod {
         let condition = match status.phase.as_str() {
             // A finished pod still shows its address, which may already belong to another pod.
             "Succeeded" | "Failed" => None,
-            _ => Some(Condition::new(Some(is_ready), None, Some(metadata.is_terminating))),
+            _ => Some(Condition::new(Some(is_ready), Some(is_ready), Some(metadata.is_terminating))),
         };
 
         let labels = metadata.object.labels.unwrap_or_default();

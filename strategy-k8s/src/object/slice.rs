@@ -12,6 +12,9 @@ use crate::{
 
 /// Label with the name of the Service.
 pub(crate) const SERVICE_NAME: &str = "kubernetes.io/service-name";
+/// The label of a slice that Kubernetes has copied from an Endpoints object, and its value.
+const MIRRORED: (&str, &str) =
+    ("endpointslice.kubernetes.io/managed-by", "endpointslicemirroring-controller.k8s.io");
 
 /// Object `discovery.k8s.io/v1/EndpointSlice`.
 #[derive(Debug, Clone, Deserialize)]
@@ -62,12 +65,18 @@ impl Object for EndpointSlice {
     const PAGE: u32 = 20;
 
     fn into_endpoints(self, _prefer: Option<IpFamily>) -> Vec<Endpoint> {
+        let labels = self.metadata.object.labels.unwrap_or_default();
+        let is_mirrored = labels.get(MIRRORED.0).is_some_and(|manager| manager == MIRRORED.1);
+        let mut endpoints = self.endpoints.unwrap_or_default();
+        if is_mirrored {
+            // The copy only sets `ready`, which also stands for `serving` in the original.
+            for conditions in endpoints.iter_mut().filter_map(|endpoint| endpoint.conditions.as_mut()) {
+                conditions.serving = conditions.serving.or(conditions.ready);
+            }
+        }
+
         let namespace: Arc<str> = self.metadata.object.namespace.unwrap_or_default().into();
-        self.endpoints
-            .into_iter()
-            .flatten()
-            .filter_map(|endpoint| endpoint.into_endpoint(&namespace))
-            .collect()
+        endpoints.into_iter().filter_map(|endpoint| endpoint.into_endpoint(&namespace)).collect()
     }
 
     fn service(&self) -> Option<(&str, IpFamily)> {
