@@ -774,7 +774,10 @@ impl Detector {
         let Some(body) = message.body.take() else { return };
         self.namesakes.handle_message(&self.context, from, &message, now);
         if sender == self.id() {
-            return;
+            // We have pinged ourselves. Other nodes can share the machine, but hardly the basename too.
+            let local = self.context.local.name().clone();
+            let basename = |name: &NodeName| name.as_str().strip_suffix(name.host()).map(str::to_owned);
+            return self.report_misnamed(from, &local, |name| basename(name) == basename(&local));
         }
 
         // Nobody pings a daemon that has lost its name, so it can only find out from the replies to its own requests.
@@ -913,7 +916,9 @@ impl Detector {
         let id = ack.description.id();
         let timeout = self.probing.timeout(&self.context);
         let Some(sent_at) = self.context.clock.sent_at(ack.ping.number, now) else { return };
-        let Some(peer) = self.context.peers.get_mut(id) else { return };
+        let Some(peer) = self.context.peers.get_mut(id) else {
+            return self.report_misnamed(path.from, ack.description.node.name(), |_| true);
+        };
 
         // Even an ack that a relayed one has overtaken shows that the direct path works.
         let is_direct = path.witness.is_none();
@@ -927,6 +932,18 @@ impl Detector {
             // The peer is running but behind, and a probe from every member would keep it there.
             peer.record_backlog(now);
             self.probing.cancel_unless_urgent(id);
+        }
+    }
+
+    /// Reports the peers that we're probing at an address where a daemon with another name answers. It explains their
+    /// silence, and changes no verdict.
+    fn report_misnamed(&mut self, from: Endpoint, real: &NodeName, is_suspect: impl Fn(&NodeName) -> bool) {
+        let Context { peers, outputs, .. } = &mut self.context;
+        for peer in self.probing.ids().filter_map(|id| peers.get(id)) {
+            let is_there = peer.route.hosts().iter().any(|host| host.to_canonical() == from.address.ip());
+            if is_there && !peer.is_described() && is_suspect(&peer.name) {
+                outputs.push_back(Output::Misnamed(peer.name.clone(), real.clone()));
+            }
         }
     }
 

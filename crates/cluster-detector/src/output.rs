@@ -21,6 +21,8 @@ pub(crate) enum Output {
     Observed(NodeName, Observation),
     /// A member with several addresses is now heard at this one.
     Heard(NodeName, IpAddr),
+    /// The daemon at the address of the first node, which has never answered, has the second name.
+    Misnamed(NodeName, NodeName),
     /// This peer turns out to have forgotten the local node.
     Unlisted(NodeId),
     /// An operator has removed this dead member at another daemon.

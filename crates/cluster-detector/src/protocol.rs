@@ -549,6 +549,7 @@ impl Protocol {
                 Output::Suspicion(name, event, suspicion) => {
                     self.actions.push_back(Action::Suspicion(name, event, suspicion));
                 }
+                Output::Misnamed(name, real) => self.findings.push_back(Finding::Misnamed(name, real)),
                 Output::Heard(name, host) => self.findings.push_back(Finding::Heard(name, host)),
                 Output::Unlisted(id) => self.discovery.handle_unlisted(detector, id, now),
                 Output::Forget(name) => self.findings.push_back(Finding::Forgotten(name)),
@@ -619,6 +620,7 @@ impl Protocol {
                 self.apply_source(&name, membership, now);
             }
             Finding::Heard(name, host) => membership.add_heard_at(&name, host, now),
+            Finding::Misnamed(name, real) => membership.set_name_at_address(&name, real, now),
             Finding::Seeds(topology, event) => membership.handle_seed_event(&topology, event, now),
             Finding::Forgotten(name) => {
                 // Only relay the removal if it has changed something here, or the message would circulate forever.

@@ -95,6 +95,22 @@ fn long_daemons_on_one_machine_find_each_other_and_report_each_kind_of_end() {
 
 #[test]
 #[ignore = "needs namespaces, ip, nft"]
+fn long_a_name_that_is_spelled_otherwise_gets_the_daemons_name_as_its_reason() {
+    lab::run(2, |lab| {
+        let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));
+        let listed = Vec::from_iter(nodes.iter().map(|node| node.replace('@', "@::ffff:")));
+        let first = start(lab, 1, &plugins, (&nodes[0], &listed), SECRET);
+        let _second = start(lab, 2, &plugins, (&nodes[1], &listed), SECRET);
+
+        for (listed, real) in listed.iter().zip(&nodes) {
+            let reason = format!("the daemon at its address belongs to {real}");
+            first.wait(&reason, |view| view.members.get(listed).is_some_and(|it| it["reason"] == reason));
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs namespaces, ip, nft"]
 fn long_a_node_with_another_secret_is_not_up_and_is_explained() {
     lab::run(2, |lab| {
         let (plugins, nodes) = (Plugins::with(&[EPMD]), lab.nodes(lab.all()));

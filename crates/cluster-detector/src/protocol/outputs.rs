@@ -13,6 +13,8 @@ pub enum Finding {
     Observed(NodeName, Observation, Vec<TopologyName>),
     /// A member with several addresses is now heard at this one.
     Heard(NodeName, IpAddr),
+    /// The daemon at the address of the first node, which has never answered, has the second name.
+    Misnamed(NodeName, NodeName),
     /// What discovery has learned about a topology's seeds.
     Seeds(TopologyName, SeedEvent),
     /// An operator has removed this dead member at another daemon.
