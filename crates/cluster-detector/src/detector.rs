@@ -940,7 +940,7 @@ impl Detector {
     fn report_misnamed(&mut self, from: Endpoint, real: &NodeName, is_suspect: impl Fn(&NodeName) -> bool) {
         let Context { peers, outputs, .. } = &mut self.context;
         for peer in self.probing.ids().filter_map(|id| peers.get(id)) {
-            let is_there = peer.route.hosts().iter().any(|host| host.to_canonical() == from.address.ip());
+            let is_there = peer.route.hosts().contains(&from.address.ip());
             if is_there && !peer.is_described() && is_suspect(&peer.name) {
                 outputs.push_back(Output::Misnamed(peer.name.clone(), real.clone()));
             }

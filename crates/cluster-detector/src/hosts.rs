@@ -66,7 +66,8 @@ impl Hosts {
         let has_changed = entry.hosts != hosts;
         if has_changed {
             // IP addresses can be used right away. Host names have to wait for the lookup.
-            entry.location.hosts = hosts.iter().filter_map(|host| host.parse().ok()).collect();
+            let addresses = hosts.iter().filter_map(|host| host.parse::<IpAddr>().ok());
+            entry.location.hosts = addresses.map(|address| address.to_canonical()).collect();
             entry.hosts = hosts;
             entry.is_known = false;
         }
