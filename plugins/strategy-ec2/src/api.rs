@@ -69,5 +69,5 @@ impl<'a> Api<'a> {
 /// Whether the credentials may be to blame. AWS answers expired ones with status 400, as `RequestExpired` in EC2 and
 /// `ExpiredTokenException` in ECS.
 fn is_refusal(err: &HttpError) -> bool {
-    err.is_denied() || err.status() == Some(StatusCode::BAD_REQUEST)
+    !err.is_throttled() && (err.is_denied() || err.status() == Some(StatusCode::BAD_REQUEST))
 }

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, net::Ipv6Addr, time::Duration};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result, View,
-    http::HttpClient,
+    ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result,
+    StrategyProperties, View, http::HttpClient,
 };
 use roxmltree::{Document, Node as Element};
 use schemars::JsonSchema;
@@ -120,12 +120,15 @@ impl Discover for Ec2 {
         errors
     }
 
+    fn properties(_: &Ec2Config, _: &LocalNode) -> StrategyProperties {
+        lookup::properties()
+    }
+
     async fn discover(&mut self, config: &Ec2Config, ctx: &Context) -> Result<View> {
         let session = self.sessions.current(&config.regions).await?;
         let service =
             Service { name: "ec2", endpoint: config.endpoint.as_deref(), http: &config.http, session };
-        let listings = lookup::list_regions(std::slice::from_ref(config), service).await;
-        lookup::view(listings, &config.name, None, ctx)
+        lookup::discover(std::slice::from_ref(config), service, &config.name, |_| (), ctx).await
     }
 }
 

@@ -1,9 +1,10 @@
 //! The `ecs` strategy, which finds running Amazon ECS tasks.
 
-use std::time::Duration;
+use std::{cell::Cell, time::Duration};
 
 use cluster_sdk::{
-    ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result, View,
+    ConfigDuration, ConfigError, Context, Discover, LocalNode, NameTemplate, Placeholders, Result,
+    StrategyProperties, View,
     anyhow::bail,
     http::HttpClient,
     serde_json::{Value, json},
@@ -13,8 +14,8 @@ use serde::{Deserialize, de::DeserializeOwned};
 
 use crate::{
     api::{Api, Service},
-    lookup::{self, Attributes, Condition, Item, Page, PagedList},
-    pace::Pace,
+    lookup::{self, Attributes, Condition, Item, Listing, Page, PagedList},
+    pace::{Load, Pace},
     session::SessionCache,
 };
 
@@ -141,17 +142,26 @@ impl Discover for Ecs {
         Vec::new()
     }
 
+    fn properties(_: &EcsConfig, _: &LocalNode) -> StrategyProperties {
+        lookup::properties()
+    }
+
     async fn discover(&mut self, config: &EcsConfig, ctx: &Context) -> Result<View> {
         let session = self.sessions.current(&config.regions).await?;
         let service =
             Service { name: "ecs", endpoint: config.endpoint.as_deref(), http: &config.http, session };
         // In this order, we can't miss a task that starts stopping between the two requests.
         let lists = ["RUNNING", "STOPPED"].map(|desired_status| TaskList { config, desired_status });
-        let listings = lookup::list_regions(&lists, service).await;
-        if let Some(pace) = &mut self.pace {
-            pace.update(&listings);
-        }
-        lookup::view(listings, &config.name, self.pace.as_ref().and_then(Pace::note), ctx)
+        let load = Cell::new(Load::default());
+        let observe = |listing: &Listing| {
+            load.set(load.get().with(listing));
+            if let Some(note) = self.pace.and_then(|pace| pace.after(load.get()).note()) {
+                ctx.healthy_with_note(note);
+            }
+        };
+        let view = lookup::discover(&lists, service, &config.name, observe, ctx).await;
+        self.pace = self.pace.map(|pace| pace.after(load.get()));
+        view
     }
 
     fn next_delay(&self, _failures: u32, default: Duration) -> Duration {

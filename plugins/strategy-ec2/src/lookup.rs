@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use cluster_sdk::{Context, Error, NameTemplate, Node, Placeholders, Reason, Result, View, anyhow::bail};
+use cluster_sdk::{
+    Context, Error, ListLimit, NameTemplate, Node, Placeholders, Result, StrategyProperties, View,
+    anyhow::{Context as _, bail},
+    discover_parts,
+};
 
 use crate::api::{Api, Service};
 
@@ -52,43 +56,64 @@ pub(crate) trait PagedList {
     async fn page(&self, api: &Api<'_>, token: Option<&str>) -> Result<Page>;
 }
 
-/// Lists the instances or tasks in each of the session's regions.
-pub(crate) async fn list_regions(lists: &[impl PagedList], service: Service<'_>) -> Vec<Listing> {
-    let mut listings = Vec::new();
-    for region in &service.session.regions {
-        listings.push(list_region(lists, service, region).await);
-    }
-    listings
+/// Looks up the session's regions, each of which is a part of the source. `observe` sees each region's listing.
+pub(crate) async fn discover(
+    lists: &[impl PagedList],
+    service: Service<'_>,
+    template: &NameTemplate<impl Placeholders>,
+    observe: impl Fn(&Listing),
+    ctx: &Context,
+) -> Result<View> {
+    let look_up = async |region: &String| {
+        let mut listing = Listing::default();
+        if let Err(err) = add_lists(lists, service, region, ctx.list_limit(), &mut listing).await {
+            listing.error = Some(err.context(format!("region {region}")));
+        }
+        observe(&listing);
+        view(listing, template, ctx)
+    };
+    discover_parts(ctx, &service.session.regions, look_up).await
+}
+
+/// Describes both services. A region is often empty, which is no reason to doubt its answer.
+pub(crate) fn properties() -> StrategyProperties {
+    let mut properties = StrategyProperties::default();
+    properties.parts_may_be_empty = true;
+    properties
 }
 
 /// Lists one region's instances or tasks, stopping at the first page that fails.
-async fn list_region(lists: &[impl PagedList], service: Service<'_>, region: &str) -> Listing {
-    let mut listing = Listing::default();
-    if let Err(err) = add_lists(lists, service, region, &mut listing).await {
-        listing.error = Some(err.context(format!("region {region}")));
-    }
-    listing
-}
-
 async fn add_lists(
     lists: &[impl PagedList],
     service: Service<'_>,
     region: &str,
+    limit: ListLimit,
     listing: &mut Listing,
 ) -> Result<()> {
     let api = Api::new(service, region).await?;
     for list in lists {
-        add_pages(list, &api, listing).await?;
+        add_pages(list, &api, limit, listing).await?;
     }
     Ok(())
 }
 
-async fn add_pages(list: &impl PagedList, api: &Api<'_>, listing: &mut Listing) -> Result<()> {
+async fn add_pages(
+    list: &impl PagedList,
+    api: &Api<'_>,
+    limit: ListLimit,
+    listing: &mut Listing,
+) -> Result<()> {
     let mut token = None;
     for _ in 0..PAGES_MAX {
         let page = list.page(api, token.as_deref()).await?;
         listing.items.extend(page.items);
         listing.requests += page.requests;
+
+        // One that is stopping may have lost its address, and so be no node.
+        let nodes = listing.items.iter().filter(|item| item.condition != Condition::Stopping).count();
+        // Such a list is refused whole.
+        limit.check(nodes).inspect_err(|_| listing.items.clear())?;
+
         token = page.next_token.filter(|token| !token.is_empty());
         if token.is_none() {
             return Ok(());
@@ -97,33 +122,17 @@ async fn add_pages(list: &impl PagedList, api: &Api<'_>, listing: &mut Listing) 
     bail!("the list has more than {PAGES_MAX} pages")
 }
 
-/// Returns the nodes in the listings. If one is incomplete, the view is partial, so that no node is removed.
-///
-/// Unless there is an error, the topology shows `note`, and why the last item without a name was skipped.
-pub(crate) fn view(
-    listings: Vec<Listing>,
-    template: &NameTemplate<impl Placeholders>,
-    note: Option<Reason>,
-    ctx: &Context,
-) -> Result<View> {
-    let mut nodes = Vec::new();
-    let mut skipped = None;
-    for item in listings.iter().flat_map(|listing| &listing.items) {
-        match node(item, template) {
-            Ok(node) => nodes.push(node),
-            // It has already lost its address.
-            Err(_) if item.condition == Condition::Stopping => {}
-            Err(err) => skipped = item.attributes.get("id").map(|id| Reason::new(format!("{id}: {err}"))),
-        }
+/// Returns the nodes in a listing. If it's incomplete, the view is partial, so that no node is removed.
+fn view(listing: Listing, template: &NameTemplate<impl Placeholders>, ctx: &Context) -> Result<View> {
+    let nodes = listing.items.iter().filter_map(|item| match node(item, template) {
+        // It has already lost its address.
+        Err(_) if item.condition == Condition::Stopping => None,
+        node => Some(node.with_context(|| item.attributes.get("id").cloned().unwrap_or_default())),
+    });
+    match listing.error {
+        None => ctx.complete_view(nodes),
+        error => ctx.view_unless_failed(nodes.flatten().collect(), error),
     }
-
-    let error = listings.into_iter().find_map(|listing| listing.error);
-    if error.is_none()
-        && let Some(note) = Reason::join(note.into_iter().chain(skipped))
-    {
-        ctx.healthy_with_note(note);
-    }
-    ctx.view_unless_failed(nodes, error)
 }
 
 /// Converts an instance or task to a node.

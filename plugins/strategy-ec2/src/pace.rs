@@ -15,24 +15,37 @@ const REQUESTS_PER_SECOND_MAX: u32 = 10;
 const INTERVAL_MAX: Duration = Duration::from_secs(120);
 
 /// The load that all daemons together put on ECS, assuming that each task runs one.
-#[derive(Default)]
+#[derive(Default, Clone, Copy)]
 pub(crate) struct Pace {
     tasks: usize,
     /// The requests of one lookup in its busiest region, since each region has its own quota.
     requests: usize,
 }
 
+/// What the regions of one lookup have cost so far.
+#[derive(Default, Clone, Copy)]
+pub(crate) struct Load {
+    pace: Pace,
+    is_incomplete: bool,
+}
+
+impl Load {
+    /// Adds a region.
+    pub(crate) fn with(self, listing: &Listing) -> Self {
+        let tasks = self.pace.tasks + listing.items.len();
+        let requests = self.pace.requests.max(listing.requests);
+        Self { pace: Pace { tasks, requests }, is_incomplete: self.is_incomplete || listing.error.is_some() }
+    }
+}
+
 impl Pace {
-    /// Takes the load from a lookup's listings, one for each region.
-    pub(crate) fn update(&mut self, listings: &[Listing]) {
-        let mut tasks = listings.iter().map(|listing| listing.items.len()).sum();
-        let mut requests = listings.iter().map(|listing| listing.requests).max().unwrap_or(0);
+    /// Returns the pace after a lookup.
+    pub(crate) fn after(self, Load { pace, is_incomplete }: Load) -> Self {
         // An incomplete lookup undercounts, and speeding up is the wrong answer if it was throttled.
-        if listings.iter().any(|listing| listing.error.is_some()) {
-            tasks = self.tasks.max(tasks);
-            requests = self.requests.max(requests);
+        if is_incomplete {
+            return Self { tasks: self.tasks.max(pace.tasks), requests: self.requests.max(pace.requests) };
         }
-        *self = Self { tasks, requests };
+        pace
     }
 
     /// Scales a delay that the SDK derived from [`DEFAULT_INTERVAL`], which preserves its jitter and backoff.
@@ -46,10 +59,8 @@ impl Pace {
         if self.interval_needed() <= INTERVAL_MAX {
             return None;
         }
-        let message = format!(
-            "{} tasks that each poll ECS every two minutes use more than half of the account's request quota",
-            self.tasks
-        );
+        let message =
+            "even polling every two minutes, the tasks use more than half of the account's ECS request quota";
         Some(Reason::new(message).with_help(
             "switch to seeds: set a top-level `cluster`, and replace the topology's `strategy` and `config` with \
              `seeds = [\"NAME\"]`, the service's DNS name; see \"Large ECS services\" in docs/strategies/aws.md",
@@ -73,6 +84,10 @@ mod tests {
         Listing { items: items.collect(), requests, error: None }
     }
 
+    fn update(pace: &mut Pace, listings: &[Listing]) {
+        *pace = pace.after(listings.iter().fold(Load::default(), Load::with));
+    }
+
     fn interval_seconds(pace: &Pace) -> f64 {
         pace.stretch(Duration::from_secs(30)).as_secs_f64().round()
     }
@@ -89,7 +104,7 @@ mod tests {
             (201, 8, 120.0, true),
         ] {
             let mut pace = Pace::default();
-            pace.update(&[listing(tasks, requests)]);
+            update(&mut pace, &[listing(tasks, requests)]);
             assert_eq!(
                 (interval_seconds(&pace), pace.note().is_some()),
                 (seconds, has_note),
@@ -101,17 +116,17 @@ mod tests {
     #[test]
     fn the_tasks_of_all_regions_share_the_busiest_regions_quota() {
         let mut pace = Pace::default();
-        pace.update(&[listing(120, 6), listing(30, 4)]);
+        update(&mut pace, &[listing(120, 6), listing(30, 4)]);
         assert_eq!(interval_seconds(&pace), 90.0);
     }
 
     #[test]
     fn only_a_complete_lookup_shortens_the_interval() {
         let mut pace = Pace::default();
-        pace.update(&[listing(200, 6)]);
-        pace.update(&[Listing { error: Some(anyhow!("Rate exceeded")), ..listing(100, 2) }]);
+        update(&mut pace, &[listing(200, 6)]);
+        update(&mut pace, &[Listing { error: Some(anyhow!("Rate exceeded")), ..listing(100, 2) }]);
         assert_eq!(interval_seconds(&pace), 120.0);
-        pace.update(&[listing(100, 4)]);
+        update(&mut pace, &[listing(100, 4)]);
         assert_eq!(interval_seconds(&pace), 40.0);
     }
 }
