@@ -26,7 +26,7 @@ struct Config {
 impl Config {
     fn take(&self, round: &mut usize) -> &str {
         *round += 1;
-        self.rounds.get(*round - 1).or(self.rounds.last()).unwrap()
+        self.rounds.get(*round - 1).or_else(|| self.rounds.last()).unwrap()
     }
 }
 

@@ -28,7 +28,7 @@ impl From<Reason> for FetchError {
 
 impl From<HttpError> for FetchError {
     fn from(error: HttpError) -> Self {
-        let retry_after = error.retry_after().or(error.is_throttled().then_some(Duration::ZERO));
+        let retry_after = error.retry_after().or_else(|| error.is_throttled().then_some(Duration::ZERO));
         Self { reason: error.reason(), is_denied: error.is_denied(), retry_after }
     }
 }

@@ -232,7 +232,7 @@ impl Context {
             Some(error) if nodes.is_empty() => return Err(error.context("no entry is valid").into()),
             Some(error) if skipped == 1 => self.healthy_with_note(error.context("an entry is skipped")),
             Some(error) => {
-                self.healthy_with_note(error.context(format_args!("{skipped} entries are skipped")))
+                self.healthy_with_note(error.context(format_args!("{skipped} entries are skipped")));
             }
             None => {}
         }
@@ -448,8 +448,8 @@ impl SharedState {
         lock(&self.lists).keys().flatten().cloned().collect()
     }
 
-    pub(crate) fn forget_part(&self, part: Option<Arc<str>>) {
-        lock(&self.lists).remove(&part);
+    pub(crate) fn forget_part(&self, part: Option<&Arc<str>>) {
+        lock(&self.lists).remove(&part.cloned());
     }
 
     /// Returns the parts whose last list was complete, but came from an earlier lookup.

@@ -107,7 +107,7 @@ fn announce<P>(ctx: &Context, parts: &BTreeMap<Arc<str>, P>) -> Result<()> {
     }
     for gone in known.into_iter().filter(|name| !parts.contains_key(name)) {
         ctx.report(View::complete([]).of_part(&gone))?;
-        ctx.shared().forget_part(Some(gone));
+        ctx.shared().forget_part(Some(&gone));
     }
     Ok(())
 }

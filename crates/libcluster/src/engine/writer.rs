@@ -110,7 +110,7 @@ impl EventWriter {
         if let Some(fitting) = fitting {
             retention.limit(fitting);
         }
-        self.log.set_retention(fitting.unwrap_or(retention.events_max()));
+        self.log.set_retention(fitting.unwrap_or_else(|| retention.events_max()));
         self.log.publish(events, snapshot);
         self.followers.notify();
 

@@ -299,7 +299,7 @@ impl ParsedNodes {
 fn merge_ports(nodes: Vec<Node>) -> Vec<Node> {
     let without_ports = |node: &Node| {
         let address = node.addresses().next().and_then(|address| Address::split(address).ok());
-        let host = address.map_or(node.name().host(), |address| address.host.as_str()).to_owned();
+        let host = address.map_or_else(|| node.name().host(), |address| address.host.as_str()).to_owned();
         (host, node.attribute_map(), node.is_ready())
     };
 
