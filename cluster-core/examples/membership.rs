@@ -46,6 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         disconnects_dead_nodes: false,
         keeps_unreachable: false,
         ends_with_node: false,
+        is_erlang: false,
         uses_attributes: Vec::new(),
         connections_persist: false,
         dials_max: 16,

@@ -41,6 +41,15 @@ impl Attributes {
         self.iter().find(|(other, _)| *other == key).map(|(_, value)| value)
     }
 
+    /// Whether an attribute has a value, as filters compare it: exactly, except that a service's name ignores case.
+    #[must_use]
+    pub fn has(&self, key: &str, wanted: &str) -> bool {
+        match self.get(key) {
+            Some(service) if key == SERVICE_ATTRIBUTE => service.eq_ignore_ascii_case(wanted),
+            value => value == Some(wanted),
+        }
+    }
+
     /// Returns the items of an attribute that is a comma-separated list, such as [`TAGS_ATTRIBUTE`].
     pub fn list(&self, key: &str) -> impl Iterator<Item = &str> + use<'_> {
         self.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim)

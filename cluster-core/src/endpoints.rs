@@ -7,8 +7,8 @@
 //! A *role*, such as `primary`, is like a tag that an instance holds only while it passes that role's check. It never
 //! falls back on lost instances, because a former primary must not get requests.
 //!
-//! DNS, the API, the metrics and the library all return the result of one pure function, [`Selected::new`]. Its `match`
-//! is the table in `docs/explanation/endpoints.md`.
+//! DNS, the API, the metrics and the library all return the result of one pure function, behind [`Selected::new`].
+//! It implements the table in `docs/explanation/endpoints.md`.
 
 use std::{
     collections::BTreeSet,
@@ -23,6 +23,7 @@ use crate::{
     name::TopologyName,
     reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach, SETTLE_TIME},
     reason::{Reason, ReasonCode},
+    service::{Preference, ServiceQuery},
     snapshot::Snapshot,
     unknown::{Scope, Unknown},
 };
@@ -141,12 +142,47 @@ impl<'a> Selected<'a> {
     /// # Errors
     /// The endpoints are [`Unknown`]. Clients should keep the ones that they have.
     pub fn new(snapshot: &'a Snapshot, instances: Instances<'_>, now: Instant) -> Result<Self, Unknown> {
+        Self::select(snapshot, instances, &[], now)
+    }
+
+    /// Like [`new`](Self::new), with a query's attributes and preference.
+    ///
+    /// # Errors
+    /// The endpoints are [`Unknown`].
+    pub fn for_query(snapshot: &'a Snapshot, query: &ServiceQuery, now: Instant) -> Result<Self, Unknown> {
+        let mut selected = Self::select(snapshot, Instances::of(query), &query.attributes, now)?;
+        if let Some(preference) = &query.prefer {
+            selected.prefer(snapshot, preference);
+        }
+        Ok(selected)
+    }
+
+    /// Narrows the endpoints to the preferred ones. It comes last, so that a nearby instance that is lost or unreachable
+    /// never displaces a working one elsewhere.
+    fn prefer(&mut self, snapshot: &Snapshot, Preference { key, value }: &Preference) {
+        let Some(value) = value.as_deref().or_else(|| snapshot.local()?.attributes.get(key)) else { return };
+        let is_preferred = |(member, _): &(&Member, Vec<&str>)| member.attributes.has(key, value);
+        if self.endpoints.iter().any(is_preferred) {
+            self.endpoints.retain(is_preferred);
+        }
+    }
+
+    fn select(
+        snapshot: &'a Snapshot,
+        instances: Instances<'_>,
+        attributes: &[(String, String)],
+        now: Instant,
+    ) -> Result<Self, Unknown> {
         let reach = &snapshot.reach;
         let members = instances.members(snapshot);
         let tag = instances.tag();
         let is_role = tag.is_some_and(|tag| is_role(&members, tag));
         let mut groups = Groups::default();
         for member in &members {
+            if !attributes.iter().all(|(key, value)| member.attributes.has(key, value)) {
+                continue;
+            }
+
             let is_wanted = match tag {
                 None => true,
                 Some(tag) if is_role => holds_role(snapshot, member, tag),
@@ -181,9 +217,9 @@ impl<'a> Selected<'a> {
         };
         let unknown = scope.unknown(snapshot, now);
 
-        // Tags and roles may have moved while the daemon didn't run.
-        let may_have_moved =
-            tag.is_some() && members.iter().any(|it| snapshot.unconfirmed.contains(&it.name));
+        // Tags, roles and attributes may have moved while the daemon didn't run.
+        let may_have_moved = (tag.is_some() || !attributes.is_empty())
+            && members.iter().any(|it| snapshot.unconfirmed.contains(&it.name));
         let cut_off = groups.cut_off(snapshot, now);
         let last_lost = groups.last_lost(now);
         let Groups { up, recovering, mut terminating, .. } = groups;
@@ -275,7 +311,16 @@ fn conditions(snapshot: &Snapshot) -> impl PartialEq {
     let sources =
         snapshot.topologies.iter().map(|(name, status)| (name, status.answered, status.includes_self));
     let contact = (reaches_remote, reaches_nearby, cut_off_at, connected_at);
-    (Vec::from_iter(sources), unjoined, contact, snapshot.is_isolated, is_alone_since_start(snapshot))
+    // Any query may prefer the instances that share one of these.
+    let own_attributes = snapshot.local().map(|local| &local.attributes);
+    (
+        Vec::from_iter(sources),
+        unjoined,
+        contact,
+        own_attributes,
+        snapshot.is_isolated,
+        is_alone_since_start(snapshot),
+    )
 }
 
 /// Whether the daemon has yet to make contact, and no member other than its own node is up.
@@ -372,6 +417,16 @@ impl<'a> Groups<'a> {
 }
 
 impl<'a> Instances<'a> {
+    /// Returns the instances that a query chooses from.
+    #[must_use]
+    pub fn of(query: &'a ServiceQuery) -> Self {
+        if query.peers {
+            Self::Peers(&query.service)
+        } else {
+            Self::Service { name: &query.service, tag: query.tag.as_deref() }
+        }
+    }
+
     /// Returns the instances, with any tags and in any state.
     fn members(self, snapshot: &Snapshot) -> Vec<&Member> {
         let service = match self {

@@ -12,7 +12,7 @@ use crate::{
 /// A change of the cluster. It contains the complete new state of the member or the topology, so that
 /// [`Snapshot::apply`](crate::Snapshot::apply) needs nothing else.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, typed_builder::TypedBuilder)]
-#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schemars", derive(schemars::JsonSchema), schemars(rename = "PastEvent"))]
 #[non_exhaustive]
 pub struct Event {
     /// Number of the event. It grows by one with each event.

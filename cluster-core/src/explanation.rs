@@ -51,6 +51,10 @@ pub struct Explanation {
     /// Time when a member that answers again is up, if it was unreachable repeatedly.
     #[serde(with = "crate::Rfc3339Option")]
     pub damped_until: Option<SystemTime>,
+    /// Whether the node says that it takes Erlang connections; absent if it hasn't said.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[builder(default)]
+    pub takes_erlang: Option<bool>,
 }
 
 /// Report of a node by one topology.

@@ -122,7 +122,7 @@ pub use self::{
     observation::{Liveness, Observation},
     obstacle::Obstacle,
     reach::Reach,
-    service::{Endpoint, Endpoints, ServiceQuery},
+    service::{Endpoint, Endpoints, Preference, QueryError, ServiceQuery},
     snapshot::Snapshot,
     status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
     suspicion::{PortState, Suspicion, Witness},

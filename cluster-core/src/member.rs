@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
 use crate::{
+    address::host_and_port,
     attributes::{Attributes, SERVICE_ATTRIBUTE},
     name::{NodeName, TopologyName, names},
     node::Readiness,
@@ -106,6 +107,10 @@ pub struct SavedEvidence {
     /// Whether every report of the member is a heartbeat, rather than an entry in a list.
     #[serde(skip_serializing_if = "crate::json::is_default")]
     pub heartbeats_only: bool,
+    /// Whether the daemon's Erlang connector leaves the node out, because it takes no Erlang connections. The Elixir
+    /// package reads this.
+    #[serde(skip_serializing_if = "crate::json::is_default")]
+    pub foreign: bool,
     /// Present if the addresses and attributes have several origins, or a list reports a failing check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub origins: Option<Arc<Origins>>,
@@ -254,6 +259,14 @@ impl Member {
     /// Returns the addresses. A member without any has the host in its name.
     pub fn addresses_or_host(&self) -> impl Iterator<Item = &str> {
         self.addresses.iter().map(String::as_str).chain(self.addresses.is_empty().then(|| self.name.host()))
+    }
+
+    /// Whether a host is in the member's name or in one of its addresses. With a port, that has to match too.
+    #[must_use]
+    pub fn is_at(&self, address: &str) -> bool {
+        let (host, port) = host_and_port(address);
+        let mut own = self.addresses.iter().map(|it| host_and_port(it)).chain([(self.name.host(), None)]);
+        own.any(|(own_host, own_port)| own_host == host && (port.is_none() || port == own_port))
     }
 
     /// Returns the services that the member is an instance of: its attribute `service`, or else each of its topologies.

@@ -28,6 +28,7 @@ const ADDED_BYTES_TYPICAL: usize = 256;
 pub(crate) const ADDRESS: &str = ".address";
 const CANDIDATE: &str = ".candidate";
 const DAEMON: &str = ".daemon";
+const ERLANG: &str = ".erlang";
 const FAILURE: &str = ".failure";
 pub(crate) const INCARNATION: &str = ".incarnation";
 const LEASE: &str = ".lease";
@@ -60,7 +61,7 @@ const UNAUTHENTICATED: &str = ".unauthenticated";
 ///
 /// Keys that begin with `.` are reserved: `.address` (may repeat), `.incarnation` (decimal), `.leaving`,
 /// `.left`, `.not_ready`, `.not_serving`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address),
-/// `.daemon` (`IP:PORT`, a space and a topology name), `.candidate`, `.unauthenticated`.
+/// `.daemon` (`IP:PORT`, a space and a topology name), `.candidate`, `.unauthenticated`, `.erlang` (`1` or `0`).
 /// A reader keeps reserved keys that it does not know, and otherwise ignores them.
 #[derive(Clone, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -269,6 +270,18 @@ impl Node {
     #[must_use]
     pub fn is_serving(&self) -> bool {
         !self.has_entry(NOT_SERVING)
+    }
+
+    /// Sets whether the node takes Erlang connections. Its daemon announces that to the failure detector.
+    #[must_use]
+    pub fn with_erlang(self, takes_connections: bool) -> Self {
+        self.with_entry(ERLANG, if takes_connections { "1" } else { "0" })
+    }
+
+    /// Returns the argument of [`Node::with_erlang`], or `None` if the node doesn't say.
+    #[must_use]
+    pub fn takes_erlang(&self) -> Option<bool> {
+        self.entry(ERLANG).map(|value| value != "0")
     }
 
     /// Adds an attribute.

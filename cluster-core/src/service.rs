@@ -7,7 +7,9 @@ use typed_builder::TypedBuilder;
 
 use crate::{attributes::Attributes, name::NodeName};
 
-/// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`. Case is ignored.
+/// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`.
+///
+/// Services and tags ignore case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ServiceQuery {
@@ -17,7 +19,26 @@ pub struct ServiceQuery {
     pub tag: Option<String>,
     /// Whether to list every instance whose daemon answers, healthy or not. It can't be combined with a tag.
     pub peers: bool,
+    /// Keys and values that the instances must have.
+    pub attributes: Vec<(String, String)>,
+    /// An attribute that narrows the endpoints to those that have it, unless none does.
+    pub prefer: Option<Preference>,
 }
+
+/// An attribute of the instances that a client would rather use, such as their zone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Preference {
+    /// The attribute's key.
+    pub key: String,
+    /// Its value, or `None` for the local node's.
+    pub value: Option<String>,
+}
+
+/// The error returned for an invalid parameter of a [`ServiceQuery`]. Its message says how to fix it.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct QueryError(String);
 
 /// Response of `/v1/endpoints/SERVICE`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
@@ -73,10 +94,133 @@ impl ServiceQuery {
     pub fn with_peers(self) -> Self {
         Self { peers: true, ..self }
     }
+
+    /// Selects only the instances with an attribute. If you call it several times, they need all of them.
+    #[must_use]
+    pub fn with_attribute(mut self, key: &str, value: &str) -> Self {
+        self.attributes.push((key.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Selects the endpoints that share an attribute with the local node, or all of them if there are none.
+    #[must_use]
+    pub fn prefer(self, key: &str) -> Self {
+        Self { prefer: Some(Preference { key: key.to_owned(), value: None }), ..self }
+    }
+
+    /// Like [`prefer`](Self::prefer), with a value of your own. A watcher needs this, since it has no node.
+    #[must_use]
+    pub fn prefer_value(self, key: &str, value: &str) -> Self {
+        Self { prefer: Some(Preference { key: key.to_owned(), value: Some(value.to_owned()) }), ..self }
+    }
+
+    /// Creates a query from the HTTP API's parameters: `tag=NAME`, `peers=true`, `attribute=KEY=VALUE`, and `prefer=KEY`
+    /// or `prefer=KEY=VALUE`.
+    ///
+    /// # Errors
+    /// Fails if a parameter is unknown or malformed, or contradicts another.
+    pub fn from_parameters(service: &str, parameters: &[(String, String)]) -> Result<Self, QueryError> {
+        let mut query = Self::from(service);
+        for (name, value) in parameters {
+            let invalid = |fix: &str| QueryError(format!("{name} {value:?} is not valid; write {fix}"));
+            let is_repeated =
+                (name == "tag" && query.tag.is_some()) || (name == "prefer" && query.prefer.is_some());
+            if is_repeated {
+                return Err(QueryError(format!("{name} is given twice; keep one")));
+            }
+
+            query = match (name.as_str(), value.split_once('=')) {
+                ("tag", _) if is_one_word(value) => query.with_tag(value),
+                ("tag", _) => return Err(invalid("one tag, such as primary")),
+                ("peers", _) => {
+                    Self { peers: value.parse().map_err(|_invalid| invalid("true or false"))?, ..query }
+                }
+                ("attribute", Some((key, value))) => query.with_attribute(key, value),
+                ("attribute", None) => return Err(invalid("KEY=VALUE")),
+                ("prefer", Some((key, value))) if is_one_word(key) => query.prefer_value(key, value),
+                ("prefer", None) if is_one_word(value) => query.prefer(value),
+                ("prefer", _) => return Err(invalid("one attribute, such as zone or zone=eu-1")),
+                _ => {
+                    return Err(QueryError(format!(
+                        "unknown parameter {name:?}; write tag, peers, attribute or prefer"
+                    )));
+                }
+            };
+        }
+
+        if query.peers && query.tag.is_some() {
+            return Err(QueryError(
+                "peers can't be selected by tag; remove one of the two parameters".to_owned(),
+            ));
+        }
+        Ok(query)
+    }
+
+    /// Returns the parameters for [`from_parameters`](Self::from_parameters).
+    #[must_use]
+    pub fn parameters(&self) -> Vec<(&'static str, String)> {
+        let mut parameters = Vec::from_iter(self.tag.clone().map(|tag| ("tag", tag)));
+        if self.peers {
+            parameters.push(("peers", "true".to_owned()));
+        }
+        parameters.extend(self.attributes.iter().map(|(key, value)| ("attribute", format!("{key}={value}"))));
+        parameters.extend(self.prefer.as_ref().map(|Preference { key, value }| match value {
+            Some(value) => ("prefer", format!("{key}={value}")),
+            None => ("prefer", key.clone()),
+        }));
+        parameters
+    }
+}
+
+fn is_one_word(text: &str) -> bool {
+    !text.is_empty() && !text.contains(',')
 }
 
 impl From<&str> for ServiceQuery {
     fn from(service: &str) -> Self {
-        Self { service: service.to_owned(), tag: None, peers: false }
+        Self { service: service.to_owned(), tag: None, peers: false, attributes: Vec::new(), prefer: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<ServiceQuery, QueryError> {
+        let pairs = text.split('&').filter_map(|pair| pair.split_once('='));
+        ServiceQuery::from_parameters(
+            "web",
+            &Vec::from_iter(pairs.map(|(name, value)| (name.into(), value.into()))),
+        )
+    }
+
+    #[test]
+    fn parameters_give_the_same_query_as_the_methods() {
+        let web = || ServiceQuery::from("web");
+        for (text, query) in [
+            ("tag=primary&prefer=zone", web().with_tag("primary").prefer("zone")),
+            ("peers=true&prefer=zone=a=b", web().with_peers().prefer_value("zone", "a=b")),
+            ("attribute=a=1&attribute=b=", web().with_attribute("a", "1").with_attribute("b", "")),
+        ] {
+            assert_eq!(parse(text).unwrap(), query);
+            let written = query.parameters().into_iter().map(|(name, value)| format!("{name}={value}"));
+            assert_eq!(Vec::from_iter(written).join("&"), text);
+        }
+    }
+
+    #[test]
+    fn a_mistaken_parameter_is_refused_with_the_fix() {
+        for (text, fix) in [
+            ("attribute=zone", "write KEY=VALUE"),
+            ("prefer=", "write one attribute"),
+            ("prefer=rack,zone", "write one attribute"),
+            ("prefer=rack&prefer=zone", "keep one"),
+            ("tag=a,b", "write one tag"),
+            ("peers=yes", "write true or false"),
+            ("peers=true&tag=a", "remove one"),
+            ("zone=a", "write tag, peers, attribute or prefer"),
+        ] {
+            assert!(parse(text).unwrap_err().to_string().contains(fix), "{text}");
+        }
     }
 }

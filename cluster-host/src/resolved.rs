@@ -79,11 +79,16 @@ impl ResolvedConfig {
             if let Some(shared) = connectors.iter_mut().find(|it| it.identity == identity) {
                 shared.topologies.push(name.clone());
             } else if let Some(wanted) = topology.connector_plugin() {
-                connectors.push(desired_connector(name, topology, resolver.resolve(name, &wanted)?));
+                let plugin = resolver.resolve(name, &wanted)?;
+                connectors.push(desired_connector(name, topology, plugin, config.is_parent_erlang));
             }
         }
 
+        // A parent process that makes its own connections, and doesn't say of which kind, may be an Erlang node.
+        let has_own_connections = connectors.iter().any(|it| it.plugin.name == "stdio");
         let desired = DesiredState {
+            takes_erlang: config.is_parent_erlang.unwrap_or(has_own_connections)
+                || connectors.iter().any(|it| it.is_erlang),
             cluster: config.cluster.clone(),
             node: config.node.as_ref().map(|node| desired_node(node, &resolver.local)),
             detector: config.failure_detector.as_ref().map(detector_options),
@@ -232,12 +237,14 @@ fn desired_connector(
     name: &TopologyName,
     config: &TopologyConfig,
     plugin: ResolvedPlugin,
+    is_parent_erlang: Option<bool>,
 ) -> DesiredConnector {
     DesiredConnector {
         topologies: vec![name.clone()],
         identity: config.connector_identity(),
         lifetime: ConnectionLifetime::of(&plugin),
         is_guarded: plugin.name == "stdio",
+        is_erlang: plugin.name == "erlang" || (plugin.name == "stdio" && is_parent_erlang == Some(true)),
         dials_max: config.opts.dials_max,
         deadline: config.opts.deadline.get(),
         retry: config.opts.retry.into(),

@@ -46,6 +46,8 @@ pub struct ConnectorSpec {
     /// Whether a connection lasts only while the same incarnation of its node answers the failure detector. That's for
     /// connectors that may never notice by themselves that a node has exited.
     pub ends_with_node: bool,
+    /// Whether it makes Erlang connections. It then leaves out the nodes that take none, unless a source lists them.
+    pub is_erlang: bool,
     /// Maximum number of operations in flight that are younger than 250 ms. A larger number forms a big
     /// cluster faster, and needs more sockets or processes at the same time.
     pub dials_max: usize,

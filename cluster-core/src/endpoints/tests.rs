@@ -6,7 +6,7 @@ use super::{Instances, Selected};
 use crate::{
     Backoff,
     Liveness::{self, Frozen, Stopped, Unreachable},
-    Membership, Node, NodeName, Now, Observation, Report, Snapshot, TopologyName, View,
+    Membership, Node, NodeName, Now, Observation, Report, ServiceQuery, Snapshot, TopologyName, View,
     membership::{
         ConnectorId, ConnectorInput, ConnectorSpec, MembershipOptions, SeedEvent, SeedStatus, TestedHosts,
         TopologySpec,
@@ -86,6 +86,7 @@ impl Daemon {
             disconnects_dead_nodes: false,
             keeps_unreachable: false,
             ends_with_node: false,
+            is_erlang: false,
             dials_max: 16,
             deadline: Duration::from_secs(5),
             retry: Backoff::CONNECT,
@@ -607,4 +608,62 @@ fn a_restart_keeps_the_last_instances_of_a_service_for_the_rest_of_their_time() 
     daemon.lose("d1 d2", Unreachable).wait(3).check("d", "1 2 stale");
     daemon.restart().check("d", "1 2 stale");
     daemon.list().answer("w3 w4").wait(26).check("d", "1 2 stale").wait(1).check("d", "");
+}
+
+fn zoned(text: &str, zone: &str) -> Node {
+    node(text).attribute("zone", zone)
+}
+
+/// Returns a daemon in the zone `a`, with one instance of `d` there and one in `b`.
+fn in_two_zones() -> Daemon {
+    let mut daemon = Daemon::formed(Some("w3"));
+    daemon.membership.set_local(zoned("w3", "a"), daemon.now);
+    daemon.describe(zoned("d1", "a")).describe(zoned("d2", "b"));
+    daemon
+}
+
+fn answer(daemon: &Daemon, query: &ServiceQuery) -> String {
+    let snapshot = daemon.membership.snapshot();
+    let selected = Selected::for_query(&snapshot, query, daemon.now.instant).unwrap();
+    let hosts = selected.endpoints.iter().map(|(_, addresses)| addresses[0].trim_start_matches("10.0.0."));
+    Vec::from_iter(hosts.chain(selected.is_stale.then_some("stale"))).join(" ")
+}
+
+#[test]
+fn an_attribute_selects_instances_and_never_falls_back_on_others() {
+    let mut daemon = in_two_zones();
+    let query = |zone| ServiceQuery::from("d").with_attribute("zone", zone);
+    assert_eq!(["a", "b", "c", "A"].map(|zone| answer(&daemon, &query(zone))), ["1", "2", "", ""]);
+    assert_eq!(answer(&daemon, &query("a").with_attribute("service", "D")), "1");
+    assert_eq!(answer(&daemon, &query("a").with_attribute("version", "2")), "");
+    assert_eq!(answer(&daemon, &query("b").with_peers()), "2");
+
+    // They are the last instances of what was asked for.
+    daemon.lose("d1", Unreachable);
+    assert_eq!(answer(&daemon, &query("a")), "1 stale");
+}
+
+#[test]
+fn a_preference_gives_the_nearby_endpoints_or_else_all() {
+    let mut daemon = in_two_zones();
+    let all = || ServiceQuery::from("d");
+    assert_eq!(answer(&daemon, &all().prefer("zone")), "1");
+    assert_eq!(answer(&daemon, &all().prefer_value("zone", "b")), "2");
+    assert_eq!(answer(&daemon, &all().prefer_value("zone", "c")), "1 2");
+    assert_eq!(answer(&daemon, &all().prefer("rack")), "1 2", "nobody has it");
+
+    daemon.describe(zoned("d1", "a").with_leaving());
+    assert_eq!(answer(&daemon, &all().prefer("zone")), "2");
+    daemon.describe(zoned("d1", "a")).lose("d1", Unreachable);
+    assert_eq!(answer(&daemon, &all().prefer("zone")), "2", "a working instance beats a lost one nearby");
+}
+
+#[test]
+fn a_change_of_the_local_nodes_attributes_concerns_all_services() {
+    let mut daemon = in_two_zones();
+    let before = daemon.membership.snapshot();
+    daemon.membership.set_local(zoned("w3", "b"), daemon.now);
+
+    assert_eq!(answer(&daemon, &ServiceQuery::from("d").prefer("zone")), "2");
+    assert_eq!(Selected::changed_services(&before, &daemon.membership.snapshot()), None);
 }

@@ -269,9 +269,9 @@ impl Membership {
         let mut addresses = Vec::new();
 
         let sources = self.reports(node).zip(decision.into_iter().flat_map(|decision| &decision.sources));
-        for ((_, reported), decided) in sources.filter(|((it, _), _)| it.spec.connector == Some(connector)) {
+        for ((topology, reported), decided) in sources {
             // Only its own answer shows that the node belongs to this cluster.
-            if reported.is_hearsay {
+            if self.connector_for(topology, node) != Some(connector) || reported.is_hearsay {
                 continue;
             }
             demand.wanted = demand.wanted.max(decided.dial);

@@ -54,6 +54,7 @@ impl Membership {
             disconnect: None,
             disconnect_obstacles: None,
             damped_until,
+            takes_erlang: self.takes_erlang(name),
         })
     }
 }

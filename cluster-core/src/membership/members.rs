@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     attributes::MAINTENANCE_ATTRIBUTE,
-    connections::{Connection, Connector, Reachability},
+    connections::{Connection, Connector, ConnectorId, Reachability},
     discovery::{ReportedNode, Topology},
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
     name::NodeName,
@@ -79,7 +79,7 @@ impl Membership {
         let connection = self.connection(topology, name);
         // A node can always reach itself.
         let unconnected = if self.is_local(name) { Reachability::Up } else { Reachability::Unknown };
-        let connection = spec.connector.map(|_| ConnectionEvidence {
+        let connection = self.connector_for(topology, name).map(|_| ConnectionEvidence {
             reachability: connection.map_or(unconnected, Connection::reachability),
             is_restored: connection.is_some_and(Connection::is_restored),
             reason: connection.and_then(Connection::reason),
@@ -121,7 +121,31 @@ impl Membership {
 
     /// Returns the connection that a topology's connector has to a node.
     fn connection(&self, topology: &Topology, node: &NodeName) -> Option<&Connection> {
-        self.connector(topology)?.connections().get(node)
+        self.connectors.get(&self.connector_for(topology, node)?)?.connections().get(node)
+    }
+
+    /// Returns the connector with which a topology connects a node, if it does.
+    pub(super) fn connector_for(&self, topology: &Topology, node: &NodeName) -> Option<ConnectorId> {
+        let is_left_out = self.is_erlang(topology) && self.is_foreign(node);
+        if is_left_out { None } else { topology.spec.connector }
+    }
+
+    /// Rule 10: whether a node is of another runtime than the Erlang nodes that the daemon connects.
+    ///
+    /// Seeds bring in the whole cluster. A list is the user's own choice of nodes, so those are dialed whatever they say.
+    fn is_foreign(&self, node: &NodeName) -> bool {
+        let mut topologies = self.reports(node).map(|(topology, _)| topology);
+        topologies.clone().all(|topology| topology.spec.has_seeds)
+            && topologies.any(|topology| self.is_erlang(topology))
+            && self.takes_erlang(node) == Some(false)
+    }
+
+    pub(super) fn takes_erlang(&self, node: &NodeName) -> Option<bool> {
+        self.records.get(node)?.description()?.takes_erlang()
+    }
+
+    fn is_erlang(&self, topology: &Topology) -> bool {
+        self.connector(topology).is_some_and(|connector| connector.spec.is_erlang)
     }
 
     pub(super) fn connector(&self, topology: &Topology) -> Option<&Connector> {
@@ -211,6 +235,7 @@ impl Membership {
         member.evidence.answered = record.is_some_and(Record::has_answered);
         member.evidence.liveness = decision.death;
         member.evidence.heartbeats_only = heartbeats_only;
+        member.evidence.foreign = self.is_foreign(name);
         if let Some(Record { paths, .. }) = record {
             member.evidence.unreachable_hosts = Arc::clone(&paths.tested.unreachable);
             member.evidence.preferred_host = paths.preferred_host(&member);
@@ -242,9 +267,10 @@ impl Membership {
         reported: &ReportedNode,
         decided: SourceDecision,
     ) -> MemberTopology {
-        let (connection, since) = match self.connection(topology, reported.node.name()) {
+        let name = reported.node.name();
+        let (connection, since) = match self.connection(topology, name) {
             Some(connection) => connection.shown(),
-            None if topology.spec.connector.is_some() => (ConnectionState::Down, reported.since),
+            None if self.connector_for(topology, name).is_some() => (ConnectionState::Down, reported.since),
             None => (ConnectionState::None, reported.since),
         };
 

@@ -75,6 +75,9 @@ impl Membership {
         if let Some(failure) = &saved.failure {
             description = description.with_failure(failure);
         }
+        if saved.foreign {
+            description = description.with_erlang(false);
+        }
         let record = Record::restore(member, description.with_readiness(saved.readiness), now);
         self.records.insert(member.name.clone(), record);
     }

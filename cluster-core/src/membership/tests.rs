@@ -15,6 +15,7 @@ mod reports;
 mod restarts;
 mod retry;
 mod rules;
+mod runtimes;
 mod scenario;
 mod script;
 mod sharing;

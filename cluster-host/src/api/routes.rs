@@ -11,7 +11,7 @@ use axum::{
     response::Response,
     routing::{MethodRouter, get, patch, post, put},
 };
-use cluster_client::{Hooks, MemberFilter, ServiceQuery, Topologies};
+use cluster_client::{Hooks, LastEvents, MemberFilter, Preference, ServiceQuery, Services, Topologies};
 use cluster_core::{Cursor, Instances, NodeName, Scope, Snapshot};
 use libcluster::{UpdateError, engine::current_endpoints};
 use serde::{Deserialize, de::DeserializeOwned};
@@ -34,7 +34,7 @@ use crate::{
     clock,
     reload::ReloadError,
     state::HoldFile,
-    status::{holds, plugin_list},
+    status::{history, holds, plugin_list},
     text::joined,
 };
 
@@ -61,12 +61,14 @@ pub(super) struct AppState {
 type SharedState = State<Arc<AppState>>;
 
 /// Returns the paths with their methods. A test compares them with the API description.
-pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 17] {
+pub(super) fn routes() -> [(&'static str, MethodRouter<Arc<AppState>>); 19] {
     [
         ("/v1/status", get(status)),
         ("/v1/members", get(members)),
         ("/v1/members/{name}", get(explain)),
+        ("/v1/members/{name}/events", get(last_events)),
         ("/v1/members/{name}/forget", post(forget)),
+        ("/v1/services", get(services)),
         ("/v1/endpoints/{service}", get(service_endpoints)),
         ("/v1/node", patch(update_node)),
         ("/v1/holds", get(show_holds)),
@@ -204,6 +206,15 @@ async fn explain(
     let mut explanation = state.backend.explain(name.clone()).await.ok_or_else(|| unknown_node(&name))?;
     explanation.member = explanation.member.map(|member| member.published().into());
     respond_json(&explanation)
+}
+
+async fn last_events(
+    state: SharedState,
+    name: Result<Path<String>, PathRejection>,
+    _: Parameters<NoParameters>,
+) -> Result<Response, Problem> {
+    let Path(name) = name.map_err(|error| bad_request(error.body_text()))?;
+    respond_json(&LastEvents::builder().events(history::last_events(state.backend.log(), &name)).build())
 }
 
 async fn status(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
@@ -380,10 +391,7 @@ async fn events(
     for (name, value) in &parameters {
         match name.as_str() {
             "since" => since = Some(value.as_str()),
-            "follow" => {
-                let invalid = |_| bad_request(format!("follow {value:?} is not valid; write true or false"));
-                follow = value.parse().map_err(invalid)?;
-            }
+            "follow" => follow = parse_follow(value)?,
             _ => filter.add(name, value).map_err(bad_request)?,
         }
     }
@@ -417,31 +425,28 @@ async fn events(
     Ok(respond(EVENT_STREAM, stream.into_body()))
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct EndpointsQuery {
-    tag: Option<String>,
-    #[serde(default)]
-    peers: bool,
-    #[serde(default)]
-    follow: bool,
+async fn services(state: SharedState, _: Parameters<NoParameters>) -> Result<Response, Problem> {
+    let (_, snapshot) = state.backend.log().snapshot();
+    let list = Services::builder().complete(snapshot.is_complete()).isolated(snapshot.is_isolated);
+    respond_json(&list.services(super::status::services(&snapshot)).build())
 }
 
 async fn service_endpoints(
     state: SharedState,
     service: Result<Path<String>, PathRejection>,
-    Parameters(EndpointsQuery { tag, peers, follow }): Parameters<EndpointsQuery>,
+    Parameters(mut parameters): Parameters<Vec<(String, String)>>,
 ) -> Result<Response, Problem> {
     let Path(service) = service.map_err(|error| bad_request(error.body_text()))?;
-    if let Some(tag) = tag.as_ref().filter(|tag| tag.is_empty() || tag.contains(',')) {
-        return Err(bad_request(format!("tag {tag:?} is not valid; write one tag, such as primary")));
+    let follow = parameters.extract_if(.., |(name, _)| name == "follow").last();
+    let follow = follow.map_or(Ok(false), |(_, value)| parse_follow(&value))?;
+    let query = ServiceQuery::from_parameters(&service, &parameters).map_err(bad_request)?;
+    if let Some(Preference { key, value: None, .. }) = &query.prefer
+        && state.backend.node().is_none()
+    {
+        let problem = bad_request(format!("this daemon has no node whose {key:?} it could prefer"));
+        return Err(problem.with_help("give the value too, as in prefer=zone=eu-1"));
     }
-    if peers && tag.is_some() {
-        return Err(bad_request("peers can't be selected by tag; remove one of the two parameters"));
-    }
-    let mut query = ServiceQuery::from(service.as_str());
-    query.tag = tag;
-    query.peers = peers;
+
     state.backend.counters().engine.endpoints_requested(Instances::Service { name: &service, tag: None });
     if !follow {
         return respond_json(&current_endpoints(state.backend.log(), &query)?);
@@ -449,6 +454,12 @@ async fn service_endpoints(
     let (results, permit) = (state.backend.follow(query), subscriber_permit(&state)?);
     let body = endpoint_stream::body(results, state.shutdown.clone(), state.keep_alive_interval, permit);
     Ok(respond(EVENT_STREAM, body))
+}
+
+fn parse_follow(value: &str) -> Result<bool, Problem> {
+    value
+        .parse()
+        .map_err(|_invalid| bad_request(format!("follow {value:?} is not valid; write true or false")))
 }
 
 fn subscriber_permit(state: &AppState) -> Result<OwnedSemaphorePermit, Problem> {

@@ -89,7 +89,7 @@ pub(super) async fn status(backend: &Arc<dyn Backend>) -> Status {
     Status::builder().services(services).requested_services(requested).checks(checks.0).build()
 }
 
-fn services(snapshot: &Snapshot) -> Vec<Service> {
+pub(super) fn services(snapshot: &Snapshot) -> Vec<Service> {
     let now = clock::now().instant;
     let mut services = Vec::new();
 

@@ -26,6 +26,7 @@ With NAME, the exit code is 1 if there are no endpoints, or if the daemon doesn'
 Examples:
   cluster-host services
   cluster-host services db --tag primary
+  cluster-host services web --prefer zone
   cluster-host members --service web    # every instance, with the reason why it isn't up")]
 pub(super) struct ServicesArgs {
     /// Service whose endpoints are shown
@@ -33,6 +34,12 @@ pub(super) struct ServicesArgs {
     /// Only endpoints with this tag or role
     #[arg(long, requires = "name")]
     tag: Option<String>,
+    /// Only endpoints with this attribute; can be repeated
+    #[arg(long, value_name = "KEY=VALUE", requires = "name")]
+    attribute: Vec<String>,
+    /// Only the endpoints that share this attribute with the local node, unless there are none
+    #[arg(long, value_name = "KEY[=VALUE]", requires = "name")]
+    prefer: Option<String>,
     /// Print one JSON object: {complete, isolated, services}, or with NAME {stale, isolated, endpoints}
     #[arg(long)]
     json: bool,
@@ -40,16 +47,29 @@ pub(super) struct ServicesArgs {
     api: ApiArgs,
 }
 
+impl ServicesArgs {
+    /// Returns the options that select endpoints, as the API's parameters.
+    fn parameters(&self) -> Vec<(String, String)> {
+        let options = [
+            ("tag", self.tag.as_slice()),
+            ("attribute", &self.attribute),
+            ("prefer", self.prefer.as_slice()),
+        ];
+        let pairs =
+            options.into_iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
+        pairs.map(|(name, value)| (name.to_owned(), value.clone())).collect()
+    }
+}
+
 pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client().await?;
-    let members = client.members().await?;
-    if members.isolated {
+    let list = client.services().await?;
+    if list.isolated {
         print_error(&format!("warning: {ISOLATED_HELP}"));
     }
 
     if let Some(name) = &args.name {
-        let mut query = ServiceQuery::from(name.as_str());
-        query.tag = args.tag;
+        let query = ServiceQuery::from_parameters(name, &args.parameters()).map_err(anyhow::Error::from)?;
         let selected = match client.endpoints(query).await {
             // The daemon doesn't know the endpoints yet. DNS then answers SERVFAIL, and proxies keep their servers.
             Err(error) if error.status() == Some(503) => {
@@ -67,15 +87,12 @@ pub(super) async fn run(args: ServicesArgs, out: &mut dyn Write) -> Result<Exit,
         return Ok(Exit::success_if(!selected.endpoints.is_empty()));
     }
 
-    let services = client.status().await?.services;
     if args.json {
-        let list =
-            json!({ "complete": members.complete, "isolated": members.isolated, "services": services });
-        writeln!(out, "{list}")?;
-    } else if services.is_empty() {
+        writeln!(out, "{}", json!(list))?;
+    } else if list.services.is_empty() {
         writeln!(out, "no member has a service; set `service` in [node]")?;
     } else {
-        print_table(out, &services, Colour::detect())?;
+        print_table(out, &list.services, Colour::detect())?;
     }
     Ok(Exit::Success)
 }

@@ -53,6 +53,9 @@ pub(crate) struct Config {
     /// The table in `[services]` that `node` comes from.
     #[serde(skip)]
     pub(crate) service: Option<String>,
+    /// Whether the parent process of `run --stdio` is an Erlang node, if it says.
+    #[serde(skip)]
+    pub(crate) is_parent_erlang: Option<bool>,
     /// The topologies by name.
     #[serde(default)]
     #[schemars(with = "BTreeMap<String, TopologyConfig>")]

@@ -1,6 +1,7 @@
 //! Status that the API and the metrics show in addition to the membership.
 
 pub(crate) mod counters;
+pub(crate) mod history;
 pub(crate) mod holds;
 mod hooks;
 mod plugins;

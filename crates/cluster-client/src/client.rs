@@ -12,8 +12,8 @@ use crate::{
     filter::MemberFilter,
     follower::Follower,
     http::{HttpClient, Response},
-    json::{Daemon, Holds, Hooks, Members, Reload, Topologies},
-    status::Status,
+    json::{Daemon, Holds, Hooks, LastEvents, Members, Reload, Topologies},
+    status::{Services, Status},
     update::Message,
     url::{encode, endpoints_path},
 };
@@ -108,6 +108,14 @@ impl Client {
         self.get(&format!("/v1/members?{}", filter.query())).await?.json()
     }
 
+    /// Returns the services, with how many of their instances are up.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub async fn services(&self) -> Result<Services, Error> {
+        self.get("/v1/services").await?.json()
+    }
+
     /// Returns the instances of a service that should receive requests.
     ///
     /// # Errors
@@ -184,6 +192,14 @@ impl Client {
     /// See [`ErrorKind`].
     pub async fn explain(&self, node: &NodeName) -> Result<Explanation, Error> {
         self.get(&format!("/v1/members/{}", encode(node.as_str()))).await?.json()
+    }
+
+    /// Returns the last events of a node, even one that has left. For an address, returns those of the nodes there.
+    ///
+    /// # Errors
+    /// See [`ErrorKind`].
+    pub async fn last_events(&self, node: &str) -> Result<LastEvents, Error> {
+        self.get(&format!("/v1/members/{}/events", encode(node))).await?.json()
     }
 
     /// Removes a departed node from every daemon that the failure detector can reach.

@@ -80,10 +80,7 @@ impl MemberFilter {
     /// Returns the first required key and value that a member lacks. As in DNS, service names are case-insensitive.
     #[must_use]
     pub fn missing_attribute(&self, member: &Member) -> Option<&(String, String)> {
-        self.attributes.iter().find(|(key, wanted)| match member.attributes.get(key) {
-            Some(service) if key == SERVICE_ATTRIBUTE => !service.eq_ignore_ascii_case(wanted),
-            value => value != Some(wanted),
-        })
+        self.attributes.iter().find(|(key, wanted)| !member.attributes.has(key, wanted))
     }
 
     /// Returns the query string for `GET /v1/members`, without the `?`.

@@ -40,6 +40,15 @@ pub struct Members {
     pub members: Vec<Arc<Member>>,
 }
 
+/// Response of `/v1/members/NAME/events`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[non_exhaustive]
+pub struct LastEvents {
+    /// Up to ten events for each node, oldest first.
+    pub events: Vec<Event>,
+}
+
 /// Event of the stream `/v1/events`.
 #[derive(Debug, Clone, Copy, Serialize)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema), schemars(rename = "Event"))]

@@ -19,8 +19,8 @@ pub use cluster_core::{
     Attempt, Attributes, ConnectionDetails, ConnectionState, Cursor, CursorError, DiscoveryErrors, Endpoint,
     Endpoints, Epoch, Event, EventKind, Explanation, Forgotten, Health, Isolation, Liveness, Member,
     MemberState, MemberTopology, MissingCause, MissingNode, NameError, Node, NodeError, NodeName, NodeUpdate,
-    Obstacle, PortState, Readiness, Reason, ReasonCode, ReportDetails, SecretHolder, ServiceQuery, Suspicion,
-    TopologyName, TopologyStatus, UpdatedNode, Witness,
+    Obstacle, PortState, Preference, QueryError, Readiness, Reason, ReasonCode, ReportDetails, SecretHolder,
+    ServiceQuery, Suspicion, TopologyName, TopologyStatus, UpdatedNode, Witness,
 };
 
 #[cfg(feature = "tower")]
@@ -34,11 +34,11 @@ pub use self::{
     follower::Follower,
     http::Response,
     json::{
-        Daemon, EventMessage, Holds, Hook, HookFailure, Hooks, Members, Plugin, PluginIdentity,
+        Daemon, EventMessage, Holds, Hook, HookFailure, Hooks, LastEvents, Members, Plugin, PluginIdentity,
         PluginRejection, PluginTrust, Plugins, Preview, Problem, Reload, Resync, ResyncKind, Target,
         Topologies, Topology,
     },
-    status::{Service, Status, StatusCheck, Verdict},
+    status::{Service, Services, Status, StatusCheck, Verdict},
     update::{Message, Update},
     url::encode,
 };

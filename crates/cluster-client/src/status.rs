@@ -22,6 +22,19 @@ pub struct Status {
     pub checks: Vec<StatusCheck>,
 }
 
+/// Response of `/v1/services`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
+#[cfg_attr(feature = "schemars", derive(JsonSchema))]
+#[non_exhaustive]
+pub struct Services {
+    /// Whether each topology has answered. If not, services may be missing.
+    pub complete: bool,
+    /// Whether the daemon reaches no other member. Other daemons may then have a very different list.
+    pub isolated: bool,
+    /// Services in the order of their names.
+    pub services: Vec<Service>,
+}
+
 /// A service's instances, and what proxies receive for it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]
 #[cfg_attr(feature = "schemars", derive(JsonSchema))]

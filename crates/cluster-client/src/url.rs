@@ -18,9 +18,9 @@ pub fn encode(text: &str) -> impl fmt::Display {
 
 /// Returns the path at which the API serves a service's endpoints.
 pub(crate) fn endpoints_path(query: &cluster_core::ServiceQuery, follow: bool) -> String {
-    let tag = query.tag.as_ref().map(|tag| format!("&tag={}", encode(tag))).unwrap_or_default();
-    let peers = if query.peers { "&peers=true" } else { "" };
-    format!("/v1/endpoints/{}?follow={follow}{tag}{peers}", encode(&query.service))
+    let parameters =
+        query.parameters().into_iter().map(|(name, value)| format!("&{name}={}", encode(&value)));
+    format!("/v1/endpoints/{}?follow={follow}{}", encode(&query.service), String::from_iter(parameters))
 }
 
 /// Prepares a path and its query for the request line. Existing escapes stay as they are.

@@ -12,17 +12,17 @@ use std::{
 use cluster_core::{Node, NodeName, SERVICE_ATTRIBUTE, Snapshot, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_sdk::{Configured, Secret};
-use tracing::{info, warn};
+use tracing::info;
 
 use crate::{
     closure::{Discovered, Peer},
-    cluster::{Cluster, reserved_attribute},
+    cluster::{Cluster, check_secrets, reserved_attribute},
     dropped::{DropNotice, wait_for_ports},
     engine::{
         EngineBuilder,
         controller::Sockets,
         desired::{DesiredNode, DesiredState, DetectorOptions},
-        limits::{PORT_DEFAULT, SECRET_BYTES_MIN, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
+        limits::{PORT_DEFAULT, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
         net::{
             ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, is_absent,
             pod_address,
@@ -159,7 +159,7 @@ impl ClusterBuilder {
         self
     }
 
-    /// Also accepts nodes with another secret. To rotate it, deploy this everywhere, then swap the two, then drop the old one.
+    /// Also accepts nodes with another secret, as a node that starts during a [rotation](Cluster::set_secrets) has to.
     pub fn accept_secret(mut self, secret: Secret) -> Self {
         self.secrets.push(secret);
         self
@@ -222,7 +222,7 @@ impl ClusterBuilder {
             self.topologies
                 .push((DEFAULT_TOPOLOGY.to_owned(), self.default_topology.take().unwrap_or_default()));
         }
-        self.check_secrets()?;
+        check_secrets(&self.secrets)?;
         let address = self.choose_address()?;
         self.check_bind_reaches(address)?;
 
@@ -244,6 +244,7 @@ impl ClusterBuilder {
             detector: Some(self.detector(public)),
             cluster: self.cluster,
             node: Some(node),
+            takes_erlang: false,
             topologies: BTreeMap::new(),
             connectors: Vec::new(),
         };
@@ -304,19 +305,6 @@ impl ClusterBuilder {
             )),
             None => Ok(()),
         }
-    }
-
-    fn check_secrets(&self) -> Result<(), StartError> {
-        for secret in &self.secrets {
-            if secret.reveal()?.len() < SECRET_BYTES_MIN {
-                warn!(
-                    bytes_min = SECRET_BYTES_MIN,
-                    help = "create one with `openssl rand -hex 32`",
-                    "the secret is short enough to be guessed"
-                );
-            }
-        }
-        Ok(())
     }
 
     fn choose_address(&self) -> Result<IpAddr, StartError> {

@@ -7,7 +7,9 @@ use cluster_core::{
     NodeUpdate, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, ServiceQuery, Snapshot, Start, Subscription, Unknown,
 };
 use cluster_detector::ADVERTISE_ATTRIBUTE;
+use cluster_sdk::Secret;
 use futures_util::{StreamExt as _, stream};
+use tracing::warn;
 
 use crate::{
     dropped::DropNotice,
@@ -15,7 +17,9 @@ use crate::{
         Engine,
         clock::Timer,
         controller::{Stop, UpdateError},
+        limits::SECRET_BYTES_MIN,
     },
+    error::StartError,
     watch::Watch,
 };
 
@@ -124,6 +128,19 @@ impl Cluster {
         self.update(NodeUpdate::attributes([(key, None)])).await
     }
 
+    /// Replaces the cluster's secrets, also in a strategy that uses them. The first is for sending, and all are accepted.
+    ///
+    /// To rotate the secret, pass `[old, new]` on every node, then `[new, old]`, and then `[new]`. Finish each step everywhere
+    /// before you start the next.
+    ///
+    /// # Errors
+    /// Fails if there are none or too many, if one can't be read, or if the node has stopped. The previous ones then stay.
+    pub async fn set_secrets(&self, secrets: impl IntoIterator<Item = Secret>) -> Result<(), StartError> {
+        let secrets = Vec::from_iter(secrets);
+        check_secrets(&secrets)?;
+        self.engine.handle().set_secrets(secrets).await
+    }
+
     /// Tells the other nodes that this one is leaving, drops its connections, and frees its port.
     ///
     /// That normally takes milliseconds. Strategies and connections that hang get two seconds each.
@@ -153,6 +170,20 @@ impl Cluster {
         }
         self.engine.handle().update_node(update).await.map(drop)
     }
+}
+
+/// Checks that the secrets can be read, and warns about short ones.
+pub(crate) fn check_secrets(secrets: &[Secret]) -> Result<(), StartError> {
+    for secret in secrets {
+        if secret.reveal()?.len() < SECRET_BYTES_MIN {
+            warn!(
+                bytes_min = SECRET_BYTES_MIN,
+                help = "create one with `openssl rand -hex 32`",
+                "the secret is short enough to be guessed"
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Returns why a program can't set an attribute, if it can't. The engine refuses these too, but its advice is for the daemon.

@@ -22,8 +22,8 @@ mod watch;
 pub use cluster_core::{
     Attempt, Attributes, Batch, ConnectionDetails, ConnectionState, Cursor, Delivery, Endpoint, Endpoints,
     Event, EventKind, EventLog, Explanation, Health, Liveness, Member, MemberMap, MemberState,
-    MemberTopology, NameError, Node, NodeName, NodeUpdate, Reason, ReasonCode, ResyncReason, ServiceQuery,
-    Snapshot, Start, Subscription, TopologyName, TopologyStatus, Unknown,
+    MemberTopology, NameError, Node, NodeName, NodeUpdate, Preference, QueryError, Reason, ReasonCode,
+    ResyncReason, ServiceQuery, Snapshot, Start, Subscription, TopologyName, TopologyStatus, Unknown,
 };
 pub use cluster_sdk::{Configured, Secret, SecretError, host::Strategies};
 

@@ -11,7 +11,7 @@ use crate::{
     engine::{
         desired::{
             ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, SeedSource,
-            inherit_secret,
+            inherit_secret, secrets_config,
         },
         identity::Identity,
         limits::split_seeds,
@@ -175,7 +175,9 @@ impl Topology {
         let strategy =
             self.sources.first().map(|source| self.resolve_strategy(source, secrets, &local)).transpose()?;
         if let Some(connector) = self.connectors.first() {
-            desired.connectors.push(self.resolve_connector(connector, &name, &local)?);
+            let connector = self.resolve_connector(connector, &name, &local)?;
+            desired.takes_erlang |= connector.is_erlang;
+            desired.connectors.push(connector);
         }
 
         let properties = strategy
@@ -280,6 +282,7 @@ impl Topology {
         let is_closure = matches!(connector, Connector::Closure(_));
         let lifetime = if is_closure { ConnectionLifetime::Node } else { ConnectionLifetime::of(&plugin) };
         Ok(DesiredConnector {
+            is_erlang: plugin.name == "erlang",
             plugin,
             topologies: vec![topology.clone()],
             identity: Identity::new(topology.clone()),
@@ -304,7 +307,7 @@ impl fmt::Debug for Topology {
 fn with_secrets(mut strategy: Configured, secrets: &[Secret]) -> Configured {
     let name = strategy.name().to_owned();
     if let Some(options) = strategy.config_mut().as_object_mut() {
-        inherit_secret(&name, options, &secrets.iter().cloned().map(Secret::into_config).collect());
+        inherit_secret(&name, options, &secrets_config(secrets));
     }
     strategy
 }

@@ -105,6 +105,7 @@ impl Daemon {
                 disconnects_dead_nodes: false,
                 keeps_unreachable: false,
                 ends_with_node: false,
+                is_erlang: false,
                 uses_attributes: Vec::new(),
                 connections_persist: false,
                 dials_max: 3,

@@ -128,6 +128,7 @@ impl Scenario {
                 connections_persist: matches!(self.connect, Connect::Beam | Connect::Exec),
                 keeps_unreachable: self.connect == Connect::Beam,
                 ends_with_node: false,
+                is_erlang: self.connect == Connect::Beam,
                 disconnects_dead_nodes: self.connect == Connect::Beam,
                 uses_attributes: Vec::from_iter((self.connect == Connect::Keyed).then(|| "zone".to_owned())),
                 dials_max: 16,
@@ -449,7 +450,8 @@ impl Scenario {
     pub(super) fn add_service(&mut self, name: &str, list: &str) {
         let name = TopologyName::try_new(name).unwrap();
         let now = self.now();
-        self.membership.add_topology(TopologySpec { name: name.clone(), ..self.spec(2_000) }, now);
+        self.membership
+            .add_topology(TopologySpec { name: name.clone(), has_seeds: false, ..self.spec(2_000) }, now);
         self.membership.set_missing_is_leaving(&name, true, now);
         self.membership.strategy_started(&name, now);
         let list = Report::Reset(View { nodes: nodes(list), ..View::complete([]) });

@@ -1,7 +1,7 @@
 //! Operations of test scripts.
 //!
-//! Nodes are written `NAME[/INCARNATION][:ADDRESS][~ZONE][!][?][#][$][%]`, where `!` means leaving, `?` not ready,
-//! `#` a failing check, `$` left, and `%` not serving. The local node is `me`.
+//! Nodes are written `NAME[/INCARNATION][:ADDRESS][~ZONE][!][?][#][$][%][^]`, where `!` means leaving, `?` not ready,
+//! `#` a failing check, `$` left, `%` not serving, and `^` no Erlang connections. The local node is `me`.
 
 use std::{fmt, time::Duration};
 
@@ -164,12 +164,12 @@ pub(super) fn short(name: &NodeName) -> &str {
 
 /// Parses a node of a script.
 pub(super) fn node(text: &str) -> Node {
-    let end = text.find(['/', ':', '~', '!', '?', '#', '$', '%']).unwrap_or(text.len());
+    let end = text.find(['/', ':', '~', '!', '?', '#', '$', '%', '^']).unwrap_or(text.len());
     let (name_text, mut rest) = text.split_at(end);
     let mut node = Node::new(name(name_text));
     while let Some(sign) = rest.chars().next() {
         let value = rest.get(1..).unwrap();
-        let end = value.find(['/', ':', '~', '!', '?', '#', '$', '%']).unwrap_or(value.len());
+        let end = value.find(['/', ':', '~', '!', '?', '#', '$', '%', '^']).unwrap_or(value.len());
         let (value, after) = value.split_at(end);
         node = match sign {
             '/' => node.with_incarnation(value.parse().unwrap()),
@@ -179,6 +179,7 @@ pub(super) fn node(text: &str) -> Node {
             '#' => node.with_failure("its check fails"),
             '$' => node.with_left(),
             '%' => node.with_not_serving(),
+            '^' => node.with_erlang(false),
             _ => node.with_leaving(),
         };
         rest = after;

@@ -106,6 +106,7 @@ impl World {
                 disconnects_dead_nodes: false,
                 keeps_unreachable: id == ERL,
                 ends_with_node: false,
+                is_erlang: false,
                 uses_attributes: Vec::new(),
                 dials_max: DIALS_MAX,
                 deadline: Duration::from_secs(5),

@@ -155,9 +155,18 @@ fn paths(schemas: &mut Schemas) -> Value {
     let content = schemas.json::<Explanation>();
     paths["/v1/members/{name}"]["get"] =
         schemas.operation("explain", "Explain why a node is, or is not, in the cluster.", &name, &content);
+    let content = schemas.json::<cluster_client::LastEvents>();
+    paths["/v1/members/{name}/events"]["get"] = schemas.operation(
+        "lastEvents",
+        "List a node's last events, even if it has left. In place of its name, give an address for the nodes there.",
+        &name,
+        &content,
+    );
     let content = schemas.json::<Forgotten>();
     paths["/v1/members/{name}/forget"]["post"] =
         schemas.operation("forget", "Remove a node that is gone from all daemons.", &name, &content);
+    let content = schemas.json::<cluster_client::Services>();
+    paths["/v1/services"]["get"] = schemas.operation("services", "List the services.", &none, &content);
     paths["/v1/endpoints/{service}"]["get"] = endpoints(schemas);
     paths["/v1/events"]["get"] = events(schemas);
     let content = schemas.json::<Topologies>();
@@ -216,6 +225,8 @@ fn endpoints(schemas: &mut Schemas) -> Value {
     let parameters = json!([
         { "name": "service", "in": "path", "required": true, "schema": { "type": "string" }, "description": "Name of the service." },
         query("tag", &json!({ "type": "string" }), "Return only instances with this word in their attribute tags."),
+        query("attribute", &json!({ "type": "array", "items": { "type": "string" } }), "Return only instances with this attribute: KEY=VALUE."),
+        query("prefer", &json!({ "type": "string" }), "Return the endpoints that share the attribute KEY with the local node, or that have KEY=VALUE. If there are none, return all."),
         query("peers", &json!({ "type": "boolean", "default": false }), "Return every instance whose daemon answers, healthy or not."),
         query("follow", &json!({ "type": "boolean", "default": false }), "Whether to send each change as an event."),
     ]);

@@ -40,8 +40,10 @@ fn an_unknown_result_is_no_death_and_does_not_hide_the_next_alert() {
 fn the_largest_messages_fit_in_a_datagram() {
     let (id, number, incarnation) = (NodeId(u64::MAX), PingNumber(u64::MAX), Some(u64::MAX));
     let revision = Revision { run: u32::MAX, number: u32::MAX };
-    let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX));
-    let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready();
+    // The limit includes the name, the key and the two lengths.
+    let node = Node::try_new("a@h").unwrap().attribute("k", &"x".repeat(DESCRIPTION_BYTES_MAX - 8));
+    assert_eq!(node.name().as_str().len() + node.entry_bytes().len(), DESCRIPTION_BYTES_MAX);
+    let node = node.with_incarnation(u64::MAX).with_leaving().with_not_ready().with_erlang(false);
     let node = node.with_failure(&"x".repeat(2 * FAILURE_BYTES_MAX));
     let topologies = Some(vec![TopologyTag(u16::MAX); TAGS_MAX]);
     let description =

@@ -163,7 +163,7 @@ impl SharedList {
             _ => Arc::new(result.into()),
         };
         cache.update = Some(Arc::clone(&update));
-        cache.expiry = Selected::expiry(&snapshot, instances(&self.query), now);
+        cache.expiry = Selected::expiry(&snapshot, Instances::of(&self.query), now);
         (update, cache.expiry)
     }
 }
@@ -177,7 +177,7 @@ pub fn current_endpoints(log: &EventLog, query: &ServiceQuery) -> Result<Endpoin
 }
 
 fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<Endpoints, Unknown> {
-    let selected = Selected::new(snapshot, instances(query), now)?;
+    let selected = Selected::for_query(snapshot, query, now)?;
     let endpoints = selected.endpoints.into_iter().filter_map(|(member, addresses)| {
         let address = addresses.into_iter().next()?;
         Some(
@@ -196,14 +196,6 @@ fn select(snapshot: &Snapshot, query: &ServiceQuery, now: Instant) -> Result<End
         .incomplete(!selected.is_complete)
         .endpoints(endpoints.collect())
         .build())
-}
-
-pub(crate) fn instances(query: &ServiceQuery) -> Instances<'_> {
-    if query.peers {
-        Instances::Peers(&query.service)
-    } else {
-        Instances::Service { name: &query.service, tag: query.tag.as_deref() }
-    }
 }
 
 #[cfg(test)]

@@ -7,9 +7,10 @@ use std::{
 };
 
 use cluster_core::{
-    Endpoints, EventLog, Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, ServiceQuery, Snapshot,
-    TopologyName, Unknown, UpdatedNode,
+    Endpoints, EventLog, Explanation, Forgotten, Instances, NodeName, NodeUpdate, SecretHolder, ServiceQuery,
+    Snapshot, TopologyName, Unknown, UpdatedNode,
 };
+use cluster_sdk::Secret;
 use futures_util::{StreamExt as _, stream::BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 
@@ -19,7 +20,7 @@ use crate::{
         controller::{Command, UpdateError},
         counters::Counters,
         desired::DesiredState,
-        endpoints::{EndpointUpdate, Followers, current_endpoints, instances},
+        endpoints::{EndpointUpdate, Followers, current_endpoints},
         status::{SharedStatus, TopologyStats},
     },
     error::StartError,
@@ -70,7 +71,7 @@ impl EngineHandle {
     /// # Errors
     /// Fails if the endpoints are [`Unknown`]. In that case, keep using the last ones.
     pub fn endpoints(&self, query: &ServiceQuery) -> Result<Endpoints, Unknown> {
-        self.counters.endpoints_requested(instances(query));
+        self.counters.endpoints_requested(Instances::of(query));
         if self.log.is_closed() {
             return Err(Unknown::Stopped);
         }
@@ -87,7 +88,7 @@ impl EngineHandle {
         query: ServiceQuery,
         timer: Timer,
     ) -> BoxStream<'static, Arc<EndpointUpdate>> {
-        self.counters.endpoints_requested(instances(&query));
+        self.counters.endpoints_requested(Instances::of(&query));
         self.followers.follow(query, timer).fuse().boxed()
     }
 
@@ -203,6 +204,11 @@ impl EngineHandle {
         let applied = self.request(|answer| Command::Apply(Box::new(desired), answer)).await;
         self.wait_published().await;
         applied.unwrap_or(Err(StartError::Stopped))
+    }
+
+    /// Replaces the cluster's secrets, and leaves the rest of the state as it is.
+    pub(crate) async fn set_secrets(&self, secrets: Vec<Secret>) -> Result<(), StartError> {
+        self.request(|answer| Command::SetSecrets(secrets, answer)).await.unwrap_or(Err(StartError::Stopped))
     }
 
     /// Whether the engine is running. If it hangs, this never returns.

@@ -167,3 +167,38 @@ async fn nodes_that_accept_each_others_secret_join() {
     let _second = builder(&new, &old).seeds([first.local_addr()]).start().unwrap();
     wait_up(&first, 2).await;
 }
+
+#[tokio::test]
+async fn running_nodes_rotate_their_secret_without_losing_each_other() {
+    let [old, new] = ["the secret of last year", "the secret of this year"].map(Secret::inline);
+    let builder = |secret: &Secret| {
+        let builder = libcluster::Cluster::builder("live-rotation", secret.clone());
+        builder.bind(([127, 0, 0, 1], 0)).timeout(Duration::from_secs(5))
+    };
+    let first = builder(&old).start().unwrap();
+    let second = builder(&old).seeds([first.local_addr()]).start().unwrap();
+    wait_up(&first, 2).await;
+    let mut events = first.events();
+
+    for (step, secrets) in [vec![&old, &new], vec![&new, &old], vec![&new]].into_iter().enumerate() {
+        for node in [&first, &second] {
+            node.set_secrets(secrets.iter().copied().cloned()).await.unwrap();
+        }
+        // The attribute only arrives if the two still talk to each other.
+        let step = step.to_string();
+        second.set_attribute("step", &step).await.unwrap();
+        wait_until(&first, |all| all.up().any(|member| member.attributes.has("step", &step))).await;
+    }
+
+    assert!(first.set_secrets([]).await.is_err());
+    assert!(first.set_secrets([Secret::env("NO_SUCH_VARIABLE")]).await.is_err());
+    let outdated = builder(&old).name("outdated").seeds([first.local_addr()]).start().unwrap();
+    let _third = builder(&new).seeds([first.local_addr()]).start().unwrap();
+    assert!(!wait_until(&first, |all| all.up().count() >= 3).await.members.contains_key(outdated.name()));
+
+    while let Some(delivery) = events.try_next() {
+        if let Delivery::Events(batch) = delivery {
+            assert!(batch.events().iter().all(|event| event.kind != EventKind::NodeDown));
+        }
+    }
+}

@@ -46,6 +46,7 @@ impl Controller {
         let now = clock::now();
         let previous = std::mem::replace(&mut self.active.desired, desired.clone());
 
+        self.ctx.local_node.takes_erlang = desired.takes_erlang;
         if let Some(node) = &desired.node {
             self.apply_checks(node);
             let node = desired.local_node();

@@ -6,6 +6,7 @@ use std::{
 };
 
 use cluster_core::{Explanation, Forgotten, NodeName, NodeUpdate, SecretHolder, UpdatedNode};
+use cluster_sdk::Secret;
 use tokio::sync::oneshot;
 
 use super::{Controller, failure_detector::FailureDetector, local_node::UpdateError};
@@ -41,6 +42,7 @@ pub(crate) enum Command {
     SetFrozen(bool),
     /// Reports the visible Erlang connections of the parent process.
     SetVisibleNodes(BTreeSet<NodeName>),
+    SetSecrets(Vec<Secret>, oneshot::Sender<Result<(), StartError>>),
     /// Asks whether `Apply` would succeed.
     CheckChange(Box<DesiredState>, oneshot::Sender<Result<(), StartError>>),
     Apply(Box<DesiredState>, oneshot::Sender<Result<(), StartError>>),
@@ -90,13 +92,18 @@ impl Controller {
                 let _gone = answer.send(self.check_change(&desired));
             }
             Command::Apply(desired, answer) => {
-                let possible = self.check_change(&desired);
-                if possible.is_ok() {
-                    self.apply(&desired);
-                }
-                let _gone = answer.send(possible);
+                let _gone = answer.send(self.change(&desired));
+            }
+            Command::SetSecrets(secrets, answer) => {
+                let _gone = answer.send(self.change(&self.active.desired.clone().with_secrets(secrets)));
             }
         }
+    }
+
+    fn change(&mut self, desired: &DesiredState) -> Result<(), StartError> {
+        self.check_change(desired)?;
+        self.apply(desired);
+        Ok(())
     }
 
     fn update_node(

@@ -55,6 +55,8 @@ pub(crate) struct LocalNodeTracker {
     /// The node as plugins know it. The controller sets `interface`, `detector_port` and `monitored` directly, since
     /// nothing here depends on them.
     pub(super) local: LocalNode,
+    /// See [`DesiredState::takes_erlang`](crate::engine::DesiredState::takes_erlang).
+    pub(super) takes_erlang: bool,
     /// The latest report from each connector that attaches to the node.
     reports: BTreeMap<ConnectorId, LocalReport>,
     /// The attributes from the config file.
@@ -479,7 +481,8 @@ impl LocalNodeTracker {
         let node =
             if self.awaited.is_empty() || self.is_up() { self.node()? } else { self.local.description()? };
         let node = if self.local.present { node } else { node.with_not_ready() };
-        let mut description = Description::new(node, self.is_checked_sidecar());
+        let mut description =
+            Description::new(node.with_erlang(self.takes_erlang), self.is_checked_sidecar());
         description.is_frozen = self.is_frozen();
         Some(description)
     }

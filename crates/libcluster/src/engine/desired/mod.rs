@@ -12,8 +12,9 @@ use std::{
 
 use cluster_core::{Address, NodeName, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
-use cluster_sdk::LocalNode;
+use cluster_sdk::{LocalNode, Secret};
 
+pub(crate) use self::plugin::secrets_config;
 pub use self::{
     detector::{DetectorOptions, DisconnectAfter, ErlangNode},
     plugin::{ResolvedPlugin, inherit_secret},
@@ -22,6 +23,7 @@ pub use self::{
 use crate::{
     engine::{
         check::HealthCheck,
+        identity::Identity,
         limits::{
             ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, attribute_error, description_bytes,
             is_cluster_name,
@@ -38,6 +40,8 @@ pub struct DesiredState {
     pub cluster: String,
     /// The local node. Without one, the engine only watches the members, unless a connector reports a node.
     pub node: Option<DesiredNode>,
+    /// Whether the local node tells the others that it takes Erlang connections.
+    pub takes_erlang: bool,
     /// The failure detector, if there is one.
     pub detector: Option<DetectorOptions>,
     /// The topologies by name.
@@ -105,6 +109,22 @@ impl DesiredState {
     /// Returns each topology's fingerprint, which tells a later start whether its saved members have the same source.
     pub fn sources(&self) -> Sources {
         self.topologies.iter().map(|(name, topology)| (name.clone(), topology.fingerprint.clone())).collect()
+    }
+
+    /// Returns this state with other cluster secrets, for the failure detector and for the strategies that use them too.
+    pub(crate) fn with_secrets(mut self, secrets: Vec<Secret>) -> Self {
+        let Some(detector) = &mut self.detector else { return self };
+        let new = secrets_config(&secrets);
+        let old = secrets_config(&std::mem::replace(&mut detector.secrets, secrets));
+
+        for strategy in self.topologies.values_mut().filter_map(|topology| topology.strategy.as_mut()) {
+            if let Some(inherited) = strategy.config.get_mut("secret").filter(|own| **own == old) {
+                inherited.clone_from(&new);
+                // It restarts, but its source is the same, so its members stay.
+                strategy.code = Identity::new(new.clone());
+            }
+        }
+        self
     }
 
     /// Returns the local node as strategies and connectors see it.

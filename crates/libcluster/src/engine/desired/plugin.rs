@@ -4,7 +4,7 @@ use std::fmt;
 
 use cluster_core::Isolation;
 use cluster_sdk::{
-    ExportKind,
+    ExportKind, Secret,
     host::{Export, PluginHandle},
 };
 use serde_json::{Map, Value};
@@ -44,6 +44,11 @@ impl ResolvedPlugin {
     pub(crate) fn has_same_options(&self, other: &Self) -> bool {
         self.name == other.name && self.config == other.config
     }
+}
+
+/// Returns the cluster's secrets as a strategy's option.
+pub(crate) fn secrets_config(secrets: &[Secret]) -> Value {
+    secrets.iter().cloned().map(Secret::into_config).collect()
 }
 
 /// Adds the cluster's secret, or its list of secrets, to `authenticated_gossip`'s options, unless they name their own.

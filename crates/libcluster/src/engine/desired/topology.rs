@@ -69,6 +69,8 @@ pub struct DesiredConnector {
     pub lifetime: ConnectionLifetime,
     /// Whether its dials wait for permission if [`DisconnectAfter`](super::DisconnectAfter) is set.
     pub is_guarded: bool,
+    /// See [`ConnectorSpec::is_erlang`].
+    pub is_erlang: bool,
     /// How many attempts may start per quarter second.
     pub dials_max: NonZeroUsize,
     /// The time limit for connecting or disconnecting.
@@ -213,6 +215,7 @@ impl DesiredConnector {
             disconnects_dead_nodes: offer.is_some_and(|it| it.disconnects_dead_nodes),
             keeps_unreachable: self.lifetime == ConnectionLifetime::Member,
             ends_with_node: self.lifetime == ConnectionLifetime::Node,
+            is_erlang: self.is_erlang,
             dials_max: self.dials_max.get(),
             deadline: self.deadline,
             retry: self.retry,
