@@ -190,6 +190,12 @@ pub(super) fn plain(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
 }
 
+/// Quotes a word for a command that the user may paste into a shell.
+pub(super) fn quoted(word: &str) -> String {
+    let word = plain(word);
+    shlex::try_quote(&word).map_or_else(|_nul| word.clone(), Into::into)
+}
+
 /// Like [`plain`], but keeps the line breaks. A suggested fix may be a file to copy, so the lines aren't indented.
 pub(super) fn plain_lines(text: &str) -> String {
     joined(text.trim_end().lines().map(plain), "\n")

@@ -28,7 +28,7 @@ use super::{
     machine::{check_local_file, file_to_run, unnamed_file_error},
     output::config_error,
     print_error,
-    stdio::{self, ParentExit, StartMessage},
+    stdio::{self, ParentExit, StartMessage, command::Setup},
 };
 use crate::{
     clock,
@@ -78,8 +78,8 @@ pub(super) fn run(mut args: RunArgs) -> ExitCode {
         let read = args.config.as_ref().map(|file| Fingerprint::new(file, &directories));
         let mut registry = args.directory.scan(&directories, args.config.as_deref())?;
         let mut prepared = match start {
-            Some(StartMessage { check: true, config, optional, .. }) => {
-                let errors = stdio::start::load(config, optional, &mut registry).err();
+            Some(StartMessage { check: true, settings, .. }) => {
+                let errors = stdio::start::load(&settings, &mut registry).err();
                 stdio::start::send_errors(&errors.unwrap_or_default())?;
                 return Ok(Exit::Success);
             }
@@ -146,6 +146,8 @@ struct Prepared {
     derived_address: Option<DerivedAddress>,
     /// The table in `[services]` that the daemon runs.
     service: Option<String>,
+    /// Present with `--stdio`.
+    parent_setup: Option<Setup>,
 }
 
 /// Loads the configuration and binds the sockets. Errors that prevent startup surface here.
@@ -155,11 +157,9 @@ fn prepare(
     start: Option<StartMessage>,
     mut registry: PluginRegistry,
 ) -> anyhow::Result<Prepared> {
-    let (loaded, resumed) = match (start, &args.config) {
-        (Some(StartMessage { config, optional, incarnation, members, update, .. }), _) => {
-            (stdio::start::load(config, optional, &mut registry), Some((incarnation, members, update)))
-        }
-        (None, Some(file)) => (load_with_address(file, service.as_deref(), &mut registry), None),
+    let loaded = match (&start, &args.config) {
+        (Some(start), _) => stdio::start::load(&start.settings, &mut registry),
+        (None, Some(file)) => load_with_address(file, service.as_deref(), &mut registry),
         (None, None) => anyhow::bail!("--config is required"),
     };
     let loaded = loaded.map_err(|errors| config_error(&errors))?;
@@ -203,11 +203,17 @@ fn prepare(
     if let Some(file) = &args.config {
         builder = builder.reload_from(file);
     }
-    builder = match resumed {
-        Some((incarnation, members, update)) => builder.resume(incarnation, members).update(update),
+    let mut parent_setup = None;
+    builder = match start {
+        Some(StartMessage { settings, incarnation, members, update, ready, .. }) => {
+            let plugin_directories =
+                if args.directory.is_given() { args.directory.for_config(None) } else { Vec::new() };
+            parent_setup = Some(Setup { settings, plugin_directories });
+            builder.resume(incarnation, members).update(update).ready(ready.unwrap_or(true))
+        }
         None => builder.sidecar(hold_paths),
     };
-    Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address, service })
+    Ok(Prepared { builder, addresses, watch, has_own_connections, derived_address, service, parent_setup })
 }
 
 /// Detects a config file that was copied for a second service but still describes the first.
@@ -335,6 +341,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
         has_own_connections,
         derived_address,
         service,
+        parent_setup,
     } = prepared;
     let host = builder.start()?;
     if let Some(Err(error)) = derived_address.as_ref().map(DerivedAddress::save) {
@@ -349,7 +356,7 @@ async fn serve(args: &RunArgs, prepared: Prepared) -> anyhow::Result<Exit> {
         version = env!("CARGO_PKG_VERSION"),
         "cluster-host started"
     );
-    let mut parent_exit = args.stdio.then(|| stdio::follow(host.handle())).transpose()?;
+    let mut parent_exit = parent_setup.map(|setup| stdio::follow(host.handle(), setup)).transpose()?;
     // With `--stdio`, systemd supervises the parent process, not this one.
     let socket = if args.stdio { None } else { std::env::var_os("NOTIFY_SOCKET") };
     let notifier = Arc::new(SystemdNotifier::new(socket, sd_notify::watchdog_enabled()));

@@ -2,12 +2,14 @@
 //!
 //! `docs/guides/child-process.md` describes every message.
 
+pub(super) mod command;
+mod endpoints;
 pub(super) mod start;
 
 use std::{
     collections::BTreeMap,
     io::{self, BufRead as _, Read as _},
-    sync::Once,
+    sync::{Arc, Once},
     thread,
     time::Duration,
 };
@@ -20,12 +22,15 @@ use serde::{Deserialize, de::IgnoredAny};
 use serde_json::{Map, Value, json};
 use tokio::{
     runtime::Handle,
-    sync::{oneshot, watch},
+    sync::{mpsc, oneshot, watch},
     time::timeout,
 };
 use tracing::warn;
 
-use self::start::{FirstRound, OptionPath};
+use self::{
+    command::Setup,
+    start::{FirstRound, Settings},
+};
 use super::explain::explain;
 use crate::{clock, host::HostHandle};
 
@@ -43,11 +48,8 @@ const MISSED_KEEP_ALIVES_MAX: u32 = 5;
 /// The first line on standard input.
 #[derive(Debug, Deserialize)]
 pub(super) struct StartMessage {
-    /// The configuration, with the same keys as the config file.
-    pub(super) config: Value,
-    /// Options to drop if they cause an error.
-    #[serde(default)]
-    pub(super) optional: Vec<OptionPath>,
+    #[serde(flatten)]
+    pub(super) settings: Settings,
     /// Whether to only check the configuration.
     #[serde(default)]
     pub(super) check: bool,
@@ -59,6 +61,8 @@ pub(super) struct StartMessage {
     /// The changes made to the local node before the daemon restarted.
     #[serde(default)]
     pub(super) update: NodeUpdate,
+    /// Whether the application starts out ready, as it does by default.
+    pub(super) ready: Option<bool>,
     /// Keys from a newer version.
     #[serde(flatten)]
     unknown: BTreeMap<String, IgnoredAny>,
@@ -84,6 +88,12 @@ enum Message {
     Explain { node: String },
     /// Changes the local node. The JSON is parsed later, so that an invalid update still gets a reply.
     Update { update: Value },
+    /// Sets whether the application is ready for requests.
+    Ready { ready: bool },
+    /// Asks for a service's endpoints, and for each change to them.
+    Watch(endpoints::Query),
+    /// Asks for the output of a command.
+    Command { id: u64, arguments: Vec<String> },
     /// Checks that the daemon isn't hung.
     Ping,
     /// The local node is not frozen.
@@ -94,6 +104,17 @@ enum Message {
     /// A message from a newer version.
     #[serde(other)]
     Unknown,
+}
+
+/// Where the parent process's messages go.
+struct Inbox {
+    runtime: Handle,
+    host: HostHandle,
+    setup: Arc<Setup>,
+    keep_alives: watch::Sender<()>,
+    queries: mpsc::UnboundedSender<endpoints::Query>,
+    /// The revision of the last event that the parent process was sent.
+    sent_revision: watch::Receiver<u64>,
 }
 
 /// How the parent process stops the daemon.
@@ -130,6 +151,12 @@ pub(super) fn read_start() -> anyhow::Result<StartMessage> {
     Ok(start)
 }
 
+/// Reads the settings that a daemon passes to `doctor --stdio`.
+pub(super) fn read_settings() -> anyhow::Result<Settings> {
+    stdio::enable();
+    serde_json::from_str(&read_line()?).context("standard input doesn't have the first line of `run --stdio`")
+}
+
 /// Reads a line from standard input. Returns an empty string at end of file.
 fn read_line() -> io::Result<String> {
     let mut line = String::new();
@@ -139,7 +166,7 @@ fn read_line() -> io::Result<String> {
 
 /// Starts sending events to the parent process and handling its messages. Each runs on its own thread, so that a parent
 /// that stops reading can't stall the daemon.
-pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentExit>> {
+pub(super) fn follow(host: &HostHandle, setup: Setup) -> io::Result<oneshot::Receiver<ParentExit>> {
     let (exit, exited) = oneshot::channel();
     let (revisions, sent_revision) = watch::channel(0);
     let (runtime, handle, events) = (Handle::current(), host.clone(), host.subscribe());
@@ -148,9 +175,10 @@ pub(super) fn follow(host: &HostHandle) -> io::Result<oneshot::Receiver<ParentEx
         .spawn(move || send_events(&runtime, &handle, events, &revisions))?;
     let (runtime, host, keep_alives) = (Handle::current(), host.clone(), watch::Sender::new(()));
     runtime.spawn(watch_parent(host.clone(), keep_alives.subscribe()));
-    thread::Builder::new()
-        .name("stdio".to_owned())
-        .spawn(move || exit.send(handle_messages(&runtime, &host, &keep_alives, sent_revision)))?;
+
+    let queries = endpoints::start(runtime.clone(), host.clone())?;
+    let inbox = Inbox { runtime, host, setup: Arc::new(setup), keep_alives, queries, sent_revision };
+    thread::Builder::new().name("stdio".to_owned()).spawn(move || exit.send(handle_messages(inbox)))?;
     Ok(exited)
 }
 
@@ -218,12 +246,9 @@ async fn watch_parent(host: HostHandle, mut keep_alives: watch::Receiver<()>) {
     }
 }
 
-fn handle_messages(
-    runtime: &Handle,
-    host: &HostHandle,
-    keep_alives: &watch::Sender<()>,
-    mut sent_revision: watch::Receiver<u64>,
-) -> ParentExit {
+fn handle_messages(inbox: Inbox) -> ParentExit {
+    let Inbox { runtime, host, setup, keep_alives, queries, mut sent_revision } = inbox;
+    let host = &host;
     let unknown_warning = Once::new();
     while let Ok(line) = read_line()
         && !line.is_empty()
@@ -248,6 +273,15 @@ fn handle_messages(
                 let revision = host.members().revision;
                 drop(runtime.block_on(sent_revision.wait_for(|sent| *sent >= revision)));
                 drop(send(&json!({ "type": "updated", "error": error })));
+            }
+            Ok(Message::Ready { ready }) => host.engine.set_ready(ready),
+            Ok(Message::Watch(query)) => drop(queries.send(query)),
+            Ok(Message::Command { id, arguments }) => {
+                // It can take seconds, during which the other messages have to go on.
+                let (handle, host, setup) = (runtime.clone(), host.clone(), Arc::clone(&setup));
+                runtime.spawn_blocking(move || {
+                    send(&handle.block_on(command::run(host, &setup, id, &arguments)))
+                });
             }
             Ok(Message::Ping) => {
                 if runtime.block_on(host.engine.is_alive()) {

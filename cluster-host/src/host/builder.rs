@@ -75,6 +75,7 @@ pub(crate) struct HostBuilder {
     incarnation: Option<u64>,
     members: Vec<Member>,
     update: NodeUpdate,
+    is_unready: bool,
     /// Only a sidecar has them.
     hold_paths: Option<HoldPaths>,
     default_state_directory: Option<PathBuf>,
@@ -131,6 +132,13 @@ impl HostBuilder {
         self
     }
 
+    /// Sets whether the application starts out ready, as it does by default.
+    #[must_use]
+    pub(crate) fn ready(mut self, is_ready: bool) -> Self {
+        self.is_unready = !is_ready;
+        self
+    }
+
     /// Marks the application as independent of this process. If it passes its health check, it stays a member when the
     /// host stops. Only such a host can be held.
     #[must_use]
@@ -171,6 +179,7 @@ impl HostBuilder {
             .with_restored(restored)
             .with_incarnation(self.incarnation)
             .with_update(self.update)
+            .with_ready(!self.is_unready)
             .with_sidecar(holds.is_some())
             .with_hold(holds.as_ref().and_then(|holds| holds.service.reason()))
             .with_machine_hold(holds.as_ref().and_then(|holds| holds.machine.reason()))

@@ -2,12 +2,16 @@
 
 use std::path::Path;
 
+use cluster_client::Instance;
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, config::key_path};
 
 use super::report::{Phase, Report};
 use crate::{
-    cli::permissions::is_world_writable,
+    cli::{
+        permissions::is_world_writable,
+        stdio::start::{self, Settings},
+    },
     config::{self, Diagnostic, DiagnosticOrigin, LoadedConfig},
     platform,
     text::count,
@@ -16,8 +20,41 @@ use crate::{
 /// The maximum number of errors to report.
 const ERRORS_MAX: usize = 16;
 
-/// Loads a config file, or returns `None` if it has errors. Topologies whose plugins report errors are left out.
+/// Where the configuration comes from.
+pub(super) enum Source<'a> {
+    File(&'a Path),
+    /// The parent process of `run --stdio`.
+    Parent(Settings),
+}
+
+/// Loads the configuration, or returns `None` if it has errors.
 pub(super) fn check(
+    source: &Source<'_>,
+    instance: Option<&Instance>,
+    registry: &mut PluginRegistry,
+    report: &mut Report,
+) -> Option<LoadedConfig> {
+    match source {
+        Source::File(path) => {
+            check_file(path, config::service_of(instance, path).as_deref(), registry, report)
+        }
+        Source::Parent(settings) => {
+            let loaded =
+                start::load(settings, registry).inspect_err(|errors| add_all(report, errors)).ok()?;
+            add_all(report, &loaded.plugin_errors);
+            // Only the parent process can judge whether topologies are missing, because it may run some itself.
+            let mut warnings = config::warnings(&loaded);
+            warnings.retain(|warning| warning.path != "topologies");
+            add_all(report, &warnings);
+            report
+                .add(Phase::Config, Check::pass("config", count(loaded.config.topologies.len(), "topology")));
+            Some(loaded)
+        }
+    }
+}
+
+/// Topologies whose plugins report errors are left out.
+fn check_file(
     path: &Path,
     service: Option<&str>,
     registry: &mut PluginRegistry,

@@ -15,6 +15,7 @@ use super::{
     report::{Entry, Phase, Report},
 };
 use crate::{
+    cli::output::quoted,
     config::LoadedConfig,
     net::{host_and_port, neighbor_table_warning},
     text::{few, joined, prefixed},
@@ -22,6 +23,8 @@ use crate::{
 
 /// The maximum number of members to fetch details for.
 const EXPLAINED_MAX: usize = 256;
+/// The daemon's own checks that still matter with `--node`. The others are about other members, or about none.
+const CHECKS_FOR_ONE_NODE: [&str; 3] = ["health", "isolated", "local node"];
 
 /// What the daemon knows about the members. It's empty if the daemon is skipped, unreachable, or that of another node.
 #[derive(Default)]
@@ -88,13 +91,13 @@ impl Daemon {
             return Ok(Self::default());
         }
 
-        let daemon = Self { explanations: explain(client, &list.members).await, members: list.members };
+        let daemon = Self { explanations: explain(client, args, &list.members).await, members: list.members };
         let secrets = client.secrets().await?;
         let Status { checks: mut status, requested_services, .. } = client.status().await?;
 
         let check = match loaded {
-            Some(loaded) => check_config(client, loaded, &status).await,
-            None => Check::pass("daemon", format!("it responds at {address}")),
+            Some(loaded) if !args.stdio => check_config(client, loaded, &status).await,
+            _ => Check::pass("daemon", format!("it responds at {address}")),
         };
         report.add(Phase::Daemon, check);
         if daemon.local_node().is_none() {
@@ -106,8 +109,11 @@ impl Daemon {
                 |name: &TopologyName| loaded.config.topologies.contains_key(name) && args.selects(name);
             status.retain(|check| check.topology.as_ref().is_none_or(is_selected));
         }
+        if args.node.is_some() {
+            status.retain(|check| CHECKS_FOR_ONE_NODE.contains(&check.name.as_str()));
+        }
         report.entries.extend(status.into_iter().filter_map(status_entry));
-        check_secrets(&secrets, report);
+        check_secrets(&secrets, args.node.as_ref(), report);
 
         if let Some(loaded) = loaded
             && let Some(detector) = &loaded.config.failure_detector
@@ -148,6 +154,27 @@ impl Daemon {
         addresses.filter(|ip| !is_own(*ip)).map(|ip| ip.to_string())
     }
 
+    pub(super) fn has_member(&self, node: &NodeName) -> bool {
+        self.members.iter().any(|member| member.name == *node)
+    }
+
+    /// Returns the daemon's verdict on the node that `--node` names.
+    pub(super) fn check_member(&self, node: &NodeName) -> Check {
+        let Some(member) = self.members.iter().find(|member| member.name == *node) else {
+            let fix = format!(
+                "run 'cluster-host explain {}' for its last events and similar names",
+                quoted(node.as_str())
+            );
+            return Check::fail("member", "the daemon has no such member", fix);
+        };
+        let details = format!("it is {}{}", member.state, prefixed(": ", member.reason.as_ref()));
+        if member.is_up() {
+            return Check::pass("member", details);
+        }
+        let help = member.reason.as_ref().and_then(Reason::help);
+        Check::fail("member", details, help.unwrap_or("run 'cluster-host status' on its machine"))
+    }
+
     /// Returns a failed check if the connection to a node is down.
     pub(super) fn check_connection(&self, node: &NodeName) -> Option<Check> {
         let explanation = self.explanations.get(node)?;
@@ -167,8 +194,13 @@ impl Daemon {
     }
 }
 
-async fn explain(client: &Client, members: &[Arc<Member>]) -> BTreeMap<NodeName, Explanation> {
-    let mut others: Vec<_> = members.iter().filter(|member| !member.is_self).collect();
+async fn explain(
+    client: &Client,
+    args: &DoctorArgs,
+    members: &[Arc<Member>],
+) -> BTreeMap<NodeName, Explanation> {
+    let mut others: Vec<_> =
+        members.iter().filter(|member| !member.is_self && args.selects_node(&member.name)).collect();
     others.sort_by_key(|member| member.is_up());
 
     let mut explanations = BTreeMap::new();
@@ -235,9 +267,10 @@ fn status_entry(StatusCheck { name, topology, result, message, help, .. }: Statu
 }
 
 /// Detects an unfinished secret rotation. Daemons that don't answer are covered by other checks.
-fn check_secrets(holders: &[SecretHolder], report: &mut Report) {
+fn check_secrets(holders: &[SecretHolder], only: Option<&NodeName>, report: &mut Report) {
     let Some(own) = holders.first() else { return };
-    let differing = holders.iter().filter(|it| !it.secrets.is_empty() && it.secrets != own.secrets);
+    let selected = holders.iter().filter(|it| only.is_none_or(|node| it.daemon == node.as_str()));
+    let differing = selected.filter(|it| !it.secrets.is_empty() && it.secrets != own.secrets);
     let names = few(differing.map(|holder| &holder.daemon));
     if !names.is_empty() {
         let details = format!("these daemons hold different secrets from this one: {names}");

@@ -7,8 +7,6 @@
 //! None of the checks needs the daemon: each strategy runs on its own, and strategies and connectors bring their own
 //! checks. They announce nothing and leave no connection open.
 
-use std::path::Path;
-
 use anyhow::{Result, ensure};
 use cluster_client::Instance;
 use cluster_loader::PluginRegistry;
@@ -16,35 +14,38 @@ use cluster_sdk::Check;
 use futures_util::future::join_all;
 
 use super::{
-    DoctorArgs, configuration,
+    DoctorArgs,
+    configuration::{self, Source},
     daemon::Daemon,
     machine,
     report::{Entry, Phase, Report},
     topology::TopologyCheck,
 };
-use crate::{config::service_of, text::joined};
+use crate::text::joined;
 
-/// Runs the checks. Without `config`, only the running daemon is checked, as the Elixir package's has no file.
+/// Runs the checks. Without a configuration, only the running daemon is checked.
 pub(super) async fn examine(
     args: &DoctorArgs,
     instance: Option<&Instance>,
-    config: Option<&Path>,
+    source: Option<Source<'_>>,
     registry: &mut PluginRegistry,
 ) -> Result<Report> {
     let mut report = Report::default();
-    let Some(config) = config else {
+    let Some(source) = source else {
         let daemon = Daemon::check(args, instance, None, &mut report).await;
         for node in daemon.explanations.keys() {
             if let Some(check) = daemon.check_connection(node) {
                 report.add_for_node(node, Phase::Topologies, check);
             }
         }
+        if let Some(node) = &args.node {
+            report.add_for_node(node, Phase::Services, daemon.check_member(node));
+        }
         report.add(Phase::Rest, Check::skipped("other checks", "they need --config"));
         return Ok(report);
     };
 
-    let service = service_of(instance, config);
-    let Some(loaded) = &configuration::check(config, service.as_deref(), registry, &mut report) else {
+    let Some(loaded) = &configuration::check(&source, instance, registry, &mut report) else {
         report.add(Phase::Rest, Check::skipped("other checks", "they need a valid configuration"));
         return Ok(report);
     };
@@ -77,6 +78,12 @@ pub(super) async fn examine(
         for entry in check.report.entries {
             report.entries.push(Entry { topology: Some(check.name.clone()), ..entry });
         }
+    }
+
+    if let Some(node) = &args.node
+        && !args.without_daemon
+    {
+        report.add_for_node(node, Phase::Services, daemon.check_member(node));
     }
 
     let hosts = nodes.iter().flatten().map(|node| node.host().to_owned());

@@ -190,6 +190,27 @@ pub(super) async fn check_seeds(config: &Config, seeds: &[String], report: &mut 
     }
 }
 
+/// Pings a node that isn't a member, at the host in its name.
+pub(super) async fn check_stranger(config: &Config, node: &NodeName, report: &mut Report) {
+    let Some(detector) = &config.failure_detector else { return };
+    let port = detector.port.get();
+    let address = resolve(node.host()).await.ok().and_then(|addresses| addresses.first().copied());
+    let peers = BTreeMap::from_iter(address.map(|ip| (node.clone(), SocketAddr::new(ip, port))));
+
+    // The config check has already reported a secret that can't be read.
+    let Ok(results) = test_paths(&detector.options(), &config.cluster, None, &peers).await else { return };
+    let found = results.get(node).map_or(Some(Cause::NoAddress), |(paths, port)| cause(paths, *port, None));
+    let check = match found.map(|cause| cause.reason(detector, port, false)) {
+        Some(reason) => Check::fail(NAME, reason.message(), reason.help().unwrap_or_default()),
+        None => Check::warn(
+            NAME,
+            "its daemon answers, and has this cluster's name and secret",
+            "to make it a member, give it a seed of this cluster, and the same name for the topology",
+        ),
+    };
+    report.add_for_node(node, Phase::Discovery, check);
+}
+
 fn cause(paths: &Paths, port: Option<PortState>, liveness: Option<Liveness>) -> Option<Cause> {
     if paths.outbound.is_empty() {
         return Some(match (&paths.other_node, port) {

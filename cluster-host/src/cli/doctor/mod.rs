@@ -24,13 +24,17 @@ use cluster_core::{NodeName, TopologyName};
 use cluster_sdk::{CheckResult, ConfigDuration};
 use serde_json::json;
 
-use self::report::{Entry, Report};
+use self::{
+    configuration::Source,
+    report::{Entry, Report},
+};
 use super::{
     ApiArgs, Exit,
     logging::{self, LogLevel},
     machine::{Machine, check_found_file, local_file, unnamed_file_error},
     output::{Colour, Table, plain, plain_lines, print_json},
     plugins::{self, DirectoryArgs},
+    stdio,
 };
 use crate::clock;
 
@@ -43,7 +47,7 @@ Examples:
   cluster-host doctor
   cluster-host doctor --config cluster.toml --topology shop --node app@10.0.0.7
   cluster-host doctor --config cluster.toml --without-daemon --json    # before the first start
-  cluster-host doctor --api unix:/run/shop.sock    # a daemon without a file, as in Elixir
+  bin/shop rpc 'ClusterHost.command(\"doctor\")'    # in an Elixir release
 
 Exit codes: 0 no check failed, 1 a check failed, 2 wrong usage.";
 
@@ -54,6 +58,9 @@ pub(super) struct DoctorArgs {
     /// Configuration file (TOML) [default: that of the running daemon, or cluster.toml]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Read the configuration from standard input, as `run --stdio` does
+    #[arg(long, conflicts_with = "config")]
+    stdio: bool,
     #[command(flatten)]
     directory: DirectoryArgs,
     /// Check only this topology
@@ -83,6 +90,11 @@ impl DoctorArgs {
     fn selects(&self, topology: &TopologyName) -> bool {
         self.topology.as_ref().is_none_or(|requested| requested == topology.as_str())
     }
+
+    /// Whether `--node` leaves this node in.
+    fn selects_node(&self, node: &NodeName) -> bool {
+        self.node.as_ref().is_none_or(|requested| requested == node)
+    }
 }
 
 pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode> {
@@ -90,18 +102,17 @@ pub(super) fn doctor(args: &DoctorArgs, out: &mut dyn Write) -> Result<ExitCode>
     let machine = Machine::find(args.api.address.clone(), args.api.instance.as_ref())?;
     let given = args.config.as_deref();
     machine.refuse_root(given)?;
-    let found = if given.is_none() { default_config(args, &machine)? } else { None };
+    let found = if given.is_none() && !args.stdio { default_config(args, &machine)? } else { None };
 
     let config = given.or(found.as_deref());
-    ensure!(
-        config.is_some() || (args.topology.is_none() && args.node.is_none()),
-        "--topology and --node need --config"
-    );
+    let source =
+        if args.stdio { Some(Source::Parent(stdio::read_settings()?)) } else { config.map(Source::File) };
+    ensure!(source.is_some() || args.topology.is_none(), "--topology needs --config");
 
     // A problem with the plugin directory is only reported if a topology needs a plugin.
     let mut registry = plugins::scan(&args.directory, &machine, config)?;
     let runtime = clock::runtime()?;
-    let examined = runtime.block_on(examine::examine(args, machine.instance.as_ref(), config, &mut registry));
+    let examined = runtime.block_on(examine::examine(args, machine.instance.as_ref(), source, &mut registry));
     // A hostname lookup may still be hanging, so don't wait for it.
     runtime.shutdown_background();
     let mut report = examined?;

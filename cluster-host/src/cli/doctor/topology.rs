@@ -3,9 +3,10 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
+    sync::Arc,
 };
 
-use cluster_core::{Node, NodeName, TopologyName};
+use cluster_core::{Member, Node, NodeName, TopologyName};
 use cluster_loader::{DryRun, PluginHandle, PluginRegistry};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
@@ -15,7 +16,7 @@ use super::{
     DoctorArgs,
     daemon::Daemon,
     discovery::Discovery,
-    failure_detector::check_seeds,
+    failure_detector::{check_seeds, check_stranger},
     member::unknown_node,
     report::{Phase, Report},
     resolve::resolve,
@@ -73,7 +74,15 @@ impl TopologyCheck<'_> {
             // Seeds aren't members, and their names may be made up.
             seeds.extend(std::mem::take(&mut nodes).values().flat_map(seed_addresses).map(str::to_owned));
         }
-        check_seeds(&self.loaded.config, &seeds, &mut self.report).await;
+        match &self.args.node {
+            None => check_seeds(&self.loaded.config, &seeds, &mut self.report).await,
+            // No source can say whether it should be here, so ask the node itself.
+            Some(node) if topology.has_seeds() && !self.daemon.has_member(node) => {
+                check_stranger(&self.loaded.config, node, &mut self.report).await;
+            }
+            Some(_) => {}
+        }
+        nodes.retain(|name, _| self.args.selects_node(name));
 
         let allow = topology.allow();
         let excluded =
@@ -114,7 +123,7 @@ impl TopologyCheck<'_> {
 
     /// Adds the daemon's members to the discovered nodes, and removes the local node.
     fn add_members(&self, nodes: &mut Nodes) {
-        for member in self.daemon.members_of(self.name) {
+        for member in self.members() {
             let node = Node::new(member.name.clone());
             let node = member.addresses.iter().fold(node, |node, address| node.address(address));
             nodes
@@ -183,6 +192,7 @@ impl TopologyCheck<'_> {
         let nodes = result.discovered.map(|view| view.nodes).unwrap_or_default();
         if let Some(node) = &self.args.node
             && own != Some(node)
+            && !self.topology.has_seeds()
         {
             if nodes.contains_key(node) {
                 let check = Check::pass("discovery", format!("{strategy} finds it"));
@@ -210,10 +220,7 @@ impl TopologyCheck<'_> {
         for name in nodes.keys() {
             let has_cause =
                 self.report.with_result(CheckResult::Fail).any(|it| it.node.as_ref() == Some(name));
-            if self.is_requested(name)
-                && !has_cause
-                && let Some(check) = self.daemon.check_connection(name)
-            {
+            if !has_cause && let Some(check) = self.daemon.check_connection(name) {
                 self.report.add_for_node(name, Phase::Connection, check);
             }
         }
@@ -229,7 +236,6 @@ impl TopologyCheck<'_> {
             self.report.add(Phase::Connection, Check::pass("connection", details));
         }
 
-        down.retain(|node| self.is_requested(node.name()));
         let skipped = down.len().saturating_sub(NODES_MAX);
         down.truncate(NODES_MAX);
         let results = join_all(down.iter().map(|node| self.diagnose(connector, Some(node)))).await;
@@ -244,8 +250,9 @@ impl TopologyCheck<'_> {
         }
     }
 
-    fn is_requested(&self, node: &NodeName) -> bool {
-        self.args.node.as_ref().is_none_or(|requested| requested == node)
+    /// Returns the daemon's members in this topology, as far as `--node` selects them.
+    fn members(&self) -> impl Iterator<Item = &Arc<Member>> {
+        self.daemon.members_of(self.name).filter(|member| self.args.selects_node(&member.name))
     }
 }
 

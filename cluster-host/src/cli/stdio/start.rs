@@ -1,11 +1,14 @@
 //! Startup of `run --stdio`: checking the configuration, and detecting when the first connection attempts are done.
 
-use std::time::{Duration, Instant};
+use std::{
+    fmt,
+    time::{Duration, Instant},
+};
 
 use cluster_core::{ConnectionState, Health, Snapshot, TopologyStatus};
 use cluster_loader::{PluginRegistry, connectors::stdio::send};
 use cluster_sdk::config::key_path;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tracing::warn;
 
@@ -15,8 +18,20 @@ use crate::config::{self, Diagnostic, LoadedConfig};
 const HEARTBEAT_ANSWERS: Duration = Duration::from_millis(100);
 
 /// The path to an option, such as `["topologies", "shop", "config", "port"]`.
-#[derive(Debug, Deserialize)]
-pub(in crate::cli) struct OptionPath(Vec<String>);
+#[derive(Debug, Clone, Serialize, Deserialize)]
+struct OptionPath(Vec<String>);
+
+/// The part of the first line that configures the daemon. `Debug` hides it, because it contains secrets.
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::cli) struct Settings {
+    /// The configuration, with the same keys as the config file.
+    config: Value,
+    /// Options to drop if they cause an error.
+    #[serde(default)]
+    optional: Vec<OptionPath>,
+    /// Whether the parent process is an Erlang node.
+    erlang: Option<bool>,
+}
 
 /// Detects when every topology has answered and every node has had its first connection attempt.
 #[derive(Debug, Default)]
@@ -27,15 +42,16 @@ pub(super) struct FirstRound {
 
 /// Checks a configuration. If an option in `optional` causes an error, it is dropped with a warning.
 pub(in crate::cli) fn load(
-    mut config: Value,
-    mut optional: Vec<OptionPath>,
+    settings: &Settings,
     registry: &mut PluginRegistry,
 ) -> Result<LoadedConfig, Vec<Diagnostic>> {
+    let Settings { mut config, mut optional, erlang } = settings.clone();
     let mut ignored = Vec::new();
     // Parsing stops at the first error, so one pass is not enough.
     loop {
         let errors = match config::check_json(config.clone(), registry) {
-            Ok(loaded) => {
+            Ok(mut loaded) => {
+                loaded.config.is_parent_erlang = erlang;
                 for (option, details) in ignored {
                     warn!(%option, %details, "option is ignored");
                 }
@@ -70,6 +86,12 @@ pub(in crate::cli) fn send_errors(errors: &[Diagnostic]) -> std::io::Result<()> 
 fn without_file(error: &Diagnostic) -> String {
     let line = error.to_string();
     line.strip_prefix(&format!("{}: ", error.file.display())).unwrap_or(&line).to_owned()
+}
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Settings").finish_non_exhaustive()
+    }
 }
 
 impl OptionPath {

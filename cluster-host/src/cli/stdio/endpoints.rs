@@ -1,0 +1,73 @@
+//! Sends the parent process the endpoints that it has asked for, and each change to them.
+
+use std::{io, thread};
+
+use cluster_core::{Endpoints, ServiceQuery, Unknown};
+use cluster_loader::connectors::stdio::send;
+use futures_util::{
+    StreamExt as _,
+    stream::{self, BoxStream, SelectAll},
+};
+use serde::{Deserialize, Serialize};
+use tokio::{runtime::Handle, sync::mpsc};
+
+use crate::host::HostHandle;
+
+/// A `watch` message. Each answer repeats it, so that the parent process can tell its queries apart.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Query {
+    service: String,
+    /// The parameters of `/v1/endpoints`.
+    #[serde(default)]
+    parameters: Vec<(String, String)>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(tag = "type", rename = "endpoints")]
+struct Answer {
+    #[serde(flatten)]
+    query: Query,
+    #[serde(flatten)]
+    outcome: Outcome,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Outcome {
+    List(Endpoints),
+    Unknown(String),
+    Invalid(String),
+}
+
+/// Starts the thread that sends the answers. While the parent process doesn't read, it skips to the latest ones.
+pub(super) fn start(runtime: Handle, host: HostHandle) -> io::Result<mpsc::UnboundedSender<Query>> {
+    let (sender, mut queries) = mpsc::unbounded_channel();
+    let send_answers = async move {
+        let mut all = SelectAll::new();
+        loop {
+            tokio::select! {
+                Some(query) = queries.recv() => all.push(answers(&host, query)),
+                Some(answer) = all.next() => send(&answer)?,
+                else => return io::Result::Ok(()),
+            }
+        }
+    };
+    thread::Builder::new()
+        .name("stdio endpoints".to_owned())
+        .spawn(move || runtime.block_on(send_answers))?;
+    Ok(sender)
+}
+
+fn answers(host: &HostHandle, query: Query) -> BoxStream<'static, Answer> {
+    let outcomes = match ServiceQuery::from_parameters(&query.service, &query.parameters) {
+        Ok(valid) => host.engine.follow(valid).map(|update| Outcome::from(update.result.clone())).boxed(),
+        Err(error) => stream::iter([Outcome::Invalid(error.to_string())]).boxed(),
+    };
+    outcomes.map(move |outcome| Answer { query: query.clone(), outcome }).boxed()
+}
+
+impl From<Result<Endpoints, Unknown>> for Outcome {
+    fn from(result: Result<Endpoints, Unknown>) -> Self {
+        result.map_or_else(|unknown| Self::Unknown(unknown.to_string()), Self::List)
+    }
+}
