@@ -1,7 +1,11 @@
 //! `cluster-host explain`: a node's state in one sentence, followed by the details.
 
+mod history;
+
 use std::{
+    collections::BTreeSet,
     io::{self, Write},
+    net::IpAddr,
     sync::Arc,
     time::SystemTime,
 };
@@ -10,19 +14,20 @@ use anyhow::anyhow;
 use clap::Args;
 use cluster_client::{Client, Topology, encode};
 use cluster_core::{
-    Attempt, ConnectionDetails, ConnectionState, Explanation, Health, Member, MemberState, NodeName,
-    Obstacle, Reason, ReportDetails, Suspicion,
+    Attempt, ConnectionDetails, ConnectionState, Event, Explanation, Health, Member, MemberState, NodeName,
+    Obstacle, Reason, ReportDetails, Suspicion, TopologyName, host_and_port,
 };
 use libcluster::engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,
-    output::{Colour, age, cause, count, due, missing_text, pairs, plain, until},
+    output::{Colour, age, cause, count, due, missing_text, pairs, plain, quoted, until},
     print_error, print_response,
 };
 use crate::{
     clock,
     host::HostHandle,
+    status::history::last_events,
     text::{joined, prefixed},
 };
 
@@ -35,16 +40,18 @@ const SIMILARITY_MIN: f64 = 0.75;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The first line is the answer. Below it are the topologies that report the node, its connections,
-and the result of each recent connection attempt.
+the result of each recent connection attempt, and its last events. Those remain after it has left.
+For an address, each node that is or was there is explained.
 
 Examples:
   cluster-host explain app@10.0.0.7
+  cluster-host explain 10.0.0.7
   cluster-host explain app@10.0.0.7 --json")]
 pub(super) struct ExplainArgs {
-    /// Node name: name@host
+    /// Node name, such as app@10.0.0.7, or just an address
     #[arg(value_name = "NODE")]
     node: String,
-    /// Print one JSON object
+    /// Print one JSON object for each member
     #[arg(long)]
     json: bool,
     #[command(flatten)]
@@ -53,27 +60,89 @@ pub(super) struct ExplainArgs {
 
 pub(super) async fn run(args: ExplainArgs, out: &mut dyn Write) -> Result<Exit, CommandError> {
     let client = args.api.client().await?;
-    check_name(&client, &args.node).await?;
-    let response = match client.get(&format!("/v1/members/{}", encode(&args.node))).await {
+    let events = client.last_events(&args.node).await?.events;
+    let members = client.members().await?;
+
+    let nodes = nodes_meant(&args.node, members.members.iter(), &events);
+    if nodes.is_empty() && host_and_port(&args.node).0.parse::<IpAddr>().is_ok() {
+        print_error(&format!(
+            "no node is at {}, and no event mentions one; see 'cluster-host members'",
+            args.node
+        ));
+        return Ok(Exit::Negative);
+    }
+    if nodes.is_empty() {
+        check_name(&client, &args.node).await?;
+    }
+
+    let mut is_any_known = false;
+    for (index, node) in nodes.iter().enumerate() {
+        if index > 0 && !args.json {
+            writeln!(out)?;
+        }
+        is_any_known |= explain_node(&client, node, &events, args.json, out).await?;
+    }
+    if members.isolated && is_any_known && !args.json {
+        writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
+    }
+    Ok(Exit::success_if(is_any_known))
+}
+
+/// Returns the node that the user has named, or those that are or were at the address that they have given.
+fn nodes_meant<'a>(
+    text: &str,
+    members: impl Iterator<Item = &'a Arc<Member>>,
+    events: &[Event],
+) -> BTreeSet<NodeName> {
+    if let Ok(name) = NodeName::try_new(text) {
+        return BTreeSet::from([name]);
+    }
+    let present = members.filter(|member| member.is_at(text)).map(|member| member.name.clone());
+    present.chain(events.iter().filter_map(|event| event.node.clone())).collect()
+}
+
+/// Explains one node. Returns whether the daemon still knows it.
+async fn explain_node(
+    client: &Client,
+    node: &NodeName,
+    events: &[Event],
+    json: bool,
+    out: &mut dyn Write,
+) -> Result<bool, CommandError> {
+    let (now, colour) = (clock::now().wall, Colour::detect());
+    let response = match client.get(&format!("/v1/members/{}", encode(node.as_str()))).await {
         Err(error) if error.status() == Some(404) => {
-            let hint = hint(&client, &args.node).await?;
-            print_error(&format!("{}{hint}\n{}", error.message, unknown(&client, &args.node).await?));
-            return Ok(Exit::Negative);
+            match history::departure(node, events, now) {
+                Some(departure) if json => print_error(&departure),
+                Some(departure) => {
+                    writeln!(out, "{}", colour.bold(&departure))?;
+                    history::print(out, node, events, now, colour)?;
+                }
+                None => {
+                    let hint = hint(client, node.as_str()).await?;
+                    print_error(&format!(
+                        "{}{hint}\n{}",
+                        error.message,
+                        unknown(client, node.as_str()).await?
+                    ));
+                }
+            }
+            return Ok(false);
         }
         response => response?,
     };
-    if args.json {
-        return print_response(out, &response);
+    if json {
+        print_response(out, &response)?;
+        return Ok(true);
     }
 
     let known: Explanation = response.json()?;
-    print(out, &known, &client.topologies().await?.topologies, clock::now().wall, Colour::detect())?;
+    print(out, &known, &client.topologies().await?.topologies, now, colour)?;
+    history::print(out, node, events, now, colour)?;
     if known.member.is_none() {
-        writeln!(out, "\n{}", unknown(&client, &args.node).await?)?;
-    } else if client.members().await?.isolated {
-        writeln!(out, "\nisolated: {ISOLATED_HELP}")?;
+        writeln!(out, "\n{}", unknown(client, node.as_str()).await?)?;
     }
-    Ok(Exit::Success)
+    Ok(true)
 }
 
 /// Returns what the command would print about a node, without connecting to the daemon.
@@ -82,12 +151,17 @@ pub(super) async fn explain(host: &HostHandle, node: &str) -> String {
         Ok(name) => name,
         Err(error) => return error.to_string(),
     };
-    let (known, now) = (host.engine.explain(name).await, clock::now().wall);
+    let (known, now) = (host.engine.explain(name.clone()).await, clock::now().wall);
+    let events = last_events(host.engine.log(), node);
+
     let mut text = Vec::new();
     // Writing to memory cannot fail.
     if let Some(known) = &known {
         drop(print(&mut text, known, &host.topologies(), now, Colour::Off));
+    } else if let Some(departure) = history::departure(&name, &events, now) {
+        drop(writeln!(text, "{departure}"));
     }
+    drop(history::print(&mut text, &name, &events, now, Colour::Off));
     if known.is_none_or(|known| known.member.is_none()) {
         let members: Vec<_> = host.members().members.values().cloned().collect();
         text.extend(surroundings(node, &host.topologies(), &members, now).bytes());
@@ -102,7 +176,7 @@ async fn unknown(client: &Client, node: &str) -> Result<String, CommandError> {
     let surroundings = surroundings(node, &topologies, &members, clock::now().wall);
     Ok(format!(
         "{surroundings}run 'cluster-host doctor --config FILE --node {}' to look for the cause",
-        plain(node)
+        quoted(node)
     ))
 }
 
@@ -199,6 +273,9 @@ pub(super) fn print(
             }
         }
     }
+    if is_left_out(known, topologies) {
+        writeln!(out, "\nIt takes no Erlang connections, so it isn't dialed.")?;
+    }
     print_failure_detector(out, known, now)?;
     if let Some(obstacles) = &known.disconnect_obstacles {
         writeln!(out, "\ndisconnect_after\n  {}in effect", if obstacles.is_empty() { "" } else { "not " })?;
@@ -219,6 +296,15 @@ pub(super) fn print(
         print_connection(out, connection, now, colour)?;
     }
     Ok(())
+}
+
+/// Whether a topology has a connector, but doesn't use it for this node.
+fn is_left_out(known: &Explanation, topologies: &[Topology]) -> bool {
+    let has_connector = |name: &TopologyName| {
+        topologies.iter().any(|it| it.name == *name && it.connector_isolation.is_some())
+    };
+    let mut reports = known.member.iter().flat_map(|member| member.topologies.iter());
+    reports.any(|report| report.connection == ConnectionState::None && has_connector(&report.name))
 }
 
 fn print_failure_detector(out: &mut dyn Write, known: &Explanation, now: SystemTime) -> io::Result<()> {
