@@ -1,5 +1,7 @@
 //! `cluster-host drain`, `hold` and `attributes`, which change the local nodes.
 
+mod unheld;
+
 use std::io::{self, Write};
 
 use clap::Args;
@@ -43,7 +45,8 @@ pub(super) struct DrainArgs {
 #[command(after_help = "\
 A hold has the effect of a drain, but outlasts restarts and reboots. Without --instance, it covers
 the whole machine, including services that start later. A service only gets traffic while it isn't
-held, its machine isn't held, and it isn't drained.
+held, its machine isn't held, and it isn't drained. Elixir and Rust nodes can't read the machine's
+hold, so the command names those that still serve.
 
 Examples:
   cluster-host hold --reason 'replacing a disk'
@@ -149,8 +152,14 @@ async fn hold_machine(
 
     // One daemon would do. But if we ask them all, they have followed by the time we exit, even if the disk has failed.
     let results = join_all(running.iter().map(|daemon| set_machine_hold(daemon, reason))).await;
+    let serving = if reason.is_some() { unheld::find(&running).await } else { Vec::new() };
     if results.iter().any(Result::is_ok) {
-        writeln!(out, "this machine is {}", if reason.is_some() { "held" } else { "not held" })?;
+        let state = match (reason, serving.is_empty()) {
+            (None, _) => "this machine is not held",
+            (Some(_), true) => "this machine is held",
+            (Some(_), false) => "this machine's daemons are held, but other members on it still serve",
+        };
+        writeln!(out, "{state}")?;
     }
 
     let mut save_error = None;
@@ -172,6 +181,7 @@ async fn hold_machine(
     if reason.is_none() {
         print_remaining(out, left)?;
     }
+    unheld::print(out, &serving)?;
     warn_if_unsaved(save_error.as_deref());
     fail_with_all(errors)?;
     Ok(save_error.is_none())

@@ -3,5 +3,6 @@
 mod discover;
 mod doctor;
 mod exit_codes;
+mod questions;
 mod reference;
 mod status;
