@@ -25,6 +25,7 @@ defmodule ClusterHost do
   | `seeds` | Addresses of a few machines to [join through](#module-seeds). |
   | `cluster` | The cluster's name, such as `"production"`. Required with seeds. |
   | `secret` | A secret from `cluster-host keygen` for the failure detector and `authenticated_gossip`, in place of the cookie. It turns the failure detector on. White space around it is dropped, unless you write `[exact: secret]`. |
+  | `node` | Makes this node an instance of a service, which other services find among their endpoints: `node: [service: "shop", port: 4000]`. |
   | `failure_detector` | With `true`, a dead machine is `:down` after about a second. Its secret defaults to the cookie. A keyword list sets further options: `disconnect_after: 3_000` also closes the connections to that machine, 3 s later. |
   | `readiness` | With `true`, this node keeps the list of `ready_nodes/0`, and is ready only while `ClusterHost.Ready` runs. |
   | `start_timeout` | Longest wait for the first connection attempts and for `:global`, in milliseconds. Default: 10000. With 0, the start does not wait. |
@@ -183,6 +184,32 @@ defmodule ClusterHost do
   @typedoc "A change to `ready_nodes/0`. `nodes` is the whole new list."
   @type ready_event :: %{type: :ready_changed, nodes: [node()]}
 
+  @typedoc "The name of a service."
+  @type service :: String.t() | atom()
+
+  @typedoc """
+  Selects among a service's instances. `tag` is a tag or a role, and they need all of the `attributes`. `prefer: :zone` returns
+  those in this node's zone, or all of them if there are none. With `peers: true`, you get the unhealthy ones too.
+  """
+  @type endpoints_option ::
+          {:tag, String.t() | atom()}
+          | {:attributes, keyword() | map()}
+          | {:prefer, atom() | String.t() | {atom() | String.t(), term()}}
+          | {:peers, boolean()}
+
+  @typedoc "A service's endpoints, with the keys of the HTTP API, or why there is no list."
+  @type endpoints_result ::
+          {:ok, %{endpoints: [endpoint()], stale: boolean(), isolated: boolean(), incomplete: boolean()}}
+          | {:error, {:unknown | :invalid, String.t()}}
+
+  @typedoc "An instance that should receive requests. `address` is `host:port`."
+  @type endpoint :: %{
+          node: String.t(),
+          self: boolean(),
+          address: String.t(),
+          attributes: %{optional(String.t()) => String.t()}
+        }
+
   @typedoc "Whether `disconnect_after` is in effect, and which nodes prevent it."
   @type disconnect_status :: %{
           status: :off | :in_effect | :prevented,
@@ -226,7 +253,7 @@ defmodule ClusterHost do
   # Supervisors and Mix print the message of an exception with a stack trace as plain text.
   defp failure(exception), do: {:error, {exception, [{__MODULE__, :start_link, 1, []}]}}
 
-  @doc "Returns all members, including this node."
+  @doc "Returns the Erlang nodes among the members, including this one. For other services, see `endpoints/2`."
   @spec members(instance()) :: [member()]
   defdelegate members(instance \\ :cluster_host), to: :cluster_host
 
@@ -263,7 +290,44 @@ defmodule ClusterHost do
   @spec subscribe(instance()) :: reference()
   defdelegate subscribe(instance \\ :cluster_host), to: :cluster_host
 
-  @doc "Waits until this number of members is up, including this node. `timeout` is in milliseconds."
+  @doc """
+  Returns the instances of a service that should receive requests, in whatever language it's written.
+
+      {:ok, %{endpoints: [%{address: "10.0.0.7:8080", node: "web@10.0.0.7", ...}], stale: false, ...}} =
+        ClusterHost.endpoints("web", prefer: :zone)
+
+  It reads an ETS table, so you can use it on every request. Only the first call with the same arguments asks the daemon, which
+  keeps the result up to date from then on, for up to 1,024 different queries.
+
+  `stale` means that these are the last known endpoints, as during a network fault or while the daemon restarts. The result is
+  `{:error, {:unknown, text}}` while the daemon can't tell, which isn't the same as an empty list.
+  """
+  @spec endpoints(service(), [endpoints_option()]) :: endpoints_result()
+  defdelegate endpoints(service, options \\ []), to: :cluster_host
+
+  @doc "Like `endpoints/2`, for one of several instances."
+  @spec endpoints(instance(), service(), [endpoints_option()]) :: endpoints_result()
+  defdelegate endpoints(instance, service, options), to: :cluster_host
+
+  @doc """
+  Sends the result of `endpoints/2` to the calling process, now and whenever it changes:
+
+      {:cluster_host, %{type: :endpoints_changed, service: "web", options: [], result: {:ok, %{endpoints: [...], ...}}}}
+
+  Returns a monitor, as `subscribe/1` does.
+  """
+  @spec watch(service(), [endpoints_option()]) :: reference()
+  defdelegate watch(service, options \\ []), to: :cluster_host
+
+  @doc "Like `watch/2`, for one of several instances."
+  @spec watch(instance(), service(), [endpoints_option()]) :: reference()
+  defdelegate watch(instance, service, options), to: :cluster_host
+
+  @doc """
+  Waits until this number of Erlang nodes is connected, including this one. `timeout` is in milliseconds.
+
+  A node counts even if it isn't ready yet, or fails its check. One that is leaving or unreachable doesn't.
+  """
   @spec await_members(instance(), pos_integer(), non_neg_integer()) :: :ok | {:error, :timeout}
   defdelegate await_members(instance \\ :cluster_host, count, timeout), to: :cluster_host
 
@@ -302,4 +366,15 @@ defmodule ClusterHost do
   @doc "Returns a text that explains why a node is, or is not, connected."
   @spec explain(instance(), node()) :: String.t()
   defdelegate explain(instance \\ :cluster_host, node), to: :cluster_host
+
+  @doc """
+  Runs a command of `cluster-host` for this node, and prints its output. It needs no configuration:
+
+      bin/shop rpc 'ClusterHost.command("status")'
+
+  The commands are `status`, `explain`, `doctor`, `members`, `services`, `topologies` and `secrets`, with their usual options.
+  The error is the command's exit code.
+  """
+  @spec command(instance(), String.t()) :: :ok | {:error, pos_integer()}
+  defdelegate command(instance \\ :cluster_host, line), to: :cluster_host
 end

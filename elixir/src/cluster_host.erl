@@ -9,6 +9,7 @@
 -export([child_spec/1, start_link/1, members/0, subscribe/0, await_members/2, explain/1]).
 -export([members/1, subscribe/1, await_members/3, explain/2]).
 -export([drain/0, drain/1, cancel_drain/0, cancel_drain/1, set_attributes/1, set_attributes/2]).
+-export([endpoints/1, endpoints/2, endpoints/3, watch/1, watch/2, watch/3, command/1, command/2]).
 -export([disconnect_status/0, disconnect_status/1, ready_nodes/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, code_change/3, terminate/2]).
 -export_type([options/0, instance/0, member/0, member_topology/0, event_type/0, event/0, ready_event/0]).
@@ -76,8 +77,10 @@
 %% After this number, its last status of `disconnect_after` is out of date.
 -define(STATUS_TICKS_MAX,  3).
 -define(AWAIT_INTERVAL_MS, 50).
-%% Callers of `explain` that wait for an answer. Earlier ones have exceeded their time limit.
--define(EXPLAINING_MAX, 100).
+%% Callers of `explain` and `command` that wait for an answer. Earlier ones have exceeded their time limit.
+-define(ASKING_MAX, 100).
+%% `doctor` gives each of its slow checks 10 s.
+-define(COMMAND_MS_MAX, 120000).
 -define(NOT_RUNNING,    <<"cluster-host does not run: see the log of this node">>).
 
 %% For hot upgrades, `code_change/3` must convert each change of this record, in both directions.
@@ -116,8 +119,8 @@
           directory :: file:filename() | {error, bad_name} | undefined,
           %% Monitors of the subscribers.
           subscribers = #{} :: #{pid() => reference()},
-          %% Callers of `explain` by the name of the node.
-          explaining = [] :: [{binary(), gen_server:from()}],
+          %% Callers of `explain` by the name of the node, and of `command` by the ID of their message.
+          asking = [] :: [{binary() | pos_integer(), gen_server:from()}],
           %% Changes of this node that the process has accepted, for its next start.
           update = #{draining => false, attributes => #{}} :: map(),
           %% Changes without an answer, oldest first. Each caller waits for its answer.
@@ -171,15 +174,78 @@ await_members(Instance, Count, Timeout) ->
 
 
 await_until(Instance, Count, Deadline) ->
-    Up = [ Name || #{name := Name, state := up} <- members(Instance) ],
+    Connected = lists:filter(fun is_connected/1, members(Instance)),
     case erlang:monotonic_time(millisecond) < Deadline of
-        _ when length(Up) >= Count ->
+        _ when length(Connected) >= Count ->
             ok;
         true ->
             timer:sleep(?AWAIT_INTERVAL_MS),
             await_until(Instance, Count, Deadline);
         false ->
             {error, timeout}
+    end.
+
+
+%% A node may wait for its peers before it becomes ready, so waiting for ready ones would block a cold start.
+is_connected(#{state := up}) ->
+    true;
+is_connected(#{reason_code := check_failed, self := IsSelf, topologies := Topologies}) ->
+    IsSelf orelse lists:any(fun(#{connection := Connection}) -> Connection =:= <<"up">> end, Topologies);
+is_connected(_) ->
+    false.
+
+
+%% Returns the instances of a service that should receive requests. Only the first call with these arguments calls a process.
+-spec endpoints(cluster_host_endpoints:service()) -> cluster_host_endpoints:result().
+endpoints(Service) ->
+    endpoints(Service, []).
+
+
+-spec endpoints(cluster_host_endpoints:service(), [cluster_host_endpoints:option()]) -> cluster_host_endpoints:result().
+endpoints(Service, Options) ->
+    endpoints(?MODULE, Service, Options).
+
+
+-spec endpoints(instance(), cluster_host_endpoints:service(), [cluster_host_endpoints:option()]) ->
+          cluster_host_endpoints:result().
+endpoints(Instance, Service, Options) ->
+    cluster_host_endpoints:lookup(Instance, Service, Options).
+
+
+%% Sends the caller the result of `endpoints`, now and after each change. Returns a monitor, as `subscribe` does.
+-spec watch(cluster_host_endpoints:service()) -> reference().
+watch(Service) ->
+    watch(Service, []).
+
+
+-spec watch(cluster_host_endpoints:service(), [cluster_host_endpoints:option()]) -> reference().
+watch(Service, Options) ->
+    watch(?MODULE, Service, Options).
+
+
+-spec watch(instance(), cluster_host_endpoints:service(), [cluster_host_endpoints:option()]) -> reference().
+watch(Instance, Service, Options) ->
+    cluster_host_endpoints:watch(Instance, Service, Options).
+
+
+%% Runs a command of cluster-host for this node, such as `"explain shop@10.0.0.2"`, and prints its output.
+-spec command(unicode:chardata()) -> ok | {error, pos_integer()}.
+command(Line) ->
+    command(?MODULE, Line).
+
+
+-spec command(instance(), unicode:chardata()) -> ok | {error, pos_integer()}.
+command(Instance, Line) ->
+    Arguments = string:lexemes(unicode:characters_to_binary(Line), " "),
+    {Status, Text} =
+        case gen_server:call(cluster_host_instance:server(Instance), {command, Arguments}, ?COMMAND_MS_MAX) of
+            ?NOT_RUNNING -> {3, [?NOT_RUNNING, $\n]};
+            Output -> Output
+        end,
+    io:put_chars(Text),
+    case Status of
+        0 -> ok;
+        _ -> {error, Status}
     end.
 
 
@@ -274,19 +340,28 @@ init({Given, Starter}) ->
           }}.
 
 
-handle_call(members, _From, #state{members = Members} = State) ->
-    {reply, correct(lists:map(fun cluster_host_event:member/1, maps:values(Members)), State), State};
+handle_call(members, _From, State) ->
+    {reply, correct(lists:map(fun cluster_host_event:member/1, erlang_members(State)), State), State};
+handle_call({endpoints, _, _} = Request, From, #state{port = undefined} = State) ->
+    %% The next process is sent all queries.
+    _ = cluster_host_endpoints:handle_call(Request, From, ?NOT_RUNNING),
+    {noreply, State};
+handle_call({endpoints, _, _} = Request, From, State) ->
+    lists:foreach(fun(Message) -> send(Message, State) end, cluster_host_endpoints:handle_call(Request, From, nil)),
+    {noreply, State};
 handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) when is_map_key(Pid, Subscribers) ->
     {reply, ok, State};
 handle_call(subscribe, {Pid, _}, #state{subscribers = Subscribers} = State) ->
     {reply, ok, State#state{subscribers = Subscribers#{Pid => monitor(process, Pid)}}};
 handle_call(disconnect_status, _From, State) ->
     {reply, cluster_host_guard_status:status(State#state.guard), State};
-handle_call({explain, _}, _From, #state{port = undefined} = State) ->
+handle_call({Question, _}, _From, #state{port = undefined} = State) when Question =:= explain; Question =:= command ->
     {reply, ?NOT_RUNNING, State};
-handle_call({explain, Node}, From, #state{explaining = Explaining} = State) ->
-    send(#{type => explain, node => Node}, State),
-    {noreply, State#state{explaining = lists:sublist([{Node, From} | Explaining], ?EXPLAINING_MAX)}};
+handle_call({explain, Node}, From, State) ->
+    {noreply, ask(#{type => explain, node => Node}, {Node, From}, State)};
+handle_call({command, Arguments}, From, State) ->
+    Id = erlang:unique_integer([positive]),
+    {noreply, ask(#{type => command, id => Id, arguments => Arguments}, {Id, From}, State)};
 handle_call({update, _}, _From, #state{port = undefined} = State) ->
     {reply, {error, ?NOT_RUNNING}, State};
 handle_call({update, Update}, From, #state{updating = Updating} = State) ->
@@ -302,6 +377,9 @@ handle_cast({stopping, Node}, #state{members = Members, stopped = Stopped} = Sta
     {noreply, State#state{stopped = Stopped#{Node => true}}};
 handle_cast({ready_changed, Nodes}, State) ->
     broadcast(#{type => ready_changed, nodes => Nodes}, State),
+    {noreply, State};
+handle_cast(child_changed, State) ->
+    announces_readiness(State) andalso send(#{type => ready, ready => cluster_host_ready:is_running()}, State),
     {noreply, State};
 handle_cast(_, State) ->
     {noreply, State}.
@@ -332,7 +410,7 @@ handle_info(tick, State) ->
     erlang:send_after(?TICK_MS, self(), tick),
     report_counts(State),
     Ticked = State#state{ticked = erlang:monotonic_time(millisecond), continued = continued(State)},
-    {noreply, watch(follow_environment(renew_guard(Ticked)))};
+    {noreply, check_answers(follow_environment(renew_guard(Ticked)))};
 %% The distribution was started or stopped, so this node has another name.
 handle_info({nodeup, Node, _}, #state{local = Node} = State) ->
     {noreply, State};
@@ -357,6 +435,7 @@ handle_info({nodedown, Node, Info}, State) ->
     end,
     {noreply, set_setback(atom_to_binary(Node, utf8), true, State)};
 handle_info({'DOWN', _, process, Pid, _}, #state{subscribers = Subscribers} = State) ->
+    cluster_host_endpoints:handle_down(Pid),
     {noreply, State#state{subscribers = maps:remove(Pid, Subscribers)}};
 handle_info(_, State) ->
     {noreply, State}.
@@ -403,12 +482,31 @@ correct(Members, #state{functions = Hidden}) ->
 
 
 %% LiveDashboard shows only what is measured while its page is open, so the counts are sent even if they haven't changed.
-report_counts(#state{members = Members, options = Options, telemetry = Telemetry}) ->
-    States = [ MemberState || #{<<"state">> := MemberState} <- maps:values(Members) ],
+report_counts(#state{options = Options, telemetry = Telemetry} = State) ->
+    States = [ MemberState || #{<<"state">> := MemberState} <- erlang_members(State) ],
     Count = fun(Name) -> length([ same || MemberState <- States, MemberState =:= atom_to_binary(Name, utf8) ]) end,
     Counts = maps:from_list([ {Name, Count(Name)} || Name <- [discovered, up, down, leaving] ]),
     Instance = maps:get(name, cluster_host_secret:reveal(Options), ?MODULE),
     cluster_host_telemetry:notify(Telemetry, members, Counts#{total => length(States)}, #{name => Instance}).
+
+
+erlang_members(#state{members = Members}) ->
+    lists:filter(fun cluster_host_event:is_erlang/1, maps:values(Members)).
+
+
+ask(Message, Caller, #state{asking = Asking} = State) ->
+    send(Message, State),
+    State#state{asking = lists:sublist([Caller | Asking], ?ASKING_MAX)}.
+
+
+answer(Key, Answer, #state{asking = Asking} = State) ->
+    {Answered, Others} = lists:partition(fun({Asked, _}) -> Asked =:= Key end, Asking),
+    reply_to_all(Answered, Answer),
+    State#state{asking = Others}.
+
+
+announces_readiness(#state{options = Options}) ->
+    cluster_host_config:announces_readiness(cluster_host_secret:reveal(Options)).
 
 
 is_alone(#state{options = Options}) ->
@@ -447,16 +545,24 @@ start(#state{members = Members} = State) ->
         Message = cluster_host_config:start_message(Options),
         Port = open_port({spawn_executable, Program}, Settings),
         Resumed = #{incarnation => incarnation(), members => maps:values(Members), update => State#state.update},
-        send_to(Port, maps:merge(Message, Resumed)),
+        send_to(Port, maps:merge(maps:merge(Message, Resumed), readiness(State))),
         cluster_host_keep_alive:start(Port),
         watch_for_outages(Port, Options),
         send_visible_nodes(nodes(), Started#state{port = Port}),
+        lists:foreach(fun(Watch) -> send_to(Port, Watch) end, cluster_host_endpoints:messages()),
         Started#state{port = Port}
     catch
         error:Reason when is_atom(Reason) ->
             restart("cannot start ~ts: ~ts", [Program, file:format_error(Reason)], Started);
         error:Reason ->
             restart("cannot start cluster-host: ~tp", [Reason], Started)
+    end.
+
+
+readiness(State) ->
+    case announces_readiness(State) of
+        true -> #{ready => cluster_host_ready:is_running()};
+        false -> #{}
     end.
 
 
@@ -517,13 +623,14 @@ restart(Format, Arguments, #state{started = Started, restarts = Previous} = Stat
 
 
 %% Closes the standard input of the process, and ends all work for it.
-close(#state{port = Port, requests = Requests, explaining = Explaining} = State) ->
+close(#state{port = Port, requests = Requests, asking = Asking} = State) ->
     try port_close(Port) catch error:badarg -> false end,
     lists:foreach(fun(Pid) -> exit(Pid, kill) end, maps:keys(Requests)),
-    reply_to_all(Explaining, ?NOT_RUNNING),
+    reply_to_all(Asking, ?NOT_RUNNING),
+    cluster_host_endpoints:expire(?NOT_RUNNING),
     reply_to_all(State#state.updating, {error, ?NOT_RUNNING}),
 
-    Idle = State#state{requests = #{}, explaining = [], updating = []},
+    Idle = State#state{requests = #{}, asking = [], updating = []},
     set_obstacles(#{}, Idle#state{port = undefined, line = [], unanswered_ticks = 0}).
 
 
@@ -546,12 +653,12 @@ follow_environment(State) ->
     State.
 
 
-watch(#state{port = undefined} = State) ->
+check_answers(#state{port = undefined} = State) ->
     State;
-watch(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = State) ->
+check_answers(#state{port = Port, unanswered_ticks = ?UNANSWERED_TICKS_MAX} = State) ->
     kill(Port),
     restart("cluster-host did not answer for ~b ms, and was killed", [?UNANSWERED_TICKS_MAX * ?TICK_MS], State);
-watch(#state{unanswered_ticks = Ticks} = State) ->
+check_answers(#state{unanswered_ticks = Ticks} = State) ->
     send(#{type => ping}, State),
     State#state{unanswered_ticks = Ticks + 1}.
 
@@ -605,14 +712,17 @@ handle_message(#{<<"type">> := <<"log">>, <<"level">> := Level, <<"text">> := Te
 handle_message(#{<<"type">> := <<"pong">>} = Message, State) ->
     set_obstacles(Message, State#state{unanswered_ticks = 0});
 handle_message(#{<<"type">> := <<"explanation">>, <<"node">> := Node, <<"text">> := Text}, State) ->
-    {Answered, Explaining} = lists:partition(fun({Name, _}) -> Name =:= Node end, State#state.explaining),
     Hint =
         case is_alone(State) of
             true -> "This node is a cluster of one, because it has no name, or nothing to discover.\n";
             false -> ""
         end,
-    reply_to_all(Answered, iolist_to_binary([Hint, Text])),
-    State#state{explaining = Explaining};
+    answer(Node, iolist_to_binary([Hint, Text]), State);
+handle_message(#{<<"type">> := <<"output">>, <<"id">> := Id, <<"status">> := Status, <<"text">> := Text}, State) ->
+    answer(Id, {Status, Text}, State);
+handle_message(#{<<"type">> := <<"endpoints">>} = Message, State) ->
+    cluster_host_endpoints:handle_message(Message),
+    State;
 handle_message(#{<<"type">> := <<"updated">>, <<"error">> := nil},
                #state{updating = [{Update, From} | Updating]} = State) ->
     gen_server:reply(From, ok),
@@ -655,7 +765,8 @@ handle_message(_, State) ->
 
 
 handle_event(#{<<"node">> := Node, <<"member">> := Member} = Event, #state{members = Members} = State) ->
-    broadcast(cluster_host_event:new(Event), State),
+    Events = cluster_host_event:about_erlang_nodes(Event, maps:get(Node, Members, nil)),
+    lists:foreach(fun(Each) -> broadcast(cluster_host_event:new(Each), State) end, Events),
     case Member of
         nil -> forget(Node, State#state{members = maps:remove(Node, Members)});
         _ -> State#state{members = Members#{Node => Member}}

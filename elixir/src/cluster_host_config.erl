@@ -4,7 +4,7 @@
 -module(cluster_host_config).
 -export([options/1, program/1, dynamic_program/0, start_message/1, functions/1, warnings/1, delegated/1]).
 -export([has_source/1, in_use/1, sources/1, check_functions_exist/1, check_readiness/1]).
--export([instance_options/0, uses_cookie/1, is_alone/1, needs_outage_rule/1]).
+-export([instance_options/0, uses_cookie/1, is_alone/1, needs_outage_rule/1, announces_readiness/1]).
 -export([is_guarded/1, attribute_keys/1, table/2, value/2, exact/1, text/1, is_text/1, invalid/3]).
 -export_type([functions/0, path/0, translation/0]).
 
@@ -254,9 +254,8 @@ priv_directory() ->
     end.
 
 
-%% Returns the keys `protocols`, `config` and `optional` of the first message, for the current name and cookie
-%% of this node.
--spec start_message(map()) -> #{protocols := [pos_integer()], config := map(), optional := [path()]}.
+%% Returns the settings in the first message, for the current name and cookie of this node.
+-spec start_message(map()) -> #{protocols := [pos_integer()], erlang := true, config := map(), optional := [path()]}.
 start_message(Options) ->
     Running = running(Options),
     Detector = failure_detector(Options),
@@ -267,6 +266,7 @@ start_message(Options) ->
     Config = maps:merge(maps:without([query | ?OWN_OPTIONS], Options), Derived),
     #{
       protocols => ?PROTOCOLS,
+      erlang => true,
       config => value([], Config),
       optional => [ [topologies, Name | Path] || #{name := Name, optional := Paths} <- Running, Path <- Paths ]
      }.
@@ -384,6 +384,15 @@ makes_visible_connections(#{connect := {_, Connect, _}, list_nodes := {Module, _
     ListsErlangNodes = lists:member(Module, [erlang, 'Elixir.Node']),
     ListsErlangNodes andalso Connect =/= hidden_connect_node andalso Arguments =/= [hidden];
 makes_visible_connections(_) ->
+    false.
+
+
+%% Returns whether cluster-host has to know if this node is ready, because it hands the node out as a service's endpoint.
+-spec announces_readiness(map()) -> boolean().
+announces_readiness(#{readiness := true} = Options) ->
+    Node = value([node], table([node], maps:get(node, Options, []))),
+    is_map_key(<<"service">>, Node) orelse is_map_key(<<"service">>, table([], maps:get(<<"attributes">>, Node, [])));
+announces_readiness(_) ->
     false.
 
 

@@ -1,7 +1,7 @@
 %% Members and events as the functions of `cluster_host` return them: those of the HTTP API, with atoms as
 %% keys, types, states, codes of reasons and names of nodes.
 -module(cluster_host_event).
--export([new/1, member/1, obstacle/1, differences/2, atom/1]).
+-export([new/1, member/1, obstacle/1, is_erlang/1, about_erlang_nodes/2, differences/2, atom/1]).
 
 %% Atoms are never freed, and the VM ends when their table is full.
 -define(ATOMS_PERCENT_MAX, 90).
@@ -26,6 +26,24 @@ member(#{<<"name">> := Name, <<"state">> := State, <<"topologies">> := Topologie
 -spec obstacle(map()) -> map().
 obstacle(#{<<"node">> := Node} = Obstacle) ->
     (atom_keys(Obstacle))#{node := atom(Node)}.
+
+
+%% Returns whether a member may be an Erlang node. The others only appear among the endpoints.
+-spec is_erlang(map() | nil) -> boolean().
+is_erlang(#{<<"evidence">> := #{<<"foreign">> := true}}) -> false;
+is_erlang(Member) -> Member =/= nil.
+
+
+%% Returns what an event means to subscribers, who only know Erlang nodes. `Old` is the member before it, or `nil`.
+-spec about_erlang_nodes(map(), map() | nil) -> [map()].
+about_erlang_nodes(#{<<"member">> := New} = Event, Old) ->
+    case {is_erlang(Old), is_erlang(New)} of
+        {false, false} -> [];
+        %% Until a node has answered, we can't tell what it is.
+        {true, false} when New =/= nil -> difference(Old, nil);
+        {false, true} when Old =/= nil -> difference(nil, New);
+        _ -> [Event]
+    end.
 
 
 %% Returns the events that lead from one member list to another. Both are maps of members by their names.

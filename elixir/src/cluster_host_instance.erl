@@ -77,9 +77,10 @@ started(Starter) ->
 
 init(Hidden) ->
     #{start_timeout := Timeout} = Options = cluster_host_secret:reveal(Hidden),
+    IsEndpoint = cluster_host_config:announces_readiness(Options) andalso not cluster_host_config:is_alone(Options),
     Readiness =
         case Options of
-            #{readiness := true} -> [#{id => readiness, start => {cluster_host_readiness, start_link, []}}];
+            #{readiness := true} -> [#{id => readiness, start => {cluster_host_readiness, start_link, [IsEndpoint]}}];
             #{} -> []
         end,
     Sources = [ source_spec(Source, Timeout) || Source <- cluster_host_config:sources(Options) ],

@@ -7,7 +7,7 @@
 -module(cluster_host_readiness).
 -behaviour(gen_server).
 
--export([start_link/0, follow/1, ready_nodes/0, await_answers/0, child_changed/0]).
+-export([start_link/1, follow/1, ready_nodes/0, is_endpoint/0, await_answers/0, child_changed/0]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2, terminate/2]).
 
 %% The persistent term with this node's answer. Other versions of the package read it, so neither the key nor the values
@@ -33,9 +33,10 @@
          }).
 
 
--spec start_link() -> {ok, pid()} | {error, term()}.
-start_link() ->
-    gen_server:start_link({local, ?MODULE}, ?MODULE, [], []).
+%% The argument is the result of `is_endpoint/0`.
+-spec start_link(boolean()) -> {ok, pid()} | {error, term()}.
+start_link(IsEndpoint) ->
+    gen_server:start_link({local, ?MODULE}, ?MODULE, IsEndpoint, []).
 
 
 %% Subscribes to the members of a server that has just started, and tells it about each change of the list.
@@ -66,6 +67,12 @@ await_answers() ->
     end.
 
 
+%% Returns whether this node is a service's endpoint, and so has clients besides the connected nodes.
+-spec is_endpoint() -> boolean().
+is_endpoint() ->
+    try ets:lookup_element(?MODULE, is_endpoint, 2) catch error:badarg -> false end.
+
+
 %% Announces that the child has registered its name, or has given it up.
 -spec child_changed() -> ok | {error, not_running}.
 child_changed() ->
@@ -76,10 +83,10 @@ child_changed() ->
     end.
 
 
-init([]) ->
+init(IsEndpoint) ->
     process_flag(trap_exit, true),
     ets:new(?MODULE, [named_table, {read_concurrency, true}]),
-    ets:insert(?MODULE, {nodes, []}),
+    ets:insert(?MODULE, [{nodes, []}, {is_endpoint, IsEndpoint}]),
     ok = net_kernel:monitor_nodes(true),
     %% The child is already running if only `ClusterHost` was restarted.
     State = watch_child(#state{}),
@@ -93,6 +100,7 @@ handle_call({follow, Server}, _From, State) ->
     Names = maps:from_keys([ Node || #{name := Node} <- Members ], true),
     %% The server may already have subscribers, which have missed any change since its start.
     notify(Server, ready_nodes()),
+    gen_server:cast(Server, child_changed),
     {reply, ok, publish(set_unfit(Unfit, State#state{server = Server, members = Names}))};
 handle_call(is_asking, _From, #state{asking = Asking} = State) ->
     {reply, map_size(Asking) > 0, State};
@@ -130,8 +138,9 @@ terminate(_Reason, _State) ->
     announce(false).
 
 
-watch_child(#state{child = Earlier} = State) ->
+watch_child(#state{child = Earlier, server = Server} = State) ->
     Earlier =:= undefined orelse demonitor(Earlier, [flush]),
+    Server =:= undefined orelse gen_server:cast(Server, child_changed),
     case whereis(?CHILD) of
         undefined -> State#state{child = undefined};
         Child -> State#state{child = monitor(process, Child)}

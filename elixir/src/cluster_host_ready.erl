@@ -4,7 +4,7 @@
 -module(cluster_host_ready).
 -behaviour(gen_server).
 
--export([child_spec/1, start_link/1]).
+-export([child_spec/1, start_link/1, is_running/0]).
 -export([init/1, handle_call/3, handle_cast/2, terminate/2]).
 
 %% Long enough for the other nodes to hear the news, and for typical requests in flight to finish.
@@ -39,6 +39,11 @@ start_link(Options) ->
     end.
 
 
+-spec is_running() -> boolean().
+is_running() ->
+    whereis(?MODULE) =/= undefined.
+
+
 grace_period([]) -> {ok, ?GRACE_PERIOD_MS};
 grace_period([{grace_period, Ms}]) when is_integer(Ms), Ms >= 0 -> {ok, Ms};
 grace_period(_) -> error.
@@ -66,5 +71,5 @@ handle_cast(_, GracePeriod) ->
 terminate(_Reason, GracePeriod) ->
     unregister(?MODULE),
     _ = cluster_host_readiness:child_changed(),
-    %% A node without peers, as in tests and development, has nobody to wait for.
-    nodes() =:= [] orelse timer:sleep(GracePeriod).
+    %% A node without peers or clients, as in tests and development, has nobody to wait for.
+    (cluster_host_readiness:is_endpoint() orelse nodes() =/= []) andalso timer:sleep(GracePeriod).

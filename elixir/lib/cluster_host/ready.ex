@@ -16,6 +16,8 @@ defmodule ClusterHost.Ready do
   A supervisor stops its last child first. This one then takes the node off everyone's list, and holds up the rest of the
   shutdown for a grace period, so that requests in flight can finish.
 
+  If the node has a `service`, the same goes for clients in other languages: it's an endpoint only while this child runs.
+
   ## Which nodes are ready
 
     * A node with `readiness: true` is ready while this child runs. Leave the child out on a node that only sends requests.

@@ -1,0 +1,210 @@
+%% Keeps services' endpoints in an ETS table, so that a lookup calls no process.
+%%
+%% The first lookup of a query asks cluster-host to watch it. The table belongs to the server `cluster_host`, has its name,
+%% and holds `{Query, Result | pending, Callers, Watchers}`. The callers are waiting for the first result.
+-module(cluster_host_endpoints).
+
+-export([lookup/3, watch/3]).
+-export([handle_call/3, handle_message/1, handle_down/1, messages/0, expire/1]).
+-export_type([service/0, option/0, result/0, endpoints/0, endpoint/0, event/0, query/0]).
+
+-type service() :: unicode:chardata() | atom().
+-type option() :: {tag, term()} |
+                  {peers, boolean()} |
+                  {attributes, map() | [{term(), term()}]} |
+                  {prefer, term() | {term(), term()}}.
+-type result() :: {ok, endpoints()} | {error, {unknown | invalid, binary()}}.
+%% Both have the keys of the HTTP API.
+-type endpoints() :: #{endpoints := [endpoint()], stale := boolean(), isolated := boolean(), incomplete := boolean()}.
+-type endpoint() :: #{node := binary(), self := boolean(), address := binary(), attributes := #{binary() => binary()}}.
+-type event() :: #{type := endpoints_changed, service := service(), options := [option()], result := result()}.
+%% A service, and the names and values of the API's parameters.
+-type query() :: {binary(), [[binary()]]}.
+%% The arguments with which a process has called `watch/3`, for its events.
+-type subject() :: #{service := service(), options := [option()]}.
+
+%% Each query is watched until the server stops, so one that is built from a request must not fill the memory.
+-define(QUERIES_MAX, 1024).
+-define(ANSWER_MS,   5000).
+
+
+-spec lookup(cluster_host:instance(), service(), [option()]) -> result().
+lookup(Instance, Service, Options) ->
+    Query = query(Service, Options),
+    try ets:lookup_element(table(Instance), Query, 2) of
+        pending -> call(Instance, Query);
+        Result -> Result
+    catch
+        error:badarg -> call(Instance, Query)
+    end.
+
+
+-spec watch(cluster_host:instance(), service(), [option()]) -> reference().
+watch(Instance, Service, Options) ->
+    Query = query(Service, Options),
+    Server = cluster_host_instance:server(Instance),
+    Monitor = monitor(process, Server),
+    {_, _} = gen_server:call(Server, {endpoints, Query, #{service => Service, options => Options}}),
+    Monitor.
+
+
+%% Finding a named instance's server takes a call to its supervisor, so its table is remembered.
+table(cluster_host) -> cluster_host;
+table(Instance) -> persistent_term:get({?MODULE, Instance}).
+
+
+call(Instance, Query) ->
+    try gen_server:call(cluster_host_instance:server(Instance), {endpoints, Query, nil}, ?ANSWER_MS) of
+        {Table, Result} ->
+            Instance =:= cluster_host orelse persistent_term:put({?MODULE, Instance}, Table),
+            Result
+    catch
+        exit:{timeout, _} -> {error, {unknown, <<"cluster-host does not answer">>}}
+    end.
+
+
+query(Service, Options) ->
+    {cluster_host_config:text(Service), lists:sort(lists:flatmap(fun parameters/1, Options))}.
+
+
+parameters({_, nil}) ->
+    [];
+parameters({attributes, Attributes}) when is_map(Attributes) ->
+    parameters({attributes, maps:to_list(Attributes)});
+parameters({attributes, Attributes}) when is_list(Attributes) ->
+    lists:map(fun(Pair) -> [<<"attribute">>, pair(Pair)] end, Attributes);
+parameters({prefer, {_, _} = Pair}) ->
+    [[<<"prefer">>, pair(Pair)]];
+parameters({Name, Value}) when Name =:= tag; Name =:= peers; Name =:= prefer ->
+    [[atom_to_binary(Name, utf8), cluster_host_config:text(Value)]];
+parameters(Option) ->
+    Text = io_lib:format("~0tp is not an option; use tag, peers, attributes or prefer", [Option]),
+    error({invalid_query, unicode:characters_to_binary(Text)}).
+
+
+pair({Key, Value}) ->
+    <<(cluster_host_config:text(Key))/binary, $=, (cluster_host_config:text(Value))/binary>>.
+
+
+%% The server runs the remaining functions. This one returns the messages to send to cluster-host, and replies at once
+%% unless the caller has to wait for a first result. `Absence` says why cluster-host isn't running, or is `nil`.
+-spec handle_call({endpoints, query(), subject() | nil}, gen_server:from(), binary() | nil) -> [map()].
+handle_call({endpoints, Query, Subject}, From, Absence) ->
+    Table = own_table(),
+    case {ets:member(Table, Query), ets:info(Table, size) < ?QUERIES_MAX} of
+        {true, _} ->
+            join(Table, Query, Subject, From),
+            [];
+        {false, true} ->
+            ets:insert(Table, {Query, first_result(Absence), [], #{}}),
+            join(Table, Query, Subject, From),
+            [message(Query)];
+        {false, false} ->
+            Text = <<"this node already watches ", (integer_to_binary(?QUERIES_MAX))/binary,
+                     " different queries; ask for the whole service, and filter the result yourself">>,
+            Subject =:= nil orelse notify(element(1, From), Subject, {error, {invalid, Text}}),
+            gen_server:reply(From, {Table, {error, {invalid, Text}}}),
+            []
+    end.
+
+
+first_result(nil) -> pending;
+first_result(Absence) -> {error, {unknown, Absence}}.
+
+
+join(Table, Query, Subject, {Pid, _} = From) ->
+    [{_, Result, Callers, Watchers}] = ets:lookup(Table, Query),
+    case {Subject, Result} of
+        {nil, pending} ->
+            ets:update_element(Table, Query, {3, [From | Callers]});
+        {nil, _} ->
+            gen_server:reply(From, {Table, Result});
+        _ ->
+            is_map_key(Pid, Watchers) orelse monitor(process, Pid),
+            ets:update_element(Table, Query, {4, Watchers#{Pid => Subject}}),
+            Result =:= pending orelse notify(Pid, Subject, Result),
+            gen_server:reply(From, {Table, Result})
+    end.
+
+
+-spec handle_message(map()) -> ok.
+handle_message(#{<<"service">> := Service, <<"parameters">> := Parameters} = Message) ->
+    Table = own_table(),
+    lists:foreach(fun(Row) -> store(Table, Row, result(Message)) end, ets:lookup(Table, {Service, Parameters})).
+
+
+result(#{<<"list">> := #{<<"endpoints">> := Endpoints, <<"stale">> := IsStale, <<"isolated">> := IsIsolated} = List}) ->
+    {ok, #{
+           endpoints => lists:map(fun endpoint/1, Endpoints),
+           stale => IsStale,
+           isolated => IsIsolated,
+           incomplete => maps:get(<<"incomplete">>, List, false)
+          }};
+result(#{<<"unknown">> := Text}) ->
+    {error, {unknown, Text}};
+result(#{<<"invalid">> := Text}) ->
+    {error, {invalid, Text}}.
+
+
+%% The name stays text, because most endpoints aren't Erlang nodes, and atoms are never freed.
+endpoint(#{<<"node">> := Node, <<"self">> := IsSelf, <<"address">> := Address, <<"attributes">> := Attributes}) ->
+    #{node => Node, self => IsSelf, address => Address, attributes => Attributes}.
+
+
+store(_, {_, Result, _, _}, Result) ->
+    ok;
+store(Table, {Query, _, Callers, Watchers}, Result) ->
+    ets:insert(Table, {Query, Result, [], Watchers}),
+    lists:foreach(fun(From) -> gen_server:reply(From, {Table, Result}) end, Callers),
+    maps:foreach(fun(Pid, Subject) -> notify(Pid, Subject, Result) end, Watchers).
+
+
+notify(Pid, Subject, Result) ->
+    Pid ! {cluster_host, Subject#{type => endpoints_changed, result => Result}}.
+
+
+-spec handle_down(pid()) -> ok.
+handle_down(Pid) ->
+    Table = own_table(),
+    Watched = ets:select(Table, [{{'$1', '_', '_', '$2'}, [{is_map_key, Pid, '$2'}], [{{'$1', '$2'}}]}]),
+    Remove = fun({Query, Watchers}) -> ets:update_element(Table, Query, {4, maps:remove(Pid, Watchers)}) end,
+    lists:foreach(Remove, Watched).
+
+
+%% Returns the messages that make a new cluster-host watch all queries.
+-spec messages() -> [map()].
+messages() ->
+    [ message(Query) || [Query] <- ets:match(own_table(), {'$1', '_', '_', '_'}) ].
+
+
+message({Service, Parameters}) ->
+    #{type => watch, service => Service, parameters => Parameters}.
+
+
+%% Marks the results as out of date, because cluster-host has stopped for this reason.
+-spec expire(binary()) -> ok.
+expire(Absence) ->
+    Table = own_table(),
+    Expire = fun({Query, Result, _, _} = Row) -> store(Table, Row, expired(Query, Result, Absence)) end,
+    lists:foreach(Expire, ets:tab2list(Table)).
+
+
+expired(_, {error, {invalid, _}} = Invalid, _) ->
+    Invalid;
+expired({_, Parameters}, {ok, Endpoints}, Absence) ->
+    %% The tag may be a role, and a former primary must not get requests.
+    case [ Tag || [<<"tag">>, Tag] <- Parameters ] of
+        [] -> {ok, Endpoints#{stale := true}};
+        _ -> {error, {unknown, Absence}}
+    end;
+expired(_, _, Absence) ->
+    {error, {unknown, Absence}}.
+
+
+%% The table is created on demand, because a hot upgrade doesn't run the server's `init`.
+own_table() ->
+    {registered_name, Name} = process_info(self(), registered_name),
+    case ets:whereis(Name) of
+        undefined -> ets:whereis(ets:new(Name, [named_table, {read_concurrency, true}]));
+        Table -> Table
+    end.
