@@ -17,7 +17,10 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 # The same as an absolute path, which may contain spaces or quotes. So recipes read it as "$$TARGET_ROOT", and make's
 # functions, which split at spaces, never see it.
 export TARGET_ROOT := $(if $(filter /%,$(firstword $(TARGET))),,$(CURDIR)/)$(TARGET)
-PROGRAM := $(TARGET)/$(PROFILE)/cluster-host
+# The daemon that gets its strategies from plugin files, and the one that has ours linked in.
+PROGRAM := $(TARGET)/$(PROFILE)/cluster-host-bare
+BUNDLE := $(TARGET)/$(PROFILE)/cluster-host
+BUILD_BUNDLE := $(CARGO) build --locked --profile $(PROFILE) --package cluster-host
 LIBRARIES := $(TARGET)/$(PROFILE)
 IS_MAC := $(filter Darwin,$(shell uname))
 # Extension of plugin files.
@@ -32,17 +35,20 @@ endif
 
 include $(patsubst %,scripts/make/%.mk,tests lab lint platforms reliability bench release)
 
-# The README goes on to use this build.
+# Without default features, the daemon's crate doesn't compile the strategies. The README goes on to use this build
+# as `cluster-host`, a name that Cargo takes back when it next builds the complete program.
 .PHONY: demo
 demo: ## Run a cluster of three nodes on this machine, kill one, and add a plugin
-	$(CARGO) build --locked --bin cluster-host --example demo-plugins
+	$(CARGO) build --locked --no-default-features --bin cluster-host-bare --example demo-plugins
+	ln -f "$(TARGET)/debug/cluster-host-bare" "$(TARGET)/debug/cluster-host"
 	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
 
 # One call of Cargo builds all packages, so that each dependency has one set of features, and is compiled once.
 .PHONY: build
 build: ## Build cluster-host and its plugins, into target/release/. Options: PLUGINS
 	$(CARGO) build --locked --profile $(PROFILE) \
-	    $(addprefix --package ,cluster-host $(addprefix strategy-,$(filter-out ec2,$(PLUGINS))) $(MORE_PACKAGES))
+	    $(addprefix --package ,cluster-host-bare $(addprefix strategy-,$(filter-out ec2,$(PLUGINS))))
+	ln -f "$(PROGRAM)" "$(TARGET)/$(PROFILE)/cluster-host"
 ifneq ($(filter ec2,$(PLUGINS)),)
 	$(CARGO) build --locked --profile $(PROFILE) --manifest-path plugins/strategy-ec2/Cargo.toml --target-dir "$(TARGET)"
 endif
@@ -50,7 +56,7 @@ endif
 .PHONY: install
 install: build ## Install them into ~/.local. Options: PREFIX, DESTDIR, PLUGINS
 	umask 022; mkdir -p "$(ROOT)/bin" "$(ROOT)/lib/cluster-host/plugins"
-	install -m 755 "$(PROGRAM)" "$(ROOT)/bin/"
+	install -m 755 "$(PROGRAM)" "$(ROOT)/bin/cluster-host"
 	install -m 644 $(PLUGIN_FILES) "$(ROOT)/lib/cluster-host/plugins/"
 
 .PHONY: uninstall
@@ -64,8 +70,8 @@ plugins: build ## Copy the plugins into plugins/, to run cluster-host without in
 
 .PHONY: elixir
 elixir: ## Build the package for Elixir and Erlang, into dist/cluster_host/
-	$(CARGO) build --locked --profile $(PROFILE) --package cluster-host-bundle
-	scripts/elixir-package.sh dist/cluster_host "$(PROGRAM)-bundle"
+	$(BUILD_BUNDLE)
+	scripts/elixir-package.sh dist/cluster_host "$(BUNDLE)"
 
 .PHONY: test
 test: $(if $(IS_MAC),test-portable demo,test-unmarked test-demo test-smoke) ## Run the tests for each commit

@@ -38,7 +38,7 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
     case variable(["CLUSTER_HOST_PROGRAM"], unset) of
         Path when Path =/= unset ->
             Program = read("CLUSTER_HOST_PROGRAM", Path),
-            check_platform(Program, "CLUSTER_HOST_PROGRAM", "set it to a cluster-host-bundle for that platform"),
+            check_platform(Program, "CLUSTER_HOST_PROGRAM", "set it to a cluster-host for that platform"),
             replace(Priv, [{"cluster-host", Program}]);
         unset when is_map_key(Platform, Checksums) ->
             install_archives(Priv, archives(Platform), Downloads);
@@ -58,7 +58,7 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
 
 
 check_included(Path) ->
-    Fix = "replace " ++ filename:absname(Path) ++ " with a cluster-host-bundle for that platform",
+    Fix = "replace " ++ filename:absname(Path) ++ " with a cluster-host for that platform",
     case file:read_file(Path) of
         {ok, Program} -> check_platform(Program, "the program in this package", Fix);
         {error, _} -> ok

@@ -19,9 +19,9 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", "target"))
 RESULTS = TARGET / "bench"
 PAGE = Path("docs/reference/benchmarks.md")
 PYTHON = [sys.executable, "-B", "-m"]
-PROGRAM = ["--program", TARGET / "release/cluster-host"]
+PROGRAM = ["--program", TARGET / "release/cluster-host-bare"]
 TONIC = ["--tonic", TARGET / "tonic/debug/tonic-example"]
-BUNDLE = TARGET / "release/cluster-host-bundle"
+BUNDLE = TARGET / "release/cluster-host"
 # These labs need OTP 29. The other benchmarks use the Erlang on the PATH.
 WITH_NEW_OTP = ["env", f"PATH={(ROOT / TARGET / 'real/beam/bin')}:{os.environ['PATH']}"]
 PODS = [*PROGRAM, "--plugins", "plugins", "--bundle", BUNDLE, "--directory", RESULTS / "pods"]

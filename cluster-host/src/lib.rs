@@ -7,19 +7,20 @@
 //! - The `cli` module runs the command line, for a program that is the daemon with more plugins linked in.
 //!
 //! To query a daemon that's already running, use [`cluster-client`](https://docs.rs/cluster-client), and to write a
-//! plugin, use [`cluster-sdk`](https://docs.rs/cluster-sdk). If you only want the command, install
-//! `cluster-host-bundle`, which has the strategies built in.
+//! plugin, use [`cluster-sdk`](https://docs.rs/cluster-sdk). If you only want the command, `cargo install` builds it with
+//! our strategies linked in.
 //!
 //! # Features
 //!
-//! All of these are on by default.
+//! All of these are on by default. To use this crate as a library, set `default-features = false` and pick what you need.
 //!
 //! | Feature | Adds |
 //! |---|---|
-//! | `cli` | the `cli` module and the `cluster-host` command; enables `dns` and `loader` |
+//! | `cli` | the `cli` module; enables `dns` and `loader` |
 //! | `dns` | the DNS interface |
 //! | `loader` | plugin files and plugin processes; without it, only linked-in plugins work |
 //! | `metrics` | `/metrics` for Prometheus |
+//! | `strategies` | the `cluster-host` command, with our strategies linked in; enables `cli` |
 //!
 #![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/guides/embedding.md")]
 #![forbid(unsafe_code)]

@@ -1,10 +1,9 @@
 # Benchmarks. docs/reference/benchmarks.md has their results.
 
-bench lab-detector: MORE_PACKAGES = cluster-host-bundle
-
 .PHONY: bench
 bench: plugins library-build setup-bench setup-real ## Run the benchmarks, and write their page. Needs micromamba. Options: BENCHMARKS, such as proxies
 	$(if $(filter-out release,$(PROFILE)),$(error make bench measures only the profile release; remove PROFILE))
+	$(BUILD_BUNDLE)
 	$(CARGO) build --locked --profile bench --package benches
 	$(CARGO) build --manifest-path examples/tonic/Cargo.toml --target-dir "$(TARGET)/tonic"
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl erlang elixir -- scripts/benchmarks.py $(BENCHMARKS)

@@ -2,7 +2,7 @@
 # rule lab-NAME, and `make lab` lists the rules' descriptions.
 
 LAB := python3 -B -m tests.lab
-DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host" --plugins "$(TARGET)/debug/deps"
+DEBUG_BUILD := --program "$(TARGET)/debug/cluster-host-bare" --plugins "$(TARGET)/debug/deps"
 
 define LIST_SUITES
 echo 'Run a suite with `make lab SUITE=NAME`, and add OPTIONS=--help to see its options.'; \
@@ -20,12 +20,13 @@ lab-%:
 
 .PHONY: lab-detector
 lab-detector: plugins setup-bench #: Measure the failure detector next to Serf and memberlist
-	$(LAB).detector --program "$(PROGRAM)" --bundle "$(PROGRAM)-bundle" $(OPTIONS)
+	$(BUILD_BUNDLE)
+	$(LAB).detector --program "$(PROGRAM)" --bundle "$(BUNDLE)" $(OPTIONS)
 
 .PHONY: lab-docker
 lab-docker: debug setup-tests #: The Compose example on Docker and Swarm. Needs root, Debian 12 and micromamba
 	scripts/setup/tests.sh docker
-	$(WITH) root ip python3 -- $(LAB).docker --program "$(TARGET)/debug/cluster-host" --tools "$(TARGET)/real" $(OPTIONS)
+	$(WITH) root ip python3 -- $(LAB).docker --program "$(TARGET)/debug/cluster-host-bare" --tools "$(TARGET)/real" $(OPTIONS)
 
 .PHONY: lab-failover
 lab-failover: debug setup-real #: Erlang's failover when a source drops a node, next to libcluster's rule. Needs micromamba
@@ -67,12 +68,12 @@ lab-networks: debug setup-test-all #: The failure detector and gossip under the 
 .PHONY: lab-pods
 lab-pods: debug setup-real #: deploy/kubernetes on a real control plane, through rollouts and power losses. Needs micromamba
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 openssl -- scripts/isolated.sh \
-	    $(LAB).pods $(DEBUG_BUILD) --bundle "$(BUNDLE)" --directory "$(TARGET)/pods" $(OPTIONS)
+	    $(LAB).pods $(DEBUG_BUILD) --bundle "$(DEBUG_BUNDLE)" --directory "$(TARGET)/pods" $(OPTIONS)
 
 .PHONY: lab-stable-names
 lab-stable-names: debug setup-real #: etcd and NATS with the guide's stable names. Needs micromamba
 	PATH=$(REAL_SERVERS):$$PATH $(WITH) namespaces ip nft python3 -- scripts/isolated.sh \
-	    $(LAB).stable_names --program "$(TARGET)/debug/cluster-host" $(OPTIONS)
+	    $(LAB).stable_names --program "$(TARGET)/debug/cluster-host-bare" $(OPTIONS)
 
 .PHONY: lab-state
 lab-state: debug setup-tests #: The state directory on slow disks, and through crashes
@@ -85,7 +86,7 @@ UPGRADE := $(TARGET)/upgrade
 .PHONY: lab-upgrade
 lab-upgrade: upgrade-source debug setup-real #: Rolling upgrades from the last release or from UPGRADE_FROM=COMMIT, and rollbacks. Needs micromamba
 	$(CARGO) build --locked --manifest-path "$(UPGRADE)/source/Cargo.toml" --target-dir "$(UPGRADE)/build" \
-	    --package cluster-host --package cluster-host-bundle
+	    --package 'cluster-host*'
 	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh "$(UPGRADE)/source" "$(UPGRADE)/build/debug" "$(UPGRADE)/old"
 	$(WITH) erlang elixir -- tests/lab/upgrade/install.sh . "$(TARGET)/debug" "$(UPGRADE)/new"
 	$(WITH) namespaces ip nft python3 erlang -- $(LAB).upgrade "$(UPGRADE)" $(OPTIONS)

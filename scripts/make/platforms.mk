@@ -37,7 +37,7 @@ link-macos-example: setup-platforms
 .PHONY: macos
 macos: setup-platforms
 	$(CROSS) cargo-zigbuild clippy --locked $(FOR_MACOS) --package 'cluster-*' --package 'strategy-*' -- --deny warnings
-	$(CROSS) cargo-zigbuild rustc --locked $(FOR_MACOS) --package cluster-host --bin cluster-host -- \
+	$(CROSS) cargo-zigbuild rustc --locked $(FOR_MACOS) --package cluster-host-bare --bin cluster-host-bare -- \
 	    -L "framework=$$PWD/scripts/cross/frameworks"
 
 # The tests share Wine's prefix, so they take turns. The DLL is the one that Wine 8 lacks.
@@ -54,5 +54,6 @@ test-wine: debug fetch setup-tests windows-build
 # The tests that don't need Linux, which `make test` runs on a Mac.
 .PHONY: test-portable
 test-portable:
-	$(CARGO) test --locked --no-fail-fast --lib --test strategies --test portable --package cluster-host-bundle \
+	$(CARGO) test --locked --no-fail-fast --test strategies --package cluster-host
+	$(CARGO) test --locked --no-fail-fast --lib --test portable \
 	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-loader libcluster strategy-gossip portable-node)

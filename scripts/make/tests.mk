@@ -10,7 +10,7 @@ export ERL_AFLAGS ?= +S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none
 
 REAL_SERVERS := $(subst $() ,:,$(patsubst %,"$$TARGET_ROOT"/real/%/bin,servers kubectl postgres nginx caddy python))
 REAL_BEAM := "$$TARGET_ROOT"/real/beam/bin
-BUNDLE := $(TARGET)/debug/cluster-host-bundle
+DEBUG_BUNDLE := $(TARGET)/debug/cluster-host
 # NEED... -- COMMAND...: runs a command that needs tools. If a tool is missing, WITH fails, and IF_POSSIBLE skips the command.
 WITH := scripts/with-tools.sh
 IF_POSSIBLE := $(WITH) $(if $(filter 1,$(STRICT)),,--or-skip)
@@ -51,7 +51,7 @@ test-unmarked: debug
 
 .PHONY: test-demo
 test-demo: debug
-	scripts/demo.sh "$(TARGET)/debug/cluster-host" "$(TARGET)/debug/deps"
+	scripts/demo.sh "$(TARGET)/debug/cluster-host-bare" "$(TARGET)/debug/deps"
 
 .PHONY: test-smoke
 test-smoke: smoke-dns smoke-erlang smoke-network smoke-elixir
@@ -64,7 +64,7 @@ smoke-erlang: debug setup-tests
 smoke-network: debug setup-tests
 	$(IF_POSSIBLE) namespaces ip nft -- $(RUST_TESTS) --ignored smoke_network_
 smoke-elixir: debug setup-tests
-	$(IF_POSSIBLE) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" test/cluster_host_test.exs
+	$(IF_POSSIBLE) namespaces ip erlang elixir -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(DEBUG_BUNDLE)" test/cluster_host_test.exs
 
 # `make test-real` has the other tests of the Elixir package.
 .PHONY: test-long
@@ -86,7 +86,7 @@ test-doc:
 
 .PHONY: test-elixir
 test-elixir: debug ## Test the package for Elixir and Erlang, with the OTP on the PATH. Options: MIX_TEST_OPTIONS
-	$(WITH) namespaces ip erlang elixir python3 -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(BUNDLE)" $(MIX_TEST_OPTIONS)
+	$(WITH) namespaces ip erlang elixir python3 -- scripts/elixir-tests.sh "$(TARGET)/elixir" "$(DEBUG_BUNDLE)" $(MIX_TEST_OPTIONS)
 
 # Each version of Elixir formats code in its own way, so this is not a part of `make lint`.
 .PHONY: elixir-format
@@ -119,7 +119,7 @@ real-recipes: debug setup-real
 real-elixir: export MIX_COMPILE_OPTIONS = --warnings-as-errors
 real-elixir: debug setup-real
 	PATH=$(REAL_BEAM):$(REAL_SERVERS):$$PATH $(WITH) namespaces ip -- \
-	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(BUNDLE)" --include real
+	    scripts/elixir-tests.sh "$(TARGET)/real/elixir" "$(DEBUG_BUNDLE)" --include real
 
 .PHONY: real-dialyzer
 real-dialyzer: setup-real
@@ -139,7 +139,7 @@ real-ec2: ec2-build debug setup-deny
 	source scripts/tools.sh; \
 	export MOTO_SERVER CLUSTER_HOST CARGO_TARGET_DIR; \
 	MOTO_SERVER=$$(scripts/setup/moto.sh); \
-	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host"); \
+	CLUSTER_HOST=$$(realpath "$(TARGET)/debug/cluster-host-bare"); \
 	CARGO_TARGET_DIR="$(EC2_TARGET)"; \
 	cd plugins/strategy-ec2; \
 	$(CARGO) test --locked -- --include-ignored; \
@@ -163,6 +163,6 @@ real-labs: lab-stable-names lab-library lab-netsplits lab-failover lab-pods lab-
 # Cargo gives dependencies other features for each crate, so this compiles for a long time, and only runs at night.
 .PHONY: test-each-crate
 test-each-crate:
-	for crate in libcluster cluster-{core,client,sdk,detector,loader,host,host-bundle} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
+	for crate in libcluster cluster-{core,client,sdk,detector,loader,host,host-bare} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
 	    $(CARGO) test --quiet --package "$$crate"; \
 	done

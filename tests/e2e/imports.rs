@@ -111,14 +111,17 @@ fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
     );
 }
 
+/// Only the daemon's `main.rs` links our strategies. Its library can't use them, because `make lint` builds it without
+/// optional dependencies.
 #[test]
 fn the_trunk_depends_on_no_strategy() {
     for package in TRUNK_CRATES {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{package}/Cargo.toml"));
         let manifest: toml::Table = fs::read_to_string(path).unwrap().parse().unwrap();
 
-        for dependency in manifest["dependencies"].as_table().unwrap().keys() {
-            assert!(!dependency.starts_with("strategy-"), "{package} depends on {dependency}");
+        for (name, dependency) in manifest["dependencies"].as_table().unwrap() {
+            let is_for_main = package == "cluster-host" && dependency.get("optional").is_some();
+            assert!(!name.starts_with("strategy-") || is_for_main, "{package} depends on {name}");
         }
     }
 }

@@ -26,7 +26,7 @@ COLUMNS = {"dns": "`ClusterHost`", "dns-control": "libcluster's rule", "query-co
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, required=True, help="cluster-host-bundle")
+    parser.add_argument("--program", type=Path, required=True, help="cluster-host, with the strategies linked in")
     parser.add_argument("--logs", type=Path, required=True, help="directory for the logs")
     options = parser.parse_args()
     become_root()

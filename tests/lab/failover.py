@@ -416,7 +416,7 @@ def parse_arguments():
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS), help="default: all")
     parser.add_argument("--runs", type=int, default=1, help="runs of each fault in each setup (default: 1)")
     parser.add_argument(
-        "--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package"
+        "--program", type=Path, default=target / "debug/cluster-host", help="the program of the package"
     )
     parser.add_argument(
         "--package", type=Path, default=ROOT / "elixir", help="the package's source, to measure another version"

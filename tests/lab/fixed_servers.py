@@ -89,7 +89,7 @@ CASES = (gateway, blind_watcher, service_address, proxy_link, migration)
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
+    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
     parser.add_argument("--tonic", type=Path, help="the program of examples/tonic, to measure it too")
     options = parser.parse_args()

@@ -388,7 +388,7 @@ def parse_arguments():
     parser.add_argument("--variants", nargs="+", choices=VARIANTS, default=list(VARIANTS), help="default: all")
     parser.add_argument("--runs", type=int, default=4, help="runs of each fault in each variant (default: 4)")
     parser.add_argument(
-        "--program", type=Path, default=target / "debug/cluster-host-bundle", help="the program of the package"
+        "--program", type=Path, default=target / "debug/cluster-host", help="the program of the package"
     )
     parser.add_argument("--logs", type=Path, default=target / "bench/netsplits", help="directory of the logs")
     options = parser.parse_args()

@@ -45,7 +45,7 @@ PERIOD_MICROSECONDS = 100_000
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
+    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--baseline", type=Path, help=f"the program to compare with (default: a build of {BASELINE})")
     parser.add_argument("--directory", type=Path, default="target/overload", help="where to build that")
     parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=list(SCENARIOS))

@@ -40,7 +40,7 @@ QUIET_SECONDS = 3
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
+    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
     parser.add_argument("--crashes", type=int, default=20, help="number of crashes of each application")
     parser.add_argument("--deaths", type=int, default=9, help="number of dead machines")

@@ -366,7 +366,7 @@ def run_control(site, scenario):
 def main():
     epilog = "scenarios:\n" + "\n".join(f"  {name:13} {scenario.__doc__}" for name, scenario in SCENARIOS.items())
     parser = argparse.ArgumentParser(description=__doc__, epilog=epilog, formatter_class=argparse.RawTextHelpFormatter)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
+    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--recipes", nargs="+", choices=PROGRAMS, default=list(PROGRAMS))
     parser.add_argument("--scenarios", nargs="+", choices=SCENARIOS, default=list(SCENARIOS), metavar="SCENARIO")
     parser.add_argument("--jobs", type=int, default=4, help="scenarios that run side by side")

@@ -199,7 +199,7 @@ impl Lab {
         Ok(Self {
             scratch: scratch.to_owned(),
             plugins,
-            program: target.join("cluster-host"),
+            program: target.join("cluster-host-bare"),
             config,
             socket: scratch.join("api.sock"),
             epmd_port,

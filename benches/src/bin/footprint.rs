@@ -103,7 +103,7 @@ impl Setup {
                  config = {{ port = {port}, multicast_if = \"127.0.0.1\", heartbeat_timeout = \"5m\" }}\n"
             ),
         )?;
-        let program = target.join("cluster-host");
+        let program = target.join("cluster-host-bare");
         Ok(Self { program, plugins, config, socket: scratch.join("api.sock"), port })
     }
 

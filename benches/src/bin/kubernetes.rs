@@ -201,7 +201,7 @@ impl Lab {
         for path in [&plugins, &plugins.join(PLUGIN)] {
             fs::set_permissions(path, fs::Permissions::from_mode(0o755))?;
         }
-        let program = std::env::current_exe()?.with_file_name("cluster-host");
+        let program = std::env::current_exe()?.with_file_name("cluster-host-bare");
         Ok(Self { pods, server, served, account, scratch, program })
     }
 

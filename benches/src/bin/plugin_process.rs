@@ -61,7 +61,7 @@ impl Setup {
         let plugin = scratch.join("libplugin_faulty.so");
         fs::copy(target.join("deps/libplugin_faulty.so"), &plugin)?;
         fs::set_permissions(&plugin, fs::Permissions::from_mode(0o644))?;
-        let program = target.join("cluster-host");
+        let program = target.join("cluster-host-bare");
         // Pages that are not on disk yet count as written memory of each process that maps them.
         for file in [&plugin, &program] {
             fs::File::open(file)?.sync_all()?;

@@ -109,7 +109,7 @@ fn start(topology: &str, members: usize) -> Result<Daemon> {
     let [config, socket] = ["host.toml", "api.sock"].map(|name| directory.path().join(name));
     fs::write(&config, format!("state.enabled = false\n[topologies.bench]\n{topology}\n"))?;
     let (program, api) =
-        (std::env::current_exe()?.with_file_name("cluster-host"), format!("unix:{}", socket.display()));
+        (std::env::current_exe()?.with_file_name("cluster-host-bare"), format!("unix:{}", socket.display()));
     let begin = wall();
     let mut run = Command::new(&program);
     run.args(["run", "--listen", &api, "--log-level", "error", "--config"]).arg(config);

@@ -85,7 +85,8 @@ Examples:
 
 /// Finds the nodes of a cluster, connects them, and reports which nodes join and leave
 #[derive(Debug, Parser)]
-#[command(name = "cluster-host", version, after_help = AFTER_HELP, arg_required_else_help = true)]
+#[command(name = "cluster-host", bin_name = "cluster-host", version)]
+#[command(after_help = AFTER_HELP, arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
     command: CliCommand,

@@ -370,11 +370,11 @@ impl PluginRegistry {
     pub fn missing_plugin_help(&self) -> String {
         match self.directories.last() {
             Some(_) if self.is_static => {
-                "use cluster-host-bundle, which contains the standard strategies".to_owned()
+                "use the cluster-host-bundle archive, which contains the standard strategies".to_owned()
             }
             Some(directory) => format!(
-                "add the plugin to {}, choose another directory with --plugins, or use cluster-host-bundle, which \
-                 contains the standard strategies",
+                "add the plugin to {}, choose another directory with --plugins, or install cluster-host with Cargo, \
+                 which builds the standard strategies in",
                 directory.display()
             ),
             None => "name the plugin's directory with --plugins".to_owned(),

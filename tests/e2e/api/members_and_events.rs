@@ -198,7 +198,7 @@ fn follow_ends_when_its_output_is_closed() {
     let lan = Lan::new();
     let alice = lan.start(ALICE, "");
     alice.wait_up(&[ALICE]);
-    let mut following = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
+    let mut following = Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
     following.args(["events", "--follow", "--api", &alice.api()]).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut following = following.spawn().unwrap();
     let mut line = String::new();

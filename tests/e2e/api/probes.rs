@@ -150,7 +150,7 @@ fn wait_continues_until_enough_members_are_up() {
     let mut alice = lan.start(ALICE, "");
     alice.wait_up(&[ALICE]);
     alice.kill();
-    let mut waiting = Command::new(env!("CARGO_BIN_EXE_cluster-host"))
+    let mut waiting = Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"))
         .args(["wait", "--members", "2", "--topology", "lan", "--json", "--api", &alice.api()])
         .stdout(Stdio::piped())
         .spawn()

@@ -47,7 +47,7 @@ fn describe(command: &clap::Command, words: &[&str], page: &mut String) {
 }
 
 fn help(words: &[&str]) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
     // The help would show the values of environment variables.
     command.args(words).arg("--help").env_clear();
     let (code, out, errors) = outcome(&command.output().unwrap());

@@ -20,7 +20,7 @@ struct Parent {
 
 impl Parent {
     fn start(plugins: &Plugins, first: &Value) -> Self {
-        let mut command = tied(env!("CARGO_BIN_EXE_cluster-host"));
+        let mut command = tied(env!("CARGO_BIN_EXE_cluster-host-bare"));
         command.args(["run", "--stdio", "--plugins"]).arg(plugins.path());
         let daemon = Process::start(&mut command);
         let stdin = daemon.stdin();

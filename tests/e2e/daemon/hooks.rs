@@ -326,7 +326,7 @@ fn a_hook_with_debounce_runs_at_the_start_and_once_for_a_burst_and_reaches_the_a
     let fixture = Fixture::new();
     let (list, runs) = (fixture.directory.path().join("nodes"), fixture.directory.path().join("runs"));
     fs::remove_file(&list).unwrap();
-    symlink(env!("CARGO_BIN_EXE_cluster-host"), fixture.directory.path().join("cluster-host")).unwrap();
+    symlink(env!("CARGO_BIN_EXE_cluster-host-bare"), fixture.directory.path().join("cluster-host")).unwrap();
     let script = "echo $CLUSTER_EVENT $(DIR/cluster-host members --state up | grep -c @) >> DIR/runs";
     let mut host = fixture.start(&format!(
         "[[on_event]]\nname = \"file\"\ndebounce = \"500ms\"\ncommand = [\"sh\", \"-c\", {script:?}]"

@@ -274,7 +274,12 @@ impl Machine<'_> {
         println!("starting {name}");
         let starter = self.lab.starter(1);
         let mut command = tied(&starter[0]);
-        command.args(&starter[1..]).args([env!("CARGO_BIN_EXE_cluster-host"), "run", "--config", CONFIG]);
+        command.args(&starter[1..]).args([
+            env!("CARGO_BIN_EXE_cluster-host-bare"),
+            "run",
+            "--config",
+            CONFIG,
+        ]);
         command.args(["--listen", &api(index)]);
         if index > 0 {
             command.args(["--instance", name]);

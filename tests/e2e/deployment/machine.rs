@@ -16,7 +16,7 @@ use test_support::{
 };
 
 use crate::harness::{
-    host::{Host, Launch, Plugins},
+    host::{Host, Launch, Plugins, linked_program},
     recipe,
 };
 
@@ -27,15 +27,14 @@ const NAMESPACES: [&str; 7] =
 #[ignore = "needs namespaces, ip, curl, python3"]
 fn long_one_file_and_one_command_cover_all_services() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/one_machine.sh");
-    let program = env!("CARGO_BIN_EXE_cluster-host");
-    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
+    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script]).arg(linked_program()));
 }
 
 #[test]
 #[ignore = "needs namespaces, ip"]
 fn long_ipv6_seeds_select_an_ipv6_address() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/ipv6_seeds.sh");
-    let program = env!("CARGO_BIN_EXE_cluster-host");
+    let program = env!("CARGO_BIN_EXE_cluster-host-bare");
     recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
 }
 
@@ -43,8 +42,7 @@ fn long_ipv6_seeds_select_an_ipv6_address() {
 #[ignore = "needs namespaces, ip, jq, python3"]
 fn long_the_entrypoint_drains_leaves_and_returns_the_applications_exit_code() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/e2e/deployment/entrypoint.sh");
-    let program = env!("CARGO_BIN_EXE_cluster-host");
-    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script, program]));
+    recipe::output(Command::new("unshare").args(NAMESPACES).args(["bash", script]).arg(linked_program()));
 }
 
 #[test]
@@ -65,7 +63,7 @@ fn as_root_another_users_file_in_tmp_hides_no_daemon() {
         $application members
         $application hold
     "#;
-    let program = env!("CARGO_BIN_EXE_cluster-host");
+    let program = env!("CARGO_BIN_EXE_cluster-host-bare");
     recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));
 }
 
@@ -90,7 +88,7 @@ fn as_root_only_a_file_of_the_daemons_user_or_root_holds_the_machine() {
         install -m 600 /dev/null volume/hold
         ./program wait --members 1 --state leaving --api unix:/run/volume/api
     "#;
-    let program = env!("CARGO_BIN_EXE_cluster-host");
+    let program = env!("CARGO_BIN_EXE_cluster-host-bare");
     recipe::output(Command::new("unshare").args(&NAMESPACES[1..]).args(["bash", "-ec", script, program]));
 }
 

@@ -72,7 +72,7 @@ fn the_config_files_are_valid() {
         fs::write(&config, shipped.replace("/run/secrets/cluster-host/secret", secret.to_str().unwrap()))
             .unwrap();
 
-        let mut command = tied(env!("CARGO_BIN_EXE_cluster-host"));
+        let mut command = tied(env!("CARGO_BIN_EXE_cluster-host-bare"));
         command.args(["check", "--config"]).arg(&config).arg("--plugins").arg(plugins.path());
         let (code, output, errors) = outcome(&command.envs(variables).output().unwrap());
         assert_eq!(code, Some(0), "{example}: {output}{errors}");

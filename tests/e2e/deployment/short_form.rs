@@ -40,7 +40,7 @@ fn check_with_cookie(config: &str, plugins: &Plugins, cookie: &str) -> (Option<i
     fs::write(&cookie_file, cookie).unwrap();
     fs::set_permissions(&cookie_file, Permissions::from_mode(0o400)).unwrap();
 
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
     command.args(["check", "--config"]).arg(&file).arg("--plugins").arg(plugins.path());
     command.env("HOME", directory.path()).env("XDG_STATE_HOME", directory.path());
     command.env("COOKIE", cookie).env("NO_COLOR", "1");

@@ -4,7 +4,7 @@ use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
 use crate::harness::host::{outcome, private_directory};
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster-host");
+const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster-host-bare");
 const UNIT: &str = "deploy/systemd/cluster-host.service";
 
 /// Runs a program of a Debian package. Fails if the program fails or prints errors, and returns its output.

@@ -12,7 +12,7 @@ use crate::harness::host::outcome;
 #[track_caller]
 fn check(package: &str, example: &str, expected: &Expect) {
     let program =
-        Path::new(env!("CARGO_BIN_EXE_cluster-host")).parent().unwrap().join("examples").join(example);
+        Path::new(env!("CARGO_BIN_EXE_cluster-host-bare")).parent().unwrap().join("examples").join(example);
     let source = repository().join(package).join(format!("examples/{example}.rs"));
     let changed = |path: &Path| fs::metadata(path).and_then(|file| file.modified()).ok();
     assert!(changed(&program) >= changed(&source), "{example} is not built: run `cargo build --examples`");

@@ -17,7 +17,7 @@ ip -n other link set eth0 up
 ip -n other route add default dev eth0
 
 # A new application with the code from README.md.
-"$GUIDE_SOURCE/scripts/elixir-package.sh" libcluster-rs/dist/cluster_host "$(command -v cluster-host-bundle)"
+"$GUIDE_SOURCE/scripts/elixir-package.sh" libcluster-rs/dist/cluster_host "$GUIDE_PROGRAM"
 mix new shop --sup
 added() { sed '1,/^```elixir$/d; /^```$/,$d' "$GUIDE_SOURCE/README.md"; }
 sed -i '/defp deps do/,/^  end/d; $d' shop/mix.exs

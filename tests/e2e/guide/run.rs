@@ -132,9 +132,9 @@ fn commands(block: &Block, apart: &Path) -> Option<String> {
     }
 }
 
-/// Returns a command that runs in new namespaces, with `cluster-host` on the PATH. Cargo works offline there.
+/// Returns a command that runs in new namespaces. Cargo works offline there.
 fn namespaced(directory: &Path) -> Command {
-    let host = Path::new(env!("CARGO_BIN_EXE_cluster-host"));
+    let host = Path::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
     let variable = |name: &str| std::env::var(name).unwrap_or_default();
     let home = PathBuf::from(variable("HOME"));
     let tools = |name: &str, directory: &str| {
@@ -146,7 +146,9 @@ fn namespaced(directory: &Path) -> Command {
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
         .current_dir(directory)
         .env_clear()
-        .env("PATH", format!("{}:{}", host.parent().unwrap().display(), variable("PATH")))
+        .env("PATH", variable("PATH"))
+        // The complete program, for the Elixir package.
+        .env("GUIDE_PROGRAM", host.with_file_name("cluster-host"))
         .env("HOME", directory)
         .env("CLUSTER_HOST_SDK", repository())
         .env("LD_LIBRARY_PATH", variable("LD_LIBRARY_PATH"))

@@ -34,7 +34,7 @@ pub(crate) struct Following {
 
 impl Following {
     pub(crate) fn start(host: &Host, since: Option<&str>) -> Self {
-        let mut command = tied(env!("CARGO_BIN_EXE_cluster-host"));
+        let mut command = tied(env!("CARGO_BIN_EXE_cluster-host-bare"));
         command.args(["events", "--json", "--follow", "--api", &host.api()]);
         if let Some(since) = since {
             command.args(["--since", since]);

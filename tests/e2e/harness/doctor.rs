@@ -58,7 +58,7 @@ impl Setup {
             arguments.extend(["nsenter".to_owned(), format!("--net=/run/netns/{network}"), "--".to_owned()]);
         }
         let mut command = Command::new("timeout");
-        command.args(arguments).arg(env!("CARGO_BIN_EXE_cluster-host")).args(["doctor", "--config"]);
+        command.args(arguments).arg(env!("CARGO_BIN_EXE_cluster-host-bare")).args(["doctor", "--config"]);
         command
             .current_dir(self.scratch.path())
             .arg(self.file())

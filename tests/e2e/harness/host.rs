@@ -83,6 +83,19 @@ pub(crate) fn built(file: &str) -> PathBuf {
     path
 }
 
+/// Returns a link to the daemon that has its installed name, `cluster-host`, in a directory that can go on the `PATH`.
+pub(crate) fn linked_program() -> PathBuf {
+    let directory = Path::new(env!("CARGO_BIN_EXE_cluster-host-bare")).with_file_name("bare");
+    fs::create_dir_all(&directory).unwrap();
+
+    let link = directory.join("cluster-host");
+    // Another test may have been faster.
+    if let Err(error) = std::os::unix::fs::symlink("../cluster-host-bare", &link) {
+        assert!(link.is_symlink(), "{error}");
+    }
+    link
+}
+
 /// Returns the content of a plugin file of this workspace, with another version in its handshake.
 pub(crate) fn with_version(file: &str, version: &str) -> Vec<u8> {
     let mut bytes = fs::read(built(file)).unwrap();
@@ -412,7 +425,7 @@ impl Host {
 }
 
 fn spawn(launch: &Launch, scratch: &Path) -> Process {
-    let daemon = env!("CARGO_BIN_EXE_cluster-host").to_owned();
+    let daemon = env!("CARGO_BIN_EXE_cluster-host-bare").to_owned();
     let mut program = launch.starter.iter().chain([&daemon]);
     let mut command = tied(program.next().unwrap());
     command.args(program);
@@ -437,7 +450,7 @@ fn state_home(scratch: &Path) -> PathBuf {
 /// Runs a `cluster-host` command, and waits for its end.
 pub(crate) fn cluster_host(arguments: &[&str]) -> Output {
     let mut command = Command::new("timeout");
-    command.args(["--signal=KILL", "60", env!("CARGO_BIN_EXE_cluster-host")]).args(arguments);
+    command.args(["--signal=KILL", "60", env!("CARGO_BIN_EXE_cluster-host-bare")]).args(arguments);
     // In the user's own state directory, daemons of different tests would lock each other out.
     let state = tempfile::tempdir().unwrap();
     command.env("XDG_STATE_HOME", state.path());

@@ -337,7 +337,7 @@ fn long_the_later_of_two_incarnations_is_the_member_and_a_restart_passes_through
 fn diagnose(lab: &Lab, machine: usize, host: &Host, plugins: &Plugins) -> Vec<String> {
     let starter = lab.starter(machine);
     let mut command = Command::new(&starter[0]);
-    command.args(&starter[1..]).args([env!("CARGO_BIN_EXE_cluster-host"), "doctor", "--json", "--api"]);
+    command.args(&starter[1..]).args([env!("CARGO_BIN_EXE_cluster-host-bare"), "doctor", "--json", "--api"]);
     command.arg(host.api()).arg("--config").arg(host.config_file()).arg("--plugins").arg(plugins.path());
     let report: serde_json::Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
     let checks = report["checks"].as_array().unwrap().iter().filter(|it| it["check"] == "failure detector");

@@ -19,7 +19,7 @@ struct Checkout(TempDir);
 impl Checkout {
     fn with(plugins: &[&str]) -> Self {
         let checkout = Self(private_directory());
-        checkout.run(r#"mkdir target plugins; ln -s "$PROGRAM" target/"#);
+        checkout.run(r#"mkdir target plugins; ln -s "$PROGRAM" target/cluster-host"#);
 
         // Cargo leaves a library with every permission that the umask allows.
         for plugin in plugins {
@@ -43,7 +43,7 @@ impl Checkout {
         command.args(["-ec", &format!("{LOGIN}\nPATH=$PWD/target:$PATH\n{script}")]);
         command.current_dir(home).env("HOME", home).env("XDG_STATE_HOME", home);
         command.env("CLUSTER_HOST_API", "unix:one.sock");
-        command.env("PROGRAM", env!("CARGO_BIN_EXE_cluster-host"));
+        command.env("PROGRAM", env!("CARGO_BIN_EXE_cluster-host-bare"));
         command.env("BUILT", built(GOSSIP).parent().unwrap());
         command
     }

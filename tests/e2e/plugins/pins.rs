@@ -192,7 +192,7 @@ mod lab {
         let mut command = Command::new("unshare");
         command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", script]);
         command
-            .args([env!("CARGO_BIN_EXE_cluster-host"), "check", "--config"])
+            .args([env!("CARGO_BIN_EXE_cluster-host-bare"), "check", "--config"])
             .arg(fixture.path("host.toml"));
         command.arg("--plugins").arg(fixture.plugins.path());
 

@@ -16,7 +16,7 @@ use crate::harness::{
     recipe,
 };
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster-host");
+const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster-host-bare");
 
 fn launch(plugins: &Plugins, nodes: &Path) -> Launch {
     let config = c_plugin::config(nodes.to_str().unwrap());

@@ -57,7 +57,7 @@ client {
 fn start_nomad(directory: &Path, plugins: &Plugins) -> Process {
     fs::write(directory.join("shop"), SHOP).unwrap();
     fs::set_permissions(directory.join("shop"), Permissions::from_mode(0o755)).unwrap();
-    symlink(env!("CARGO_BIN_EXE_cluster-host"), directory.join("cluster-host")).unwrap();
+    symlink(env!("CARGO_BIN_EXE_cluster-host-bare"), directory.join("cluster-host")).unwrap();
     fs::write(directory.join("nomad.hcl"), SETTINGS).unwrap();
     recipe::mount_run();
     let mut command = tied("unshare");

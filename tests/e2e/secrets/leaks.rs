@@ -250,7 +250,7 @@ impl Site {
 
     /// Runs a command, checks its output, and returns it.
     fn run(&self, host: &Host, arguments: &[&str]) -> String {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
         command.args(arguments).arg("--plugins").arg(self.plugins.path());
         command.envs(self.variables()).env("XDG_STATE_HOME", host.config_file().with_file_name("state"));
         let (_, out, errors) = outcome(&command.output().unwrap());

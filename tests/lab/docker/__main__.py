@@ -12,7 +12,7 @@ from tests.lab.processes import run
 
 def main():
     parser = argparse.ArgumentParser(description=description)
-    parser.add_argument("--program", type=Path, required=True, help="cluster-host, with its plugins in deps/")
+    parser.add_argument("--program", type=Path, required=True, help="cluster-host-bare, with its plugins in deps/")
     parser.add_argument("--tools", type=Path, required=True, help="where `scripts/setup/tests.sh docker` put its files")
     parser.add_argument("cases", nargs="*", help="parts of the names of the cases to run; the default is all")
     options = parser.parse_args()

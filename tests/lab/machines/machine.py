@@ -24,7 +24,7 @@ def build_package(program, plugins, directory):
     script = r"""
         sources=$root/scripts/release/deb
         mkdir -p deb/{DEBIAN,usr/bin,usr/lib/cluster-host/plugins,usr/lib/systemd/system,etc/cluster-host}
-        install -s "$program" deb/usr/bin/
+        install -s "$program" deb/usr/bin/cluster-host
         install -s -m 644 "$plugins/libstrategy_basic.so" deb/usr/lib/cluster-host/plugins/
         install -m 644 "$root"/deploy/systemd/*.service deb/usr/lib/systemd/system/
         install -m 644 "$sources/cluster.toml" deb/etc/cluster-host/

@@ -64,9 +64,9 @@ def parse_options():
     parser = argparse.ArgumentParser(
         prog=__package__, description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--program", type=path, required=True, help="cluster-host")
+    parser.add_argument("--program", type=path, required=True, help="cluster-host-bare")
     parser.add_argument("--plugins", type=path, required=True, help="the directory with libstrategy_k8s.so")
-    parser.add_argument("--bundle", type=path, required=True, help="cluster-host-bundle, for the Elixir package")
+    parser.add_argument("--bundle", type=path, required=True, help="cluster-host, for the Elixir package")
     parser.add_argument("--directory", type=path, required=True, help="where to put the images and the logs")
     parser.add_argument("--jobs", type=int, default=4, help="how many scenarios run at once (default: 4)")
     parser.add_argument("--outages", type=int, default=3, help="how often a scenario cuts a pod off (default: 3)")

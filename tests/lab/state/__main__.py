@@ -39,7 +39,7 @@ STREAMS = 100
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host")
+    parser.add_argument("--program", type=Path, default=ROOT / "target/release/cluster-host-bare")
     parser.add_argument("--plugins", type=Path, default=ROOT / "plugins")
     parser.add_argument("--baseline", type=Path, help="the earlier build's program")
     parser.add_argument("--baseline-plugins", type=Path, help="its plugin directory, if that isn't --plugins")

@@ -104,10 +104,10 @@ fn strategies_lists_names_and_describes_options() {
 }
 
 #[test]
-fn a_program_without_any_strategy_suggests_the_bundle() {
+fn a_program_without_any_strategy_suggests_the_complete_one() {
     let arguments = Strategies::parse_from(["strategies", "--plugins", "/nonexistent"]);
     let error = crate::cli::strategies::strategies(&arguments.args, &mut Vec::new()).unwrap_err();
-    assert!(error.to_string().contains(", or use cluster-host-bundle, "), "{error}");
+    assert!(error.to_string().contains(", or install cluster-host with Cargo, "), "{error}");
 }
 
 #[tokio::test]

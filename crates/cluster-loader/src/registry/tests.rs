@@ -205,8 +205,8 @@ fn an_unknown_name_without_any_plugin_has_the_directory() {
     assert_eq!(error.message, r#"no plugin has the strategy "gossip" (searched DIR)"#);
     assert_eq!(
         error.help,
-        "add the plugin to DIR, choose another directory with --plugins, or use cluster-host-bundle, which contains \
-         the standard strategies"
+        "add the plugin to DIR, choose another directory with --plugins, or install cluster-host with Cargo, \
+         which builds the standard strategies in"
     );
     let error = unknown_strategy(&directory.path().join("missing"), "gossip");
     assert_eq!(

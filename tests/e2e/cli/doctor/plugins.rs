@@ -21,8 +21,8 @@ fn reports_an_unknown_strategy() {
     let plugins = Plugins::with(&[]);
     Setup::new(CONFIG, plugins.path()).diagnose().check(&expect![[r#"
         fail plugin [] DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS)
-          fix: add the plugin to PLUGINS, choose another directory with --plugins, or use cluster-host-bundle, which contains the standard strategies
-        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS); to fix it: add the plugin to PLUGINS, choose another directory with --plugins, or use cluster-host-bundle, which contains the standard strategies.
+          fix: add the plugin to PLUGINS, choose another directory with --plugins, or install cluster-host with Cargo, which builds the standard strategies in
+        check failed: plugin: DIR/host.toml:2: topologies.t.strategy: no plugin has the strategy "fixed" (searched PLUGINS); to fix it: add the plugin to PLUGINS, choose another directory with --plugins, or install cluster-host with Cargo, which builds the standard strategies in.
     "#]]);
     let plugins = Plugins::with(&[FAULTY]);
     Setup::new(&CONFIG.replace("fixed", "fixd"), plugins.path()).diagnose().check(&expect![[r#"

@@ -10,15 +10,15 @@ use std::{
     process::{Command, Output},
 };
 
-use crate::harness::host::outcome;
+use crate::harness::host::{linked_program, outcome};
 
 /// Longest duration of a command, with its builds.
 const SECONDS_MAX: &str = "900";
 
 /// Returns a command in a directory, with `cluster-host` in its PATH.
 fn command(directory: &Path, program: &str) -> Command {
-    let host = Path::new(env!("CARGO_BIN_EXE_cluster-host"));
-    let mut path = host.parent().unwrap().as_os_str().to_owned();
+    let host = Path::new(env!("CARGO_BIN_EXE_cluster-host-bare"));
+    let mut path = linked_program().parent().unwrap().as_os_str().to_owned();
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap());
     let mut command = Command::new("timeout");

@@ -195,7 +195,7 @@ fn long_builds_with_a_checkout_below_any_path() {
 /// `cluster-host`.
 #[test]
 fn new_crates_contain_the_tested_templates() {
-    let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("templates");
+    let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../cluster-host/templates");
     for (kind, crate_name) in [
         ("poll", "strategy-newcomer"),
         ("watch", "strategy-newcomer"),

@@ -16,7 +16,7 @@ use crate::harness::{
 
 /// Builds a release for both processors, without optimisation. Returns the hashes of its files.
 fn release(project: &Path) -> Vec<String> {
-    let target = Path::new(env!("CARGO_BIN_EXE_cluster-host")).ancestors().nth(2).unwrap();
+    let target = Path::new(env!("CARGO_BIN_EXE_cluster-host-bare")).ancestors().nth(2).unwrap();
     let mut shell = command(project, "sh");
     shell.args(["-c", "PATH=$0/cross/bin:$PATH sh release.sh"]).arg(target);
     shell.env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").env("CARGO_PROFILE_RELEASE_LTO", "off");

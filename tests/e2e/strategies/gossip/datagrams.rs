@@ -135,7 +135,7 @@ fn check_requires_one_cookie_for_strategy_and_connector() {
         fs::write(&path, text).unwrap();
         let plugins =
             crate::harness::host::Plugins::with(&[crate::harness::host::GOSSIP, crate::harness::host::EPMD]);
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_cluster-host"))
+        let output = std::process::Command::new(env!("CARGO_BIN_EXE_cluster-host-bare"))
             .args([
                 "check".as_ref(),
                 "--config".as_ref(),

@@ -135,7 +135,7 @@ impl Clients {
 
     fn cluster_host(&self, arguments: &[&str], environment: &str) -> Output {
         let arguments = [arguments, &["--plugins", self.plugins.path().to_str().unwrap()]].concat();
-        self.run(env!("CARGO_BIN_EXE_cluster-host"), &arguments, environment)
+        self.run(env!("CARGO_BIN_EXE_cluster-host-bare"), &arguments, environment)
     }
 
     fn write(&self, name: &str, text: &str) {

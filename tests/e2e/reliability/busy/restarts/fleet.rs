@@ -441,7 +441,7 @@ impl Site<'_> {
             "-c",
             &script,
             &self.run_directory(machine),
-            env!("CARGO_BIN_EXE_cluster-host"),
+            env!("CARGO_BIN_EXE_cluster-host-bare"),
         ]);
         command.output().unwrap()
     }

@@ -82,7 +82,7 @@ fn directory_with_plugin() -> TempDir {
 }
 
 fn command(directory: &Path, arguments: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host-bundle"));
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-host"));
     command.args(arguments.split(' ')).current_dir(directory).env_remove("CLUSTER_HOST_PLUGINS");
     command
 }

@@ -57,7 +57,7 @@ fn long_libraries_leave_the_provider_to_the_program() {
 fn long_programs_and_plugin_files_bring_their_own_provider() {
     let others = [
         "cluster-host",
-        "cluster-host-bundle",
+        "cluster-host-bare",
         "cluster-sdk --features=http",
         "cluster-sdk --features=tls-lenient",
     ];

@@ -37,3 +37,17 @@ fn long_only_the_daemon_brings_http_tls_toml_and_the_plugin_abi() {
         assert!(daemon.iter().any(|name| name.contains(part)), "{part:?} no longer matches any crate");
     }
 }
+
+/// `cargo install` builds a package with its default features.
+#[test]
+#[ignore = "runs Cargo"]
+fn long_the_installed_program_links_our_strategies_and_the_bare_one_none() {
+    let strategies = |package: &str| {
+        let names = crates(package).into_iter().map(|line| line.split(' ').next().unwrap().to_owned());
+        Vec::from_iter(names.filter(|name| name.starts_with("strategy-")))
+    };
+
+    let ours = ["basic", "dns", "epmd", "gossip", "k8s", "postgres"].map(|name| format!("strategy-{name}"));
+    assert_eq!(strategies("cluster-host"), ours);
+    assert_eq!(strategies("cluster-host-bare"), [""; 0]);
+}

@@ -1,6 +1,0 @@
-//! What a program gets when it links our crates, as the bundle does.
-#![cfg(test)]
-
-mod dependencies;
-mod tls_provider;
-mod typed_options;
