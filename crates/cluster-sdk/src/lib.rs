@@ -52,7 +52,7 @@
 //! crate-type = ["cdylib"]
 //!
 //! [dependencies]
-//! cluster-sdk = "0.1"
+//! cluster-sdk = { git = "https://example.org/libcluster-rs" }
 //! ```
 //!
 //! Then install [`cluster-host`](https://docs.rs/cluster-host), name the strategy in a `cluster.toml`, and copy the

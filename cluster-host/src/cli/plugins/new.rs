@@ -38,9 +38,9 @@ pub(super) struct NewArgs {
     /// Directory of the new project [default: strategy-NAME or connector-NAME]
     #[arg(long, value_name = "DIR")]
     path: Option<PathBuf>,
-    /// Source of cluster-sdk: a checkout, or a version [default: the checkout that contains the new project,
-    /// otherwise the version of this program]
-    #[arg(long, value_name = "PATH|VERSION", env = "CLUSTER_HOST_SDK")]
+    /// Source of cluster-sdk: the git URL of libcluster-rs, or a checkout [default: the checkout that contains the new
+    /// project]
+    #[arg(long, value_name = "URL|PATH", env = "CLUSTER_HOST_SDK", hide_env_values = true)]
     sdk: Option<Sdk>,
 }
 
@@ -124,7 +124,8 @@ const FILE_MODE: u32 = 0o644;
 /// Runs the command.
 ///
 /// # Errors
-/// Fails if a file already exists or can't be written. Any files written up to that point are left in place.
+/// Fails if there's no SDK to depend on, or if a file already exists or can't be written.
+/// Any files written up to that point are left in place.
 pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let kind = match args.kind {
         KindArgs { watch: true, .. } => &WATCH,
@@ -135,15 +136,19 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     let crate_name = format!("{}-{}", kind.word, args.name);
     let directory = args.path.clone().unwrap_or_else(|| PathBuf::from(&crate_name));
     ensure_free(&directory)?;
-    create_directory(&directory).with_context(|| directory.display().to_string())?;
     let checkout = Sdk::of_checkout_around(&directory);
+    let sdk = args.sdk.as_ref().or(checkout.as_ref()).context(
+        "cluster-sdk isn't on crates.io yet, and the new project isn't inside a checkout; pass --sdk with the git URL \
+         of libcluster-rs, or with the path of a checkout",
+    )?;
+    create_directory(&directory).with_context(|| directory.display().to_string())?;
+
     // Unless the project is its own workspace, Cargo would look for it in the checkout's workspace.
     let mut manifest = include_str!("../../../templates/cargo.toml.template").to_owned();
     if checkout.is_some() {
         manifest.push_str("\n[workspace]\n");
     }
 
-    let sdk = args.sdk.clone().or(checkout).unwrap_or_else(Sdk::of_this_version);
     let library = crate_name.replace('-', "_");
     let file = format!("lib{library}{DLL_SUFFIX}");
     let test = format!("cluster-host plugins test target/debug/{file} --config '{}'", kind.config);
@@ -153,7 +158,7 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
         format!("cluster-host strategies {}", args.name)
     };
 
-    // The SDK's path comes last, because it could contain any of the other placeholders.
+    // The SDK's path or URL comes last, because it could contain any of the other placeholders.
     let values = [
         ("newcomer", args.name.as_str()),
         ("Newcomer", &name::type_name(&args.name)),
@@ -197,12 +202,6 @@ pub(super) fn new(args: &NewArgs, out: &mut dyn Write) -> Result<ExitCode> {
     writeln!(out, "  {test}")?;
     writeln!(out, "  mkdir -p plugins && cp target/debug/{file} plugins/")?;
     writeln!(out, "  {attempt}")?;
-    if let Sdk::Version(version) = sdk {
-        writeln!(
-            out,
-            "The project needs cluster-sdk {version} from crates.io. If it is not there, or to use a checkout, pass --sdk PATH."
-        )?;
-    }
     Ok(ExitCode::SUCCESS)
 }
 

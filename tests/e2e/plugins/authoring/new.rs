@@ -213,23 +213,34 @@ fn new_crates_contain_the_tested_templates() {
 }
 
 #[test]
-fn the_sdk_is_a_path_only_inside_a_checkout() {
+fn the_sdk_comes_from_the_checkout_around_the_project_or_else_must_be_named() {
     let directory = private_directory();
     let root = directory.path().canonicalize().unwrap();
     fs::create_dir_all(root.join("checkout/crates/cluster-sdk")).unwrap();
     fs::write(root.join("checkout/crates/cluster-sdk/Cargo.toml"), "[package]\nname = \"cluster-sdk\"\n")
         .unwrap();
-    let manifest = |path: &str| -> toml::Table {
+    let new = |arguments: &[&str]| {
         let mut new = command(&root, "cluster-host");
-        let output =
-            new.args(["plugins", "new", "a", "--path", path]).env_remove("CLUSTER_HOST_SDK").output();
-        assert!(output.unwrap().status.success());
+        new.args(["plugins", "new", "a", "--path"]).args(arguments).env_remove("CLUSTER_HOST_SDK");
+        outcome(&new.output().unwrap())
+    };
+    let manifest = |path: &str| -> toml::Table {
         fs::read_to_string(root.join(path).join("Cargo.toml")).unwrap().parse().unwrap()
     };
+
+    let (code, _, errors) = new(&["outside"]);
+    assert!(code == Some(2) && errors.contains("pass --sdk with the git URL"), "{code:?} {errors}");
+    assert!(!root.join("outside").exists());
+
+    let url = "https://example.org/newcomer/@CRATE@.git";
+    assert_eq!(new(&["outside", "--sdk", url]).0, Some(0));
     let outside = manifest("outside");
-    let version = env!("CARGO_PKG_VERSION");
-    assert_eq!(outside["dependencies"]["cluster-sdk"], toml::toml! { version = version }.into());
+    assert_eq!(outside["dependencies"]["cluster-sdk"], toml::toml! { git = url }.into());
+    assert_eq!(outside["dev-dependencies"]["cluster-sdk"]["git"].as_str(), Some(url));
     assert!(!outside.contains_key("workspace"));
+    assert!(!root.join("outside/Cargo.lock").exists());
+
+    assert_eq!(new(&["checkout/mine/inside"]).0, Some(0));
     let inside = manifest("checkout/mine/inside");
     let path = inside["dependencies"]["cluster-sdk"]["path"].as_str();
     assert_eq!(path, root.join("checkout/crates/cluster-sdk").to_str());
@@ -275,18 +286,15 @@ fn invalid_arguments_change_no_file() {
         (&["My Cloud"], "such as \"my-cloud\""),
         (&["strategy-b"], "the prefix strategy- is added automatically; write \"b\""),
         (&["b", "--sdk", "strategy-a"], "the directory does not contain cluster-sdk"),
-        (&["b", "--sdk", "latest"], "the value is neither a directory nor a version such as"),
+        (&["b", "--sdk", "latest"], "the value is neither a directory nor a git URL such as"),
+        (&["b", "--sdk", "0.1"], "cluster-sdk isn't on crates.io yet"),
     ] {
         let (code, text) = new(arguments);
         assert_eq!(code, Some(2), "{arguments:?}: {text}");
         assert!(text.contains(part), "{arguments:?}: {text}");
     }
     assert_eq!(contents(&directory.path().join("strategy-a")), before);
-    let (code, text) = new(&["b", "--sdk", "0.1"]);
-    assert_eq!(code, Some(0), "{text}");
-    let manifest = fs::read_to_string(directory.path().join("strategy-b/Cargo.toml")).unwrap();
-    assert!(manifest.contains("cluster-sdk = { version = \"0.1\" }"), "{manifest}");
-    assert!(!directory.path().join("strategy-b/Cargo.lock").exists());
+    assert!(!directory.path().join("strategy-b").exists());
 }
 
 /// Returns the files of a crate with their contents, sorted.
