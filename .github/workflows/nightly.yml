@@ -27,6 +27,7 @@ jobs:
           - lab SUITE=docker
           - test-elixir MIX_TEST_OPTIONS="--only deploys"
           - test-each-crate
+          - newest-dependencies
           - dist-check
     runs-on: ubuntu-24.04
     container: { image: "rust:1.95-bookworm", options: --privileged --init }

@@ -54,6 +54,16 @@ oldest-rust:
 	rustup toolchain install $(RUST) --profile minimal --no-self-update
 	rustup run $(RUST) cargo check --locked --workspace --all-targets
 
+# Without our lock file, a plugin gets the newest dependencies, so this result changes without a commit.
+.PHONY: newest-dependencies
+newest-dependencies: NEWEST = $(TARGET)/newest-dependencies
+newest-dependencies: debug
+	rm -rf "$(NEWEST)/plugin"
+	"$(TARGET)/debug/cluster-host-bare" plugins new newest --sdk . --path "$(NEWEST)/plugin"
+	rm "$(NEWEST)/plugin/Cargo.lock"
+	RUSTFLAGS=--deny=warnings $(CARGO) check --manifest-path "$(NEWEST)/plugin/Cargo.toml" --target-dir "$(NEWEST)/build" \
+	    --all-targets --features "$(addprefix cluster-sdk/,http process tls-lenient watch)"
+
 # actionlint runs ShellCheck on the steps too.
 .PHONY: workflows
 workflows:

@@ -181,6 +181,11 @@ pub fn provider() -> Result<Arc<CryptoProvider>, rustls::Error> {
     match CryptoProvider::get_default() {
         Some(installed) => Ok(Arc::clone(installed)),
         #[cfg(feature = "tls")]
+        #[allow(
+            deprecated,
+            reason = "since 0.23.48, rustls discourages ring as a whole, for its lack of post-quantum key exchange; \
+                      a program that needs that installs another provider"
+        )]
         None => Ok(Arc::new(rustls::crypto::ring::default_provider())),
         #[cfg(not(feature = "tls"))]
         None => Err(rustls::Error::General(
