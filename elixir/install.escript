@@ -4,8 +4,12 @@
 %%
 %%     escript install.escript APPLICATION
 %%
-%% `downloads.config` has the version, the address and the checksums. A package without that file already contains its program,
-%% which is only checked.
+%% The package comes in three forms:
+%%
+%% - From Hex, it downloads the program. `downloads.config` has the version, the address and the checksums.
+%% - From `make elixir`, it already contains its program, which is only checked.
+%% - As a git dependency, it's a directory of the repository, and builds the program with Cargo.
+%%
 %% `docs/reference/elixir.md` of cluster-host describes the variables.
 -mode(compile).
 
@@ -14,15 +18,22 @@
 -define(DOWNLOAD_MS_MAX, 600000).
 %% CA certificates of Debian and Alpine, of Fedora, and of macOS. OTP 25 and newer find them without this list.
 -define(CA_FILES, ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"]).
+-define(PLATFORMS, ["aarch64-linux", "aarch64-macos", "x86_64-linux", "x86_64-macos"]).
+%% The program's crate, in the repository.
+-define(CRATE, "../cluster-host").
+
+-type source() :: {downloads, map()} | repository.
 
 
 main([Application]) ->
     %% The error of a download already contains the alert of TLS.
     logger:set_primary_config(level, error),
+    Priv = filename:absname(filename:join(Application, "priv")),
+    ok = file:set_cwd(filename:dirname(escript:script_name())),
     try
-        case file:consult("downloads.config") of
-            {ok, [Downloads]} -> install(filename:join(Application, "priv"), Downloads);
-            {error, enoent} -> check_included("priv/cluster-host")
+        case source() of
+            included -> check_included("priv/cluster-host");
+            Source -> install(Priv, Source)
         end
     catch
         throw:{failed, Text} ->
@@ -31,17 +42,32 @@ main([Application]) ->
     end.
 
 
-install(Priv, #{sha256 := Checksums} = Downloads) ->
-    Names = [ Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name) ],
-    Platforms = lists:join(", ", lists:sort(Names)),
+-spec source() -> source() | included.
+source() ->
+    IsIncluded = filelib:is_regular("priv/cluster-host"),
+    case file:consult("downloads.config") of
+        {ok, [Downloads]} -> {downloads, Downloads};
+        {error, enoent} when IsIncluded -> included;
+        {error, enoent} -> repository
+    end.
+
+
+-spec install(file:filename(), source()) -> ok.
+install(Priv, Source) ->
+    Supported = platforms(Source),
+    Platforms = lists:join(", ", Supported),
     {Origin, Platform} = target(),
+    IsSupported = lists:member(Platform, Supported),
     case variable(["CLUSTER_HOST_PROGRAM"], unset) of
         Path when Path =/= unset ->
             Program = read("CLUSTER_HOST_PROGRAM", Path),
             check_platform(Program, "CLUSTER_HOST_PROGRAM", "set it to a cluster-host for that platform"),
             replace(Priv, [{"cluster-host", Program}]);
-        unset when is_map_key(Platform, Checksums) ->
-            install_archives(Priv, archives(Platform), Downloads);
+        unset when IsSupported ->
+            case Source of
+                {downloads, Downloads} -> install_archives(Priv, archives(Platform), Downloads);
+                repository -> replace(Priv, [{"cluster-host", build(Priv, Origin, Platform)}])
+            end;
         unset when Platform =:= "none" ->
             replace(Priv, []);
         unset when Origin =:= this_machine ->
@@ -57,12 +83,16 @@ install(Priv, #{sha256 := Checksums} = Downloads) ->
     end.
 
 
+-spec platforms(source()) -> [string()].
+platforms({downloads, #{sha256 := Checksums}}) ->
+    lists:sort([ Name || Name <- maps:keys(Checksums), not lists:suffix("-dynamic", Name) ]);
+platforms(repository) ->
+    ?PLATFORMS.
+
+
 check_included(Path) ->
     Fix = "replace " ++ filename:absname(Path) ++ " with a cluster-host for that platform",
-    case file:read_file(Path) of
-        {ok, Program} -> check_platform(Program, "the program in this package", Fix);
-        {error, _} -> ok
-    end.
+    check_platform(read_file(Path, "check its permissions"), "the program in this package", Fix).
 
 
 %% Refuses a program that is known not to run on the platform that the build asks for.
@@ -100,14 +130,20 @@ archives(Platform) ->
 %% Returns what has chosen the platform of the build, and that platform. Nerves and other cross builds set TARGET_ARCH and
 %% TARGET_OS. They also set TARGET_ABI, but the programs for Linux are static by default, so the C library doesn't matter.
 target() ->
-    [Processor | _] = string:split(erlang:system_info(system_architecture), "-"),
-    {_, System} = os:type(),
-    Platform = platform(variable(["TARGET_ARCH"], Processor), variable(["TARGET_OS"], atom_to_list(System))),
+    {Processor, System} = this_machine(),
+    Platform = platform(variable(["TARGET_ARCH"], Processor), variable(["TARGET_OS"], System)),
     case {variable(["CLUSTER_HOST_PLATFORM"], unset), variable(["TARGET_ARCH", "TARGET_OS"], unset)} of
         {unset, unset} -> {this_machine, Platform};
         {unset, _} -> {"TARGET_ARCH and TARGET_OS", Platform};
         {Chosen, _} -> {"CLUSTER_HOST_PLATFORM", Chosen}
     end.
+
+
+-spec this_machine() -> {Processor :: string(), System :: string()}.
+this_machine() ->
+    [Processor | _] = string:split(erlang:system_info(system_architecture), "-"),
+    {_, System} = os:type(),
+    {Processor, atom_to_list(System)}.
 
 
 platform(Processor, "darwin") -> platform(Processor, "macos");
@@ -116,6 +152,64 @@ platform("arm", "macos") -> platform("aarch64", "macos");
 platform("arm64", System) -> platform("aarch64", System);
 platform("amd64", System) -> platform("x86_64", System);
 platform(Processor, System) -> Processor ++ "-" ++ System.
+
+
+%% Builds the program with Cargo, and returns its content.
+-spec build(file:filename(), this_machine | string(), string()) -> binary().
+build(Priv, Origin, Platform) ->
+    check_native(Origin, Platform),
+    check_sources(),
+    Cargo = cargo(),
+    io:format(standard_error, "cluster_host: building cluster-host, which takes several minutes the first time~n", []),
+
+    %% Unlike `cargo build`, this puts the program in a known place, whichever target directory Cargo is set to use.
+    %% The caller then replaces that directory.
+    Profile = "--profile=" ++ variable(["CLUSTER_HOST_PROFILE"], "release"),
+    Arguments = ["install", "--locked", "--force", "--no-track", Profile, "--path", ?CRATE, "--root", Priv],
+    %% Cargo would otherwise tell the user to add that place to the PATH.
+    Environment = [{"PATH", os:getenv("PATH") ++ ":" ++ filename:join(Priv, "bin")}],
+
+    %% With `nouse_stdio`, the user sees Cargo's progress and errors.
+    Port = open_port({spawn_executable, Cargo}, [{args, Arguments}, {env, Environment}, nouse_stdio, exit_status]),
+    receive
+        {Port, {exit_status, 0}} -> read_file(filename:join(Priv, "bin/cluster-host"), "compile the package again");
+        {Port, {exit_status, Status}} -> cannot_build("Cargo exited with status ~b", [Status], "fix the error above")
+    end.
+
+
+-spec check_native(this_machine | string(), string()) -> ok.
+check_native(Origin, Platform) ->
+    {Processor, System} = this_machine(),
+    case platform(Processor, System) of
+        Platform ->
+            ok;
+        Native ->
+            Format = "the build is for ~s (~s), but this machine is ~s",
+            cannot_build(Format, [Platform, Origin, Native], "build on such a machine")
+    end.
+
+
+-spec check_sources() -> ok.
+check_sources() ->
+    Fix = "depend on the git repository with `subdir: \"elixir\"` instead of `sparse`",
+    case filelib:is_regular(filename:join(?CRATE, "Cargo.toml")) of
+        true -> ok;
+        false -> cannot_build("this copy of the package lacks the Rust sources", [], Fix)
+    end.
+
+
+-spec cargo() -> file:filename().
+cargo() ->
+    case os:find_executable("cargo") of
+        false -> cannot_build("cargo is not on the PATH", [], "install Rust from https://rustup.rs");
+        Path -> Path
+    end.
+
+
+-spec cannot_build(io:format(), list(), string()) -> no_return().
+cannot_build(Format, Arguments, Fix) ->
+    Otherwise = "set CLUSTER_HOST_PROGRAM to the absolute path of a cluster-host with the strategies built in",
+    fail("cannot build cluster-host: ~ts; ~s, or ~s", [io_lib:format(Format, Arguments), Fix, Otherwise]).
 
 
 install_archives(Priv, Archives, #{sha256 := Checksums} = Downloads) ->
@@ -313,12 +407,16 @@ write(Path, Content) ->
 %% This script runs in the directory of the package, where a relative path would not mean what its author expects.
 read(Variable, Path) ->
     case filename:pathtype(Path) of
-        absolute -> ok;
+        absolute -> read_file(Path, "correct " ++ Variable);
         _ -> fail("~s: ~ts is a relative path; use an absolute path", [Variable, Path])
-    end,
+    end.
+
+
+-spec read_file(file:filename(), string()) -> binary().
+read_file(Path, Fix) ->
     case file:read_file(Path) of
         {ok, Content} -> Content;
-        {error, Reason} -> fail("cannot read ~ts: ~ts; correct ~s", [Path, file:format_error(Reason), Variable])
+        {error, Reason} -> fail("cannot read ~ts: ~ts; ~s", [Path, file:format_error(Reason), Fix])
     end.
 
 

@@ -7,9 +7,9 @@ defmodule Mix.Tasks.Compile.ClusterHost do
   # A package that contains its program has nothing to do, unless the build names a platform.
   @impl true
   def run(_arguments) do
-    if File.exists?("downloads.config") or Enum.any?(@platform_variables, &System.get_env/1),
-      do: install(),
-      else: {:noop, []}
+    if File.exists?("priv/cluster-host") and not Enum.any?(@platform_variables, &System.get_env/1),
+      do: {:noop, []},
+      else: install()
   end
 
   # rebar3 runs the same script.
@@ -45,7 +45,7 @@ defmodule ClusterHost.MixProject do
 
   def application, do: Keyword.take(@properties, [:mod, :registered, :env])
 
-  # Only the package for Hex has this file. The package of `make elixir` contains its program.
+  # Only the package for Hex has this file.
   defp hex({:error, :enoent}), do: []
 
   defp hex({:ok, [%{repository: repository}]}) do

@@ -5,7 +5,7 @@
 set -euo pipefail
 directory=$(realpath -m "$1")
 cd "$(dirname "$0")/../elixir"
-MIX_BUILD_PATH=$directory/build mix compile
+CLUSTER_HOST_PLATFORM=none MIX_BUILD_PATH=$directory/build mix compile
 
 # Dialyzer needs Elixir on its code path to read modules that Elixir has compiled.
 elixir=$(elixir -e 'IO.write(Path.expand(Application.app_dir(:elixir, "ebin")))')

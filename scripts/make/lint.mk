@@ -12,7 +12,7 @@ fmt:
 erlang-format: EFMT ?= --check --check-line-length 120
 erlang-format:
 	CARGO_PROFILE_DEV_DEBUG=false $(CARGO) install efmt@0.21.1 --locked --debug --quiet --root "$(TARGET)/efmt"
-	"$(TARGET)/efmt/bin/efmt" $(EFMT) elixir/src/* elixir/install.escript elixir/rebar.config
+	"$(TARGET)/efmt/bin/efmt" $(EFMT) elixir/src/* elixir/install.escript elixir/rebar.config rebar.config
 
 .PHONY: clippy
 clippy:

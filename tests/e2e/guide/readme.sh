@@ -17,7 +17,7 @@ ip -n other link set eth0 up
 ip -n other route add default dev eth0
 
 # A new application with the code from README.md.
-"$GUIDE_SOURCE/scripts/elixir-package.sh" libcluster-rs/dist/cluster_host "$GUIDE_PROGRAM"
+source "$GUIDE_SOURCE/tests/e2e/guide/git_dependency.sh"
 mix new shop --sup
 added() { sed '1,/^```elixir$/d; /^```$/,$d' "$GUIDE_SOURCE/README.md"; }
 sed -i '/defp deps do/,/^  end/d; $d' shop/mix.exs
@@ -25,7 +25,7 @@ sed -i '/defp deps do/,/^  end/d; $d' shop/mix.exs
 sed -i '/children = \[/,/^    \]/d' shop/lib/shop/application.ex
 sed -i '/def start/r /dev/stdin' shop/lib/shop/application.ex < <(added | sed -n '/children/,$p')
 mount -t tmpfs tmpfs /opt
-(cd shop && MIX_ENV=prod mix release --quiet --path /opt/shop)
+(cd shop && mix deps.get && MIX_ENV=prod mix release --quiet --path /opt/shop)
 
 # The commands of README.md on the other machine.
 (
