@@ -1,8 +1,18 @@
-# Prepares the commands of README.md: make, and two machines with an Elixir release in /opt/shop.
+# Prepares the commands of README.md: Cargo, make, and two machines with an Elixir release in /opt/shop.
 
 # Each page starts after `make install`, and `make test` runs the demo. So only the existence of the target is
 # checked.
 make() { command make --directory "$GUIDE_SOURCE" --dry-run "$@" > /dev/null; }
+
+# `cargo install` would take minutes, so this only checks that the line names our repository and a crate with a program.
+cargo() {
+    if [[ $1 != install ]]; then
+        command cargo "$@"
+        return
+    fi
+    grep -qxF "repository = \"${*: -2:1}\"" "$GUIDE_SOURCE/Cargo.toml"
+    grep -A1 -xF '[[bin]]' "$GUIDE_SOURCE/${*: -1}/Cargo.toml" | grep -qxF 'name = "cluster-host"'
+}
 
 # This machine is 10.0.0.1, and the other one is 10.0.0.2.
 mkdir /run/netns
