@@ -21,7 +21,7 @@ defmodule ReadyListTest do
     [a, peer] = for name <- ~w(a peer), do: start(name)
     define(a, @server)
     {:ok, server} = call(a, GenServer, :start, [NewServer, nil])
-    start_child(a, %{id: :list, start: {:cluster_host_readiness, :start_link, []}})
+    start_child(a, %{id: :list, start: {:cluster_host_readiness, :start_link, [false]}})
 
     # Each answer involves `init`, which this agent suspends and resumes.
     {:ok, switch} = call(peer, Agent, :start, [:erlang, :whereis, [:init]])

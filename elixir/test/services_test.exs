@@ -62,7 +62,14 @@ defmodule ServicesTest do
 
     assert {:ok, %{endpoints: [endpoint], isolated: false}} = call(a, ClusterHost, :endpoints, [:web])
     attributes = %{"service" => "web", "zone" => "eu"}
-    assert endpoint == %{node: "web-8001@127.0.0.1", self: false, address: "127.0.0.1:8001", attributes: attributes}
+
+    assert endpoint == %{
+             node: "web-8001@127.0.0.1",
+             self: false,
+             address: "127.0.0.1:8001",
+             attributes: attributes
+           }
+
     assert others(a) == [b.name]
     assert call(a, ClusterHost, :await_members, [3, 0]) == {:error, :timeout}
     assert call(a, ClusterHost, :explain, [web.name]) =~ "takes no Erlang connections"
@@ -121,12 +128,18 @@ defmodule ServicesTest do
 
     File.rm!(script)
     kill([daemon(a)])
-    wait_until(fn -> match?({:ok, %{stale: true, endpoints: [_]}}, call(a, ClusterHost, :endpoints, ["web"])) end)
+
+    wait_until(fn ->
+      match?({:ok, %{stale: true, endpoints: [_]}}, call(a, ClusterHost, :endpoints, ["web"]))
+    end)
+
     assert {:error, {:unknown, _}} = call(a, ClusterHost, :endpoints, ["web", [tag: :primary]])
     assert {:error, {:unknown, _}} = call(a, ClusterHost, :endpoints, ["other"])
   end
 
-  test "a service's nodes find each other while unready, and are endpoints only while ready", %{tmp_dir: directory} do
+  test "a service's nodes find each other while unready, and are endpoints only while ready", %{
+    tmp_dir: directory
+  } do
     web = start_web(directory, 8001, "eu")
     [a, b] = nodes = Enum.map(~w(a b), &start/1)
 

@@ -104,6 +104,8 @@ fn reports_that_no_service_listens_on_a_node() {
     other.hide(&port, "PORT").check(&expect![[r#"
         fail discovery [t, c@127.0.0.1] fixed does not find it, but it finds on the same host: b@127.0.0.1
           fix: check that c@127.0.0.1 is running, that this is its name, and that fixed selects it
+        fail member [c@127.0.0.1] the daemon has no such member
+          fix: run 'cluster-host explain c@127.0.0.1' for its last events and similar names
         check failed: discovery (t, c@127.0.0.1): fixed does not find it, but it finds on the same host: b@127.0.0.1; to fix it: check that c@127.0.0.1 is running, that this is its name, and that fixed selects it.
     "#]]);
 
