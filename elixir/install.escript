@@ -17,7 +17,7 @@
 %% Enough for 10 MB at 20 kB/s.
 -define(DOWNLOAD_MS_MAX, 600000).
 %% CA certificates of Debian and Alpine, of Fedora, and of macOS. OTP 25 and newer find them without this list.
--define(CA_FILES, ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"]).
+-define(CA_FILES,  ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"]).
 -define(PLATFORMS, ["aarch64-linux", "aarch64-macos", "x86_64-linux", "x86_64-macos"]).
 %% The program's crate, in the repository.
 -define(CRATE, "../cluster-host").

@@ -100,7 +100,8 @@ handle_call({endpoints, Query, Subject}, From, Absence) ->
             join(Table, Query, Subject, From),
             [message(Query)];
         {false, false} ->
-            Text = <<"this node already watches ", (integer_to_binary(?QUERIES_MAX))/binary,
+            Text = <<"this node already watches ",
+                     (integer_to_binary(?QUERIES_MAX))/binary,
                      " different queries; ask for the whole service, and filter the result yourself">>,
             Subject =:= nil orelse notify(element(1, From), Subject, {error, {invalid, Text}}),
             gen_server:reply(From, {Table, {error, {invalid, Text}}}),

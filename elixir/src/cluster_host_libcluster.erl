@@ -281,12 +281,14 @@ is_reachable(Node) ->
 %% The daemon's rule for names (cluster-core/src/host.rs). It would refuse the whole config for one that breaks it.
 -spec is_possible(term()) -> boolean().
 is_possible(Node) ->
-    Basename = "(?!" ?MISSING_VALUE "@)[\\pL\\pN_][\\pL\\pN_.+/#-]*@",
+    Basename = "(?!"
+               ?MISSING_VALUE
+               "@)[\\pL\\pN_][\\pL\\pN_.+/#-]*@",
     Label = "[_-]*[\\pL\\pN][\\pL\\pN_-]*",
     HostName = ["(?!" ?MISSING_VALUE "\\z)(?=.*\\pL|[^.]{12,}\\z)", Label, "(\\.", Label, ")*\\.?"],
     IsAddress = fun([_, Host]) -> element(1, inet:parse_strict_address(unicode:characters_to_list(Host))) =:= ok end,
-    matches(Node, [Basename, HostName])
-        orelse (matches(Node, [Basename, "[^@]+"]) andalso IsAddress(string:split(text(Node), "@"))).
+    matches(Node, [Basename, HostName]) orelse
+    (matches(Node, [Basename, "[^@]+"]) andalso IsAddress(string:split(text(Node), "@"))).
 
 
 %% Whether a value is an atom or a string that matches a pattern completely.
