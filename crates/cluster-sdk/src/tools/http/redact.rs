@@ -1,5 +1,7 @@
 //! Puts secrets in headers, and redacts them from error messages.
 
+use std::cmp::Reverse;
+
 use cluster_core::Reason;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
@@ -8,6 +10,8 @@ use crate::Secret;
 
 /// The shortest secret that gets redacted. Anything shorter would match everywhere.
 const REDACTED_BYTES_MIN: usize = 4;
+/// The shortest piece of a secret that gets redacted by itself. Shorter ones are words such as `Bearer` or `nodes`.
+const PIECE_BYTES_MIN: usize = 8;
 
 /// The secrets that were sent with one request.
 #[derive(Default)]
@@ -19,14 +23,21 @@ impl SentSecrets {
         Self(secrets.iter().copied().map(str::to_owned).collect())
     }
 
-    pub(super) fn add<'a>(&mut self, secrets: impl Iterator<Item = &'a str>) {
-        self.0.extend(secrets.map(str::to_owned));
+    pub(super) fn add(&mut self, secrets: impl Iterator<Item = String>) {
+        self.0.extend(secrets);
     }
 
-    /// Replaces the secrets with `***` in text from the server.
+    /// Replaces the secrets with `***` in text from the server, which may quote just the token in a header, path or query.
     pub(super) fn redact(&self, text: &str) -> String {
-        let long = self.0.iter().filter(|secret| secret.len() >= REDACTED_BYTES_MIN);
-        long.fold(text.to_owned(), |text, secret| text.replace(secret.as_str(), "***"))
+        let whole = self.0.iter().map(String::as_str).filter(|secret| secret.len() >= REDACTED_BYTES_MIN);
+        let words = whole.clone().flat_map(str::split_whitespace);
+        let pieces =
+            words.clone().chain(words.flat_map(|word| word.split(['/', '&', '=', ';', ',', ':', '"'])));
+        let mut secrets = Vec::from_iter(whole.chain(pieces.filter(|piece| piece.len() >= PIECE_BYTES_MIN)));
+
+        // One may be a part of another, which would then only be half hidden.
+        secrets.sort_by_key(|secret| Reverse(secret.len()));
+        secrets.iter().fold(text.to_owned(), |text, secret| text.replace(secret, "***"))
     }
 
     /// Reads a secret, and sets a header to it.

@@ -176,6 +176,20 @@ mod tests {
     }
 
     #[test]
+    fn a_token_is_redacted_without_the_text_that_it_was_sent_in() {
+        let mut secrets =
+            SentSecrets::of(&["Bearer in-a-header", "Basic dXNl/jpwdw==", "id=1; key=in-a-cookie"]);
+        let url: Url = "http://api/hooks/T1/in-the-path?dc=a&token=in%2Bthe%2Bquery".parse().unwrap();
+        secrets.add(url.secrets());
+        for token in
+            ["in-a-header", "dXNl/jpwdw==", "in-a-cookie", "in-the-path", "in%2Bthe%2Bquery", "in+the+query"]
+        {
+            let body = format!("Bearer of hooks: invalid token {token}");
+            assert_eq!(detail(body.as_bytes(), &secrets), "Bearer of hooks: invalid token ***");
+        }
+    }
+
+    #[test]
     fn detail_is_one_line_without_secrets() {
         let detail = |body: &str| detail(body.as_bytes(), &SentSecrets::of(&["hunter2", "a"]));
         assert_eq!(detail("{\n  \"error\":\t\"no\x1b[2J\"\n}"), "{ \"error\": \"no [2J\" }");

@@ -119,8 +119,9 @@ impl Url {
     }
 
     /// Returns the parts to redact from error messages, since some servers echo them in their response.
-    pub(super) fn secrets(&self) -> impl Iterator<Item = &str> {
-        [self.url.path()].into_iter().chain(self.url.query())
+    pub(super) fn secrets(&self) -> impl Iterator<Item = String> {
+        let as_sent = [self.url.path()].into_iter().chain(self.url.query()).map(str::to_owned);
+        as_sent.chain(self.url.query_pairs().map(|(name, value)| format!("{name}={value}")))
     }
 
     pub(super) fn to_reqwest(&self) -> reqwest::Url {
