@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv6Addr};
 
 use crate::{name::NodeName, reason::Reason};
 
-/// What `jq`, SQL, Python, Go and JavaScript print in place of a missing value.
-const MISSING_VALUES: [&str; 5] = ["null", "NULL", "None", "nil", "undefined"];
+/// What `jq`, SQL, Python, Go, JavaScript and `kubectl` print in place of a missing value.
+const MISSING_VALUES: [&str; 7] = ["null", "NULL", "None", "nil", "undefined", "<nil>", "<none>"];
 /// Length of a container's short ID, which is its host name and may be all digits. A shorter number is a port or a status.
 const CONTAINER_ID_CHARS: usize = 12;
 
@@ -78,7 +78,8 @@ impl<'a> Host<'a> {
     /// # Errors
     /// [`HostError`] if no machine can have this name or address.
     pub fn try_new(text: &'a str) -> Result<Self, HostError> {
-        if is_missing_value(text) {
+        // A script may have added its domain to the missing value.
+        if text.split('.').next().is_some_and(is_missing_value) {
             return Err(HostError::Missing);
         }
         if is_host_name(text) || ip_of(without_brackets(text)).is_some() {
@@ -223,8 +224,14 @@ mod tests {
 
     #[test]
     fn hosts_keep_their_spelling() {
-        let names =
-            ["web1", "WEB1.example.", "shop_web_1.internal", "123456789012", "höst.local", "nil.example"];
+        let names = [
+            "web1",
+            "WEB1.example.",
+            "shop_web_1.internal",
+            "123456789012",
+            "höst.local",
+            "nils.null.example",
+        ];
         let addresses = ["10.0.0.1", "0.0.0.0", "fd00:0:0:0:0:0:0:1", "[fd00::1]", "fe80::1%eth0"];
         for host in names.into_iter().chain(addresses) {
             assert_eq!(Host::try_new(host).map(Host::as_str), Ok(host));
@@ -234,8 +241,11 @@ mod tests {
     #[test]
     fn impossible_hosts_have_a_cause() {
         for (hosts, error) in [
-            (&["null", "NULL", "None", "nil", "undefined"][..], Missing),
-            (&["$POD_IP", "$(POD_IP)", "${POD_IP}", "{{ip}}", "<none>"], Variable),
+            (
+                &["null", "NULL", "None", "nil", "undefined", "<none>", "null.example.com", "null."][..],
+                Missing,
+            ),
+            (&["$POD_IP", "$(POD_IP)", "${POD_IP}", "{{ip}}", "<ip>"], Variable),
             (&["http://web", "10.0.0.0/24"], Url),
             (&["10.9.0.2,", "10.9.0.1 10.9.0.2"], Several),
             (&["10.9.0.2:4369", "[fd00::1]:80"], Port),

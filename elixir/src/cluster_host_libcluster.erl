@@ -285,7 +285,7 @@ is_possible(Node) ->
                ?MISSING_VALUE
                "@)[\\pL\\pN_][\\pL\\pN_.+/#-]*@",
     Label = "[_-]*[\\pL\\pN][\\pL\\pN_-]*",
-    HostName = ["(?!" ?MISSING_VALUE "\\z)(?=.*\\pL|[^.]{12,}\\z)", Label, "(\\.", Label, ")*\\.?"],
+    HostName = ["(?!" ?MISSING_VALUE "(\\.|\\z))(?=.*\\pL|[^.]{12,}\\z)", Label, "(\\.", Label, ")*\\.?"],
     IsAddress = fun([_, Host]) -> element(1, inet:parse_strict_address(unicode:characters_to_list(Host))) =:= ok end,
     matches(Node, [Basename, HostName]) orelse
     (matches(Node, [Basename, "[^@]+"]) andalso IsAddress(string:split(text(Node), "@"))).
