@@ -307,6 +307,11 @@ fn has_new_keys(page: &Response, previous: Option<&Response>) -> bool {
 /// Fails if the last page says that the list is incomplete. If it announces another page, `next` is missing or wrong.
 fn check_last_page(page: &Response, nodes: Option<&ParsedNodes>) -> Result<(), HttpError> {
     let Some(nodes) = nodes else { return Ok(()) };
+    if matches!(page.status(), StatusCode::ACCEPTED | StatusCode::PARTIAL_CONTENT) {
+        let reason =
+            format!("the status {} isn't that of a whole list, so no node is removed", page.status());
+        return Err(page.unexpected(Reason::new(reason).with_help("request all nodes, or set next")));
+    }
     if page.header(CONSUL_FILTERED) == Some("true") {
         let help = "give the token service:read and node:read for all instances, or leave the others out with `filter`";
         let reason = Reason::new("Consul's ACLs hide a part of the list, so no node is removed");

@@ -374,6 +374,17 @@ fn a_list_that_consuls_acls_have_filtered_is_partial() {
     assert!(wait_reason(&host).contains("Consul's ACLs hide a part of the list"));
 }
 
+/// RFC 9110: after 202 the work isn't done, and 206 has a part of the content.
+#[test]
+fn a_list_that_is_accepted_or_partial_content_is_partial() {
+    for status in [202, 206] {
+        let server = Server::http(move |_| Reply::new(status, "a@h"));
+        let host = start(&server, json!({}));
+        assert_eq!(wait_names(&host, &["a@h"]).completeness, Completeness::Partial);
+        assert!(wait_reason(&host).contains("isn't that of a whole list"));
+    }
+}
+
 /// GitHub's `ETag`s cover the body, but not the `Link` header.
 #[test]
 fn a_list_can_grow_and_shrink_behind_an_unchanged_page() {
