@@ -12,7 +12,7 @@ use super::{
     hidden_nodes::query_name,
     hosts_file::{self, ErlangEnvironment},
     ignored_timeout::IgnoredTimeout,
-    local_epmd::interval_error,
+    local_epmd::{host_error, interval_error},
     node_lister::NodeLister,
 };
 use crate::epmd::{EpmdClient, default_port};
@@ -83,6 +83,9 @@ impl Discover for ErlangHosts {
         self.lister.query_name = query_name(ctx);
 
         let look_up = async |host: String| {
+            if let Some(error) = host_error(&host) {
+                return Err(Reason::new(error).into());
+            }
             let epmd = EpmdClient { host: host.clone(), port };
             let nodes = self.lister.members(&epmd, &host, HOST_TIMEOUT).await;
             Ok(View::complete(nodes.map_err(|err| Reason::new(err.to_string()))?))

@@ -12,7 +12,6 @@ use std::{env, ffi::OsString, fs, io, path::PathBuf};
 
 use cluster_sdk::{Reason, decode_text, split_lines};
 
-use super::local_epmd::host_error;
 use crate::small_file;
 
 /// Name of the file.
@@ -100,9 +99,6 @@ fn parse(text: &str) -> Result<Vec<String>, String> {
                 let shown: String = rest.chars().take(80).collect();
                 return Err(format!("{line}: expected a host followed by a dot, found {shown:?}"));
             };
-            if let Some(reason) = host_error(host) {
-                return Err(format!("{line}: {reason}"));
-            }
 
             if !hosts.iter().any(|known| known == host) {
                 hosts.push(host.to_owned());

@@ -27,12 +27,16 @@ fn long_each_of_200_hosts_is_a_part_and_a_silent_one_is_never_taken_for_empty() 
     let zeros = |count| "0".repeat(count);
     let hosts = Vec::from_iter((0..200).map(|n| format!("0x{}7f.0x{}1", zeros(n / 20), zeros(n % 20))));
     let lines = String::from_iter(hosts.iter().map(|host| format!("'{host}'.\n")));
-    fs::write(&file, lines + "'127.0.0.2'.\n").unwrap();
+    fs::write(&file, lines + "'127.0.0.2'.\n'null'.\n").unwrap();
 
     let config = json!({ "file": file, "polling_interval": 100, "epmd_port": epmd.port });
     let host = TestHost::discover::<ErlangHosts>(config).unwrap();
     let status = host.wait_for_status(|status| status.counters.get("rounds") > Some(&13)).unwrap();
-    assert!(status.reason.unwrap().message().contains("127.0.0.2"));
+    let reason = status.reason.unwrap().to_string();
+    assert!(
+        reason.contains("127.0.0.2") && reason.contains("\"null\" stands for a missing value"),
+        "{reason}"
+    );
 
     let mut answered = BTreeSet::new();
     for report in host.reports() {

@@ -33,8 +33,6 @@ fn reports_syntax_errors_with_their_line() {
             Err(&format!("2: expected a host followed by a dot, found {entry:?}")),
         );
     }
-    check("''.", Err("1: \"\" is not a valid host; write the part of the node names after the @"));
-    check("\n\n'a@b'.", Err("3: \"a@b\" is not a valid host; write the part of the node names after the @"));
     let many: String = (0..=HOSTS_MAX).map(|number| format!("h{number}.\n")).collect();
     check(&many, Err("1025: more than 1024 hosts"));
 }
