@@ -479,8 +479,20 @@ fn hold_paths(args: &RunArgs, config: &Config) -> HoldPaths {
 
     // A configured directory may be the only one that is writable, or that outlasts a container.
     let machine = machine_directory(&platform::variable);
-    let service = config.state.directory.as_ref().or(machine.as_ref()).map(|directory| directory.join(file));
-    HoldPaths { machine: machine.map(|directory| directory.join("hold")), service }
+    let by_default = machine.as_ref().map(|directory| directory.join(&file));
+    let service =
+        config.state.directory.as_ref().map(|directory| directory.join(&file)).or(by_default.clone());
+    HoldPaths {
+        machine: machine.map(|directory| directory.join("hold")),
+        service_by_default: by_default.filter(|path| !is_same_place(path, service.as_deref())),
+        service,
+    }
+}
+
+/// Whether two files with the same name are in one directory, however that is spelled.
+fn is_same_place(file: &Path, other: Option<&Path>) -> bool {
+    let directory = |file: &Path| file.parent()?.canonicalize().ok();
+    directory(file) == other.and_then(directory)
 }
 
 /// Names a watcher's state. Watchers have no node, so only their config files tell those on one machine apart.

@@ -12,6 +12,8 @@ use crate::state::HoldFile;
 pub(crate) struct HoldPaths {
     pub(crate) machine: Option<PathBuf>,
     pub(crate) service: Option<PathBuf>,
+    /// Where the service's hold would be without `[state] directory`, if that is elsewhere.
+    pub(crate) service_by_default: Option<PathBuf>,
 }
 
 /// The two holds that apply to a daemon's node.
@@ -27,7 +29,12 @@ impl HoldFiles {
         let held = saved.filter(|member| member.evidence.held && !member.evidence.hold_is_stored);
         let reason = held.and_then(|member| member.attributes.get(MAINTENANCE_ATTRIBUTE));
 
-        let service = HoldFile::of_service(paths.service, reason.map(str::to_owned))?;
+        // The hold moves along into a state directory that has just been configured.
+        let former = HoldFile::of_service(paths.service_by_default.filter(|_| saved.is_none()), None)?;
+        let service = HoldFile::of_service(paths.service, reason.map(str::to_owned).or(former.reason()))?;
+        if service.save_error().is_none() {
+            former.set(None);
+        }
         if let Some(reason) = service.reason() {
             info!(reason, "service held");
         }

@@ -80,16 +80,16 @@ impl HoldFile {
         Self::start(state, file, |_| true)
     }
 
-    /// Reads a service's hold. If the file has none, it takes the one that `was_in_journal`.
+    /// Reads a service's hold. If the file has none, it takes the one that `was_elsewhere`.
     ///
     /// The file isn't followed afterwards, or deleting a state directory would put the service back at once.
-    pub(crate) fn of_service(file: Option<PathBuf>, was_in_journal: Option<String>) -> io::Result<Self> {
+    pub(crate) fn of_service(file: Option<PathBuf>, was_elsewhere: Option<String>) -> io::Result<Self> {
         let state = watch::Sender::new(State::default());
         sync(&state, file.as_deref());
 
         // This has to be on disk before the journal says that it is.
-        if was_in_journal.is_some() && state.borrow().reason.is_none() {
-            state.send_modify(|state| state.change(was_in_journal));
+        if was_elsewhere.is_some() && state.borrow().reason.is_none() {
+            state.send_modify(|state| state.change(was_elsewhere));
             sync(&state, file.as_deref());
         }
         Self::start(state, file, |state| state.progress != Progress::Saved)

@@ -155,6 +155,18 @@ fn a_services_hold_is_in_its_configured_state_directory() {
 }
 
 #[test]
+fn a_services_hold_moves_into_a_state_directory_that_is_configured_later() {
+    let [volume, home] = [(); 2].map(|()| private_directory());
+    let more = format!("state.directory = {:?}", volume.path());
+    set_hold(db("db@10.0.0.1", "", &home), Some("backup"));
+    for _ in 0..2 {
+        assert_eq!(hold_at_start(db("db@10.0.0.1", &more, &home)), "backup");
+    }
+    set_hold(db("db@10.0.0.1", &more, &home), None);
+    assert_eq!(hold_at_start(db("db@10.0.0.1", "", &home)), Value::Null);
+}
+
+#[test]
 fn a_hold_in_the_journal_of_the_last_release_carries_over() {
     let home = private_directory();
     let directory = home.path().join("cluster-host/default-db@10.0.0.1");

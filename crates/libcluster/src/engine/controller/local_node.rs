@@ -322,15 +322,20 @@ impl LocalNodeTracker {
                     "`hold` is empty; give a reason, or null to cancel it".to_owned(),
                 ));
             }
+            Some(Some(reason)) if reason.len() > DESCRIPTION_BYTES_MAX => {
+                let message =
+                    format!("`hold` has more than {DESCRIPTION_BYTES_MAX} bytes; shorten the reason");
+                return Err(UpdateError::Invalid(message));
+            }
             Some(hold) => next.hold = hold,
             None => {}
         }
         next.refresh();
 
         // A configured node may already exceed the limit, if nothing sends it in a datagram. It just can't
-        // grow.
-        let bytes = next.bytes_with_reason(next.hold.as_deref());
-        let bytes_max = DESCRIPTION_BYTES_MAX.max(self.bytes_with_reason(self.hold.as_deref()));
+        // grow. A hold's reason gives way.
+        let bytes = next.bytes_with_reason(None);
+        let bytes_max = DESCRIPTION_BYTES_MAX.max(self.bytes_with_reason(None));
         let count = next.local.attributes.len();
         if bytes > bytes_max || count > ATTRIBUTES_MAX {
             return Err(UpdateError::Invalid(format!(
@@ -779,11 +784,16 @@ mod tests {
     }
 
     #[test]
-    fn the_machines_hold_applies_even_if_its_reason_does_not_fit() {
-        for (bytes, has_reason) in [(600, true), (680, false)] {
+    fn a_hold_applies_even_if_its_reason_does_not_fit() {
+        for (bytes, has_reason, of_machine) in [(600, true, true), (680, false, true), (600, true, false)] {
             let mut tracker = tracker();
             tracker.update(NodeUpdate::attributes([("a".to_owned(), Some("x".repeat(bytes)))])).unwrap();
-            tracker.set_machine_hold(Some("é".repeat(100)));
+            if of_machine {
+                tracker.set_machine_hold(Some("é".repeat(100)));
+            } else {
+                tracker.set_sidecar();
+                tracker.update(NodeUpdate::hold(&"é".repeat(100))).unwrap();
+            }
 
             let local = tracker.local();
             assert!(local.leaving && description_bytes(local) <= DESCRIPTION_BYTES_MAX);
