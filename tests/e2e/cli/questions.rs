@@ -140,10 +140,13 @@ fn a_hold_names_the_members_on_the_machine_that_still_serve() {
     let site = Site::with_node();
     assert_eq!(site.ask("hold").1.lines().next(), Some("this machine is held"));
 
-    let _embedded = site.add("embedded", 1, "a");
+    let (_embedded, warming) = (site.add("embedded", 1, "a"), site.add("warming", 2, "a"));
+    warming.set_ready(false);
+    site.wait_endpoints("", &["127.0.0.1:1"]);
     let (code, text) = site.ask("hold");
     assert!(code == Some(0) && !text.contains("this machine is held"), "{text}");
     let (held, serving) = text.split_once("still serving:").unwrap();
     assert!(held.contains(&format!("{DAEMON} is leaving")), "{text}");
     assert!(serving.contains("embedded@127.0.0.1: ") && serving.contains("set_draining"), "{text}");
+    assert!(serving.contains("warming@127.0.0.1: "), "{text}");
 }

@@ -3,9 +3,11 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{self, Write},
+    time::Duration,
 };
 
-use cluster_core::{Member, NodeName, host_and_port, is_loopback_host};
+use cluster_core::{Member, MemberState, NodeName, ReasonCode, host_and_port, is_loopback_host};
+use tokio::time::{Instant, sleep};
 
 use crate::{
     cli::{
@@ -15,14 +17,28 @@ use crate::{
     net::local_hosts,
 };
 
+/// How long a daemon whose API we can't reach gets to read the hold from its file, and to announce that.
+const FOLLOWING_MAX: Duration = Duration::from_secs(1);
+
 /// A member that still gets requests.
 pub(super) struct Serving {
     name: NodeName,
     is_erlang: bool,
 }
 
-/// Returns the members that are up on the machine of these daemons, and that belong to none of them.
+/// Returns the members on the machine of these daemons that are up, or will be once they're ready.
 pub(super) async fn find(daemons: &[LocalDaemon]) -> Vec<Serving> {
+    let end = Instant::now() + FOLLOWING_MAX;
+    loop {
+        let serving = find_now(daemons).await;
+        if serving.is_empty() || Instant::now() >= end {
+            return serving;
+        }
+        sleep(FOLLOWING_MAX / 10).await;
+    }
+}
+
+async fn find_now(daemons: &[LocalDaemon]) -> Vec<Serving> {
     let held = Vec::from_iter(daemons.iter().filter_map(LocalDaemon::member));
     let mut hosts = BTreeSet::from_iter(held.iter().map(|member| member.name.host().to_owned()));
     // Only a socket proves that this command runs on the daemons' machine.
@@ -34,7 +50,7 @@ pub(super) async fn find(daemons: &[LocalDaemon]) -> Vec<Serving> {
     for daemon in daemons {
         // The hold has its own error for a daemon that doesn't answer.
         let Ok(list) = daemon.client.members().await else { continue };
-        for member in list.members.iter().filter(|member| member.is_up() && is_on(member, &hosts)) {
+        for member in list.members.iter().filter(|member| may_serve(member) && is_on(member, &hosts)) {
             if !held.iter().any(|held| held.name == member.name) && !found.contains_key(&member.name) {
                 let known = daemon.client.explain(&member.name).await;
                 found.insert(member.name.clone(), known.is_ok_and(|it| it.takes_erlang == Some(true)));
@@ -42,6 +58,11 @@ pub(super) async fn find(daemons: &[LocalDaemon]) -> Vec<Serving> {
         }
     }
     found.into_iter().map(|(name, is_erlang)| Serving { name, is_erlang }).collect()
+}
+
+fn may_serve(member: &Member) -> bool {
+    let is_warming_up = member.reason.as_ref().is_some_and(|it| it.code() == Some(ReasonCode::CheckFailed));
+    member.is_up() || (is_warming_up && member.state != MemberState::Leaving)
 }
 
 fn is_on(member: &Member, hosts: &BTreeSet<String>) -> bool {
