@@ -69,7 +69,11 @@ async function loadExplanation() {
 	const response = await request(`v1/members/${encodeURIComponent(name)}`, [400, 404]);
 	const text = JSON.stringify([response, cluster.unconfirmed.has(name)]);
 	// An unchanged text is not replaced, so that the user can select and copy it.
-	if (name !== selected || text === explained || response === undefined) return;
+	if (name !== selected || text === explained) return;
+	if (response === undefined) {
+		if (!explained) id('drawer-body').replaceChildren(make('p.note', 0, 'The daemon does not answer, so there are no details yet.'));
+		return;
+	}
 	explained = text;
 	id('drawer-body').replaceChildren(...('detail' in response ? [make('p.note', 0, response.detail)] : explanation(response)));
 }
