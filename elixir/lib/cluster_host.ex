@@ -373,8 +373,8 @@ defmodule ClusterHost do
       bin/shop rpc 'ClusterHost.command("status")'
 
   The commands are `status`, `explain`, `doctor`, `members`, `services`, `topologies` and `secrets`, with their usual options.
-  The error is the command's exit code.
+  Pass a list of arguments if one has a space. The error is the command's exit code.
   """
-  @spec command(instance(), String.t()) :: :ok | {:error, pos_integer()}
+  @spec command(instance(), String.t() | [String.t()]) :: :ok | {:error, pos_integer()}
   defdelegate command(instance \\ :cluster_host, line), to: :cluster_host
 end

@@ -228,7 +228,8 @@ watch(Instance, Service, Options) ->
     cluster_host_endpoints:watch(Instance, Service, Options).
 
 
-%% Runs a command of cluster-host for this node, such as `"explain shop@10.0.0.2"`, and prints its output.
+%% Runs a command of cluster-host for this node, such as `"explain shop@10.0.0.2"`, and prints its output. A list of binaries
+%% is a list of arguments.
 -spec command(unicode:chardata()) -> ok | {error, pos_integer()}.
 command(Line) ->
     command(?MODULE, Line).
@@ -236,7 +237,11 @@ command(Line) ->
 
 -spec command(instance(), unicode:chardata()) -> ok | {error, pos_integer()}.
 command(Instance, Line) ->
-    Arguments = string:lexemes(unicode:characters_to_binary(Line), " "),
+    Arguments =
+        case Line of
+            [First | _] when is_binary(First) -> Line;
+            _ -> string:lexemes(unicode:characters_to_binary(Line), " ")
+        end,
     {Status, Text} =
         case gen_server:call(cluster_host_instance:server(Instance), {command, Arguments}, ?COMMAND_MS_MAX) of
             ?NOT_RUNNING -> {3, [?NOT_RUNNING, $\n]};

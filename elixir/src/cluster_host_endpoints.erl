@@ -63,6 +63,8 @@ call(Instance, Query) ->
     end.
 
 
+query(_, Options) when not is_list(Options) ->
+    error({invalid_query, <<"the options must be a list; after an instance's name, give the service and the options">>});
 query(Service, Options) ->
     {cluster_host_config:text(Service), lists:sort(lists:flatmap(fun parameters/1, Options))}.
 
@@ -91,7 +93,7 @@ pair({Key, Value}) ->
 -spec handle_call({endpoints, query(), subject() | nil}, gen_server:from(), binary() | nil) -> [map()].
 handle_call({endpoints, Query, Subject}, From, Absence) ->
     Table = own_table(),
-    case {ets:member(Table, Query), ets:info(Table, size) < ?QUERIES_MAX} of
+    case {ets:member(Table, Query), has_room(Table, Query)} of
         {true, _} ->
             join(Table, Query, Subject, From),
             [];
@@ -107,6 +109,11 @@ handle_call({endpoints, Query, Subject}, From, Absence) ->
             gen_server:reply(From, {Table, {error, {invalid, Text}}}),
             []
     end.
+
+
+%% Queries for a whole service have room of their own, so that they still work once the others have used up theirs.
+has_room(Table, {_, []}) -> ets:info(Table, size) < 2 * ?QUERIES_MAX;
+has_room(Table, _) -> ets:info(Table, size) < ?QUERIES_MAX.
 
 
 first_result(nil) -> pending;

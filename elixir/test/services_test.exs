@@ -179,7 +179,7 @@ defmodule ServicesTest do
 
     assert {:ok, status} = command(a, "status")
     assert status =~ ~r/web +up +1 of 1/
-    assert {:ok, explanation} = command(a, "explain 127.0.0.1:8001")
+    assert {:ok, explanation} = command(a, ["explain", "127.0.0.1:8001"])
     assert explanation =~ "#{web.name} has been up"
     assert {:ok, report} = command(a, "doctor")
     assert report =~ "1 of 1 members answer by UDP and TCP"
