@@ -15,8 +15,8 @@ use super::problems::Problems;
 pub(crate) struct ReadyConfig {
     /// Members that must be up, including the local node.
     pub(crate) min_members: u32,
-    /// Topologies that must have answered, even with an empty list. Default: all, but only for the first ten
-    /// seconds, unless a source denies access. `[]` waits for none.
+    /// Topologies that must have answered, even with an empty list. Default: all, but a source that fails
+    /// only counts for the first ten seconds, unless it denies access. `[]` waits for none.
     #[schemars(with = "Option<Vec<String>>")]
     pub(crate) topologies: Option<Vec<TopologyName>>,
     /// Stay unready at startup until the node has joined its cluster, so a wrong secret or blocked port stops
