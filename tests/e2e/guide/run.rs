@@ -152,7 +152,7 @@ fn namespaced(directory: &Path) -> Command {
         .env("HOME", directory)
         .env("CLUSTER_HOST_SDK", repository())
         .env("LD_LIBRARY_PATH", variable("LD_LIBRARY_PATH"))
-.env("LANG", "C.UTF-8")
+        .env("LANG", "C.UTF-8")
         .env("ERL_AFLAGS", variable("ERL_AFLAGS"))
         .env("CARGO_HOME", tools("CARGO_HOME", ".cargo"))
         .env("RUSTUP_HOME", tools("RUSTUP_HOME", ".rustup"))

@@ -77,10 +77,11 @@ pub(super) fn check_event(event: &Event, before: Option<&Member>) {
     assert!(!was_up || !event.member.as_deref().is_some_and(is_discovered), "{event:?}");
 }
 
-/// Checks rules 2 and 5, long after the last report: no node is missing any more, and no silent node is down.
+/// Checks rules 2 and 5, long after the last report: no node is missing from a part that answers, and no silent node is
+/// down.
 pub(super) fn check_removals(membership: &Membership) {
     for topology in membership.topologies.values().filter(|topology| !topology.spec.prune.never) {
-        for (node, reported) in topology.unconfirmed() {
+        for (node, reported) in topology.unconfirmed().filter(|(_, reported)| !reported.is_paused()) {
             let mut connections = membership.connectors.values().filter_map(|it| it.connections().get(node));
             let is_up = connections.any(|connection| connection.reachability() == Reachability::Up);
             let is_silent = reported.absence() == Some(Absence::Silent);

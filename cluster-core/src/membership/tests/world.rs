@@ -306,15 +306,18 @@ impl World {
     }
 
     fn report(&mut self, name: &str, report: Report) {
-        let before = self.membership.snapshot().members;
+        // A refused list is a failure, so it does put off the removal of missing nodes.
+        let members = |membership: &Membership| {
+            let members = membership.snapshot().members;
+            Vec::from_iter(members.values().map(|it| {
+                (it.name.clone(), it.state, it.incarnation, it.addresses.clone(), it.attributes.clone())
+            }))
+        };
+        let before = members(&self.membership);
         let outcome = self.membership.handle_report(&topology(name), report, self.now());
         if let Err(refused) = &outcome {
             writeln!(self.output, "    refused: {refused}").unwrap();
-            assert_eq!(
-                before,
-                self.membership.snapshot().members,
-                "a refused report must not change members"
-            );
+            assert_eq!(before, members(&self.membership), "a refused report must not change members");
         }
     }
 

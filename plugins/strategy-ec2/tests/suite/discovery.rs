@@ -98,15 +98,30 @@ fn supports_all_kinds_of_addresses_several_regions_and_names_from_tags() {
 
     let other = "us-west-2";
     let nameless = cloud.run_tagged(other, 1, &[("cluster", "shop")]).remove(0);
+    cloud.run_tagged(other, 1, &[("cluster", "shop"), ("Name", "green")]);
     let options = json!({ "regions": [region, other], "name": "{tag.Name}-{zone}@{id}" });
     let strategy = StrategyProcess::start(&config(region, options), &KEYS);
-    let view = strategy.view();
+    let view = strategy.wait_for_view(|view| view.names().iter().any(|name| name.starts_with("blue")));
     let name = view.names()[0];
     assert!(name.starts_with("blue-us-east-2") && name.ends_with(&format!("@{id}")), "{name}");
     let message = format!(
         "{nameless}: no value for `tag.Name`, which the name \"{{tag.Name}}-{{zone}}@{{id}}\" requires"
     );
-    assert_eq!(strategy.wait_for_health("running"), message);
+    let note = std::iter::repeat_with(|| strategy.wait_for_health("running")).find(|note| !note.is_empty());
+    assert_eq!(note.unwrap(), format!("an entry is skipped: {message}"));
+}
+
+/// AWS allows 50 tags, with keys of 128 and values of 256 characters.
+#[test]
+fn an_instance_with_the_maximum_of_tags_is_found_with_the_others() {
+    let (cloud, region) = (Cloud::shared(), "eu-north-1");
+    let (keys, value) = (Vec::from_iter((0..49).map(|at| format!("{at:k>128}"))), "v".repeat(256));
+    let mut tags = vec![("cluster", "shop")];
+    cloud.run_tagged(region, 2, &tags);
+    tags.extend(keys.iter().map(|key| (key.as_str(), value.as_str())));
+    cloud.run_tagged(region, 1, &tags);
+    let view = StrategyProcess::start(&config(region, json!({})), &KEYS).view();
+    assert_eq!((view.is_complete, view.nodes.len()), (true, 3));
 }
 
 #[test]

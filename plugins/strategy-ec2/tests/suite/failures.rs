@@ -39,21 +39,23 @@ fn start_proxy(answer: impl Fn(&Request) -> Option<Reply> + Send + Sync + 'stati
     Server::start(move |request| answer(request).unwrap_or_else(|| request.forward(cloud.port())))
 }
 
-/// Every second request is throttled.
+/// A throttled source gets no extra request: the lookup ends, and the next one starts at the first page.
 #[test]
-fn throttled_requests_are_repeated() {
+fn a_throttled_request_waits_for_the_next_lookup() {
     let (cloud, region) = (Cloud::shared(), "eu-west-2");
     for _ in 0..8 {
         cloud.run_tagged(region, 2, &[("cluster", "shop")]);
     }
     let requests = AtomicUsize::new(0);
     let proxy = start_proxy(move |_| {
-        let is_throttled = requests.fetch_add(1, Ordering::SeqCst).is_multiple_of(2);
+        let is_throttled = requests.fetch_add(1, Ordering::SeqCst) == 1;
         is_throttled.then(|| Reply::new(503, THROTTLED))
     });
     let strategy = StrategyProcess::start(&config(region, &proxy.url()), &KEYS);
-    let view = strategy.view();
-    assert_eq!((view.is_complete, view.nodes.len()), (true, 16));
+    assert_eq!(strategy.wait_for_view(|view| view.is_complete).nodes.len(), 16);
+    let requests = proxy.requests();
+    let continues = requests.iter().take(4).map(|request| request.value("NextToken").is_some());
+    assert_eq!(Vec::from_iter(continues), [false, true, false, true]);
 }
 
 /// The reason contains the error code of EC2, and no list is reported.
@@ -92,7 +94,7 @@ fn a_failed_page_makes_the_list_partial() {
 }
 
 #[test]
-fn a_failed_region_makes_the_list_partial() {
+fn a_failed_region_spoils_only_its_own_list() {
     let (cloud, region) = (Cloud::shared(), "ca-central-1");
     cloud.run_tagged(region, 3, &[("cluster", "shop")]);
     let proxy = start_proxy(|request| {
@@ -101,8 +103,9 @@ fn a_failed_region_makes_the_list_partial() {
     let mut config = config(region, &proxy.url());
     config["regions"] = json!(["sa-east-1", region]);
     let strategy = StrategyProcess::start(&config, &KEYS);
-    let view = strategy.view();
-    assert_eq!((view.is_complete, view.nodes.len()), (false, 3));
+    let view = strategy.wait_for_view(|view| !view.nodes.is_empty());
+    assert_eq!((view.is_complete, view.nodes.len()), (true, 3));
+    strategy.wait_for_view(|view| !view.is_complete && view.nodes.is_empty());
     assert!(strategy.wait_for_health("degraded").starts_with("region sa-east-1: "));
 }
 

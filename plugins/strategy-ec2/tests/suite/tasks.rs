@@ -129,7 +129,7 @@ fn too_many_tasks_for_the_quota_get_a_note_unless_the_user_has_set_the_interval(
         "cluster": "production", "name": "{id}@{ip}", "regions": ["eu-west-1"], "endpoint": ecs.url(),
     });
     let note = StrategyProcess::start_ecs(&config, &KEYS).wait_for_health("running");
-    assert!(note.starts_with("300 tasks") && note.contains("quota"), "{note}");
+    assert!(note.contains("every two minutes") && note.contains("quota"), "{note}");
 
     let strategy = start("eu-west-1", &ecs.url(), "service");
     assert_eq!(strategy.wait_for_health("running"), "");

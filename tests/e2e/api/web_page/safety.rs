@@ -49,7 +49,8 @@ const WITHOUT_LABEL: &str = "
 fn members() -> Value {
     json!([
         { "name": "plain@h", "attributes": { "zone": "a" } },
-        { "name": "<b>bold<b>@h", "attributes": { "zone": MARKUP, "<i>key</i>": "x" } },
+        { "name": "<b>bold<b>@h" },
+        { "name": "marked@h", "attributes": { "zone": MARKUP, "<i>key</i>": "x" } },
         { "name": "silent@h", "addresses": ["127.0.0.1:1"] },
     ])
 }
@@ -74,6 +75,7 @@ fn long_shows_html_of_other_nodes_as_text() {
         browser.open(&web_host.address());
         browser.wait_text("#summary", "opology odd is degraded");
         browser.wait_text("#topologies", &format!("/nowhere/{MARKUP}"));
+        browser.wait_text("#topologies", "<b>bold<b>@h");
         browser.wait("document.querySelectorAll('[aria-label=\"Members of tcp\"] .tile').length === 3");
         for _turn in 0..2 {
             browser.run("document.getElementById('filter').value = '<img'; document.getElementById('filter').dispatchEvent(new Event('input'))");
@@ -81,7 +83,7 @@ fn long_shows_html_of_other_nodes_as_text() {
             browser.click("[aria-label=\"Members of tcp\"] .tile");
             browser.wait_text("#drawer-body", MARKUP);
             browser.wait_text("#drawer-body", "<i>key</i>");
-            assert_eq!(browser.text("#drawer-name"), "<b>bold<b>@h");
+            assert_eq!(browser.text("#drawer-name"), "marked@h");
             assert_eq!(browser.run(LOW_CONTRAST), json!([]));
             browser.save_screenshot("safety");
             browser.run("document.getElementById('drawer-close').click()");
@@ -89,7 +91,7 @@ fn long_shows_html_of_other_nodes_as_text() {
             browser.wait("document.querySelectorAll('[aria-label=\"Members of tcp\"] .tile').length === 3");
             assert_eq!(browser.run(LOW_CONTRAST), json!([]));
             browser.run("document.getElementById('view-table').click()");
-            browser.wait_text("#rows", "<b>bold<b>@h");
+            browser.wait_text("#rows", "marked@h");
             assert_eq!(browser.run(LOW_CONTRAST), json!([]));
             browser.run("document.getElementById('view-map').click()");
             browser.prefer("prefers-color-scheme", "dark");

@@ -93,8 +93,8 @@ fn long_invalid_rows_are_skipped() {
             ('valid@h', 1, '{}', '{}', 'up')) AS entries"#,
     );
     for host in &cluster.hosts {
-        host.wait_up(&["n1@127.0.0.1", "n2@127.0.0.1", "valid@h"]);
-        host.wait_health("t", "running", &["9 of 12 entries skipped: "]);
+        host.wait_up(&["f@h", "n1@127.0.0.1", "n2@127.0.0.1", "valid@h"]);
+        host.wait_health("t", "running", &["7 of 12 entries skipped: ", "node e@h: ", "f@h is too large"]);
         assert_eq!(host.topology("t")["restarts"], 0);
     }
     // No row shows this change.
