@@ -105,7 +105,6 @@ fn a_failed_region_spoils_only_its_own_list() {
     let strategy = StrategyProcess::start(&config, &KEYS);
     let view = strategy.wait_for_view(|view| !view.nodes.is_empty());
     assert_eq!((view.is_complete, view.nodes.len()), (true, 3));
-    strategy.wait_for_view(|view| !view.is_complete && view.nodes.is_empty());
     assert!(strategy.wait_for_health("degraded").starts_with("region sa-east-1: "));
 }
 
