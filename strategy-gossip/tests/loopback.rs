@@ -25,6 +25,7 @@ use sha2::{Digest as _, Sha256};
 use strategy_gossip::{AuthenticatedGossip, Gossip};
 use test_support::{free_port, pause, write_file};
 
+#[path = "libcluster/wire_format.rs"]
 mod libcluster;
 
 /// Options of the nodes of a test.

@@ -245,7 +245,7 @@ fn read_directory(
             (_, false) if path.is_dir() => read_directory(&path, &join(parent, name), files),
             (_, false) => {}
             (_, true) => {
-                let module = if ["mod", "lib"].contains(&name) { parent.clone() } else { join(parent, name) };
+                let module = if name == "lib" { parent.clone() } else { join(parent, name) };
                 let text = fs::read_to_string(&path).unwrap();
                 files.insert(module.clone(), read_imports(&text, &module));
             }

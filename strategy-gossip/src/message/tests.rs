@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-#[path = "../../tests/libcluster/mod.rs"]
+#[path = "../../tests/libcluster/wire_format.rs"]
 mod libcluster;
 
 fn message(name: &str, content: Content<'static>) -> Message<'static> {

@@ -1,4 +1,4 @@
-//! The strategy with a real PostgreSQL and PgBouncer. The outages are in `tests/e2e/strategies/postgres/mod.rs` of the
+//! The strategy with a real PostgreSQL and PgBouncer. The outages are in `tests/e2e/strategies/postgres.rs` of the
 //! repository.
 #![cfg(test)]
 

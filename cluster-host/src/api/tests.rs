@@ -18,7 +18,7 @@ use self::fake_host::{
 use super::Limits;
 use crate::net::{BoxedStream, ListenAddress};
 
-#[path = "../../../../tests/e2e/harness/contract.rs"]
+#[path = "../../../tests/e2e/harness/contract.rs"]
 pub(super) mod contract;
 
 mod access;

@@ -18,9 +18,9 @@ pub(crate) mod relay;
 pub(crate) mod tools;
 
 // The tests of the strategies use the same servers.
-#[path = "../../../plugins/strategy-dns/src/knot_tests/server.rs"]
+#[path = "../../plugins/strategy-dns/src/knot_tests/server.rs"]
 #[expect(dead_code, reason = "the tests of strategy-dns use more functions")]
 pub(crate) mod knot;
-#[path = "../../../plugins/strategy-postgres/tests/suite/server.rs"]
+#[path = "../../plugins/strategy-postgres/tests/suite/server.rs"]
 #[expect(dead_code, reason = "the tests of strategy-postgres use more functions")]
 pub(crate) mod postgres;
