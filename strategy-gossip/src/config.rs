@@ -12,7 +12,6 @@ use cluster_sdk::{
     config::{OneOrMany, one_or_many},
     schemars::JsonSchema,
     serde::Deserialize,
-    serde_json::Value,
 };
 
 use crate::record::record;
@@ -65,12 +64,6 @@ pub struct Config {
     /// `authenticated_gossip` ignores heartbeats whose timestamp is off by more than this. There is no limit
     /// if both daemons run the failure detector.
     pub max_clock_skew: ConfigDuration,
-    /// Always an error, which points to the topology's `seeds`.
-    #[schemars(skip)]
-    pub unicast: Option<Value>,
-    /// Always an error, which points to the topology's `allow`.
-    #[schemars(skip)]
-    pub allow: Option<Value>,
     /// How many distinct node names to accept while the topology runs. A BEAM node never frees a name, so
     /// this limits the damage from forged ones. libcluster's default is 10000.
     pub max_new_node_names: NonZeroU32,
@@ -105,8 +98,6 @@ impl Default for Config {
             cookie_file: None,
             cookie_env: None,
             max_clock_skew: DEFAULT_CLOCK_SKEW,
-            unicast: None,
-            allow: None,
             max_new_node_names: DEFAULT_NAMES,
             heartbeat_interval: ConfigDuration::from_secs(5),
             heartbeat_timeout: ConfigDuration::from_secs(30),
@@ -224,16 +215,6 @@ impl Config {
         }
         if let Some((option, message)) = self.cookie_error(kind) {
             error(option, message.to_owned());
-        }
-
-        if let Some(seeds) = &self.unicast {
-            let fix = format!(
-                "write `seeds = {seeds}` in the topology; without multicast, also remove `strategy` and `config`"
-            );
-            error("unicast", format!("is not an option of gossip; {fix}"));
-        }
-        if let Some(networks) = &self.allow {
-            error("allow", format!("is not an option of gossip; write `allow = {networks}` in the topology"));
         }
 
         let interval = self.heartbeat_interval;

@@ -12,8 +12,6 @@ use super::{
     LoadedConfig, failure_detector::default_cookie, problems::Problems, settings::SYSTEM_DIRECTORY, topology,
 };
 
-/// The placeholder used in earlier versions of the guide.
-const PUBLISHED: &str = "a long random string";
 /// Strategy options that hold a credential issued by another system.
 const CREDENTIAL_KEYS: [&str; 3] = ["password", "bearer", "token"];
 const KEYGEN_HELP: &str =
@@ -26,7 +24,7 @@ pub(super) fn validate(loaded: &LoadedConfig, errors: &mut Problems) {
     check_topologies(loaded, errors);
 }
 
-/// Refuses a secret that is public, or that is just the name of its source.
+/// Refuses a secret that is just the name of its source.
 fn check_values(loaded: &LoadedConfig, errors: &mut Problems) {
     let credentials = CREDENTIAL_KEYS.into_iter().flat_map(|key| of_strategies(loaded, key));
     for (path, secret) in of_cluster(loaded).into_iter().chain(credentials) {
@@ -41,9 +39,7 @@ fn check_values(loaded: &LoadedConfig, errors: &mut Problems) {
         };
         let is_inline = secret.is_inline();
 
-        if value == PUBLISHED {
-            errors.add_with_help(path, "is a published example", KEYGEN_HELP);
-        } else if is_inline && is_variable(&value) {
+        if is_inline && is_variable(&value) {
             let help = "write { env = \"NAME\" } or { file = \"PATH\" }";
             errors.add_with_help(path, "is a placeholder, not its value", help);
         } else if is_inline && is_path(value.trim_start_matches("file:"), loaded.file()) {

@@ -75,17 +75,6 @@ fn options_are_described() {
 }
 
 #[test]
-fn the_options_of_the_topology_are_errors_that_show_the_new_line() {
-    check(
-        StrategyKind::Gossip,
-        json!({ "unicast": ["10.0.0.5"], "allow": ["10.0.0.0/8"] }),
-        &expect![[r#"
-            unicast: is not an option of gossip; write `seeds = ["10.0.0.5"]` in the topology; without multicast, also remove `strategy` and `config`
-            allow: is not an option of gossip; write `allow = ["10.0.0.0/8"]` in the topology"#]],
-    );
-}
-
-#[test]
 fn errors_show_the_fix() {
     check(
         StrategyKind::Gossip,

@@ -127,12 +127,3 @@ fn list_for_table(
     }
     None
 }
-
-/// Like [`parse`], but returns a pair: the config if it is valid, and otherwise `None` and the errors.
-#[deprecated(note = "an invalid config no longer yields its valid parts; use `parse`")]
-pub fn parse_valid_parts<T: DeserializeOwned + JsonSchema>(value: Value) -> (Option<T>, Vec<ConfigError>) {
-    match parse(value) {
-        Ok(parsed) => (Some(parsed), Vec::new()),
-        Err(errors) => (None, errors),
-    }
-}
