@@ -9,17 +9,15 @@
 //! `default-features = false` and call `CryptoProvider::install_default` before the cluster starts.
 
 mod builder;
-mod byte_reader;
-mod connector;
-mod distribution;
-mod epmd;
-#[cfg(fuzzing)]
-pub mod fuzz;
-mod small_file;
 mod strategies;
+#[cfg(test)]
+#[path = "../../crates/cluster-erlang/src/epmd/testing.rs"]
+mod testing;
 
 pub use builder::{EpmdOptions, ErlangHostsOptions, ErlangOptions, ErlangTlsOptions, LocalEpmdOptions};
-pub use connector::{DisconnectLive, Erlang, ErlangConfig};
+pub use cluster_erlang::{DisconnectLive, Erlang, ErlangConfig};
+#[cfg(test)]
+use cluster_erlang::{EpmdClient, NodeKind};
 pub use strategies::{
     Epmd, EpmdConfig, ErlangHosts, ErlangHostsConfig, IgnoredTimeout, LocalEpmd, LocalEpmdConfig,
 };

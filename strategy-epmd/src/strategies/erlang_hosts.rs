@@ -2,6 +2,7 @@
 
 use std::{num::NonZeroU16, path::PathBuf, time::Duration};
 
+use cluster_erlang::{EpmdClient, default_port};
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, LocalNode, Reason, Result, StrategyProperties, View,
     anyhow::Context as _, discover_parts, poll_delay, schemars::JsonSchema, serde::Deserialize,
@@ -15,7 +16,6 @@ use super::{
     local_epmd::{host_error, interval_error},
     node_lister::NodeLister,
 };
-use crate::epmd::{EpmdClient, default_port};
 
 /// Timeout for all queries to one host.
 const HOST_TIMEOUT: Duration = Duration::from_secs(3);

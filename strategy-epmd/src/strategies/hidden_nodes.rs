@@ -18,12 +18,7 @@
 use std::{cell::RefCell, collections::BTreeMap, net::SocketAddr, time::Duration};
 
 use cluster_sdk::Context;
-use tokio::{net::TcpStream, time::timeout};
-
-use crate::distribution::{
-    flags::Flags,
-    handshake::{HandshakeError, request_flags},
-};
+use tokio::time::timeout;
 
 /// Timeout for the answer. It's short so that a frozen node doesn't hold up the others.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -45,7 +40,8 @@ impl HiddenNodes {
             return *known;
         }
 
-        let Ok(Some(is_hidden)) = timeout(ANSWER_TIMEOUT, query(at, query_name)).await else {
+        let Ok(Some(is_hidden)) = timeout(ANSWER_TIMEOUT, cluster_erlang::is_hidden(at, query_name)).await
+        else {
             return false;
         };
         tracing::debug!(%at, alive, is_hidden, "asked a node whether it is hidden");
@@ -66,17 +62,6 @@ pub(super) fn query_name(ctx: &Context) -> String {
     let name = local.name.as_ref().map(|name| format!("listing-{}-{name}", ctx.topology()));
     name.filter(|name| name.len() <= NAME_BYTES_MAX)
         .unwrap_or_else(|| "listing-strategy@127.0.0.1".to_owned())
-}
-
-/// Asks a node whether it is hidden. Returns `None` if there was no answer this time, so it's worth asking again.
-async fn query(at: SocketAddr, query_name: &str) -> Option<bool> {
-    let mut stream = TcpStream::connect(at).await.ok()?;
-    match request_flags(&mut stream, query_name).await {
-        Ok(flags) => Some(!flags.has(Flags::PUBLISHED)),
-        Err(HandshakeError::Nok) => None,
-        // The node will never answer: it uses TLS, predates OTP 23, or refuses us.
-        Err(_) => Some(false),
-    }
 }
 
 #[cfg(test)]

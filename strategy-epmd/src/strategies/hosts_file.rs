@@ -10,9 +10,8 @@
 
 use std::{env, ffi::OsString, fs, io, path::PathBuf};
 
+use cluster_erlang::read_small_file;
 use cluster_sdk::{Reason, decode_text, split_lines};
-
-use crate::small_file;
 
 /// Name of the file.
 const NAME: &str = ".hosts.erlang";
@@ -65,7 +64,7 @@ pub(super) fn read(files: &[PathBuf]) -> Result<Vec<String>, Reason> {
     let mut tried = Vec::new();
     for file in files {
         let path = file.display().to_string();
-        let bytes = match small_file::read(file) {
+        let bytes = match read_small_file(file) {
             Ok(bytes) => bytes,
             Err(err) if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 tried.push(path);

@@ -2,13 +2,13 @@
 
 use std::{num::NonZeroU16, time::Duration};
 
+use cluster_erlang::{EpmdClient, default_port};
 use cluster_sdk::{
     ConfigDuration, ConfigError, Context, Discover, Host, HostError, LocalNode, NodeName, Result, View,
     anyhow, schemars::JsonSchema, serde::Deserialize,
 };
 
 use super::{hidden_nodes::query_name, name_type, node_lister::NodeLister};
-use crate::epmd::{EpmdClient, default_port};
 
 /// Timeout for one round.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,8 +1,7 @@
 //! Catches a mix of short and long node names in the config, since such nodes never connect.
 
+use cluster_erlang::is_long;
 use cluster_sdk::{LocalNode, NodeName};
-
-use crate::distribution::dial::is_long;
 
 /// Returns why a node with this host can never connect to the local node.
 pub(super) fn mismatch(host: &str, local: &LocalNode) -> Option<String> {

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
+use cluster_erlang::{EpmdClient, EpmdError, NodeKind};
 use cluster_sdk::Node;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
 use super::{hidden_nodes::HiddenNodes, shell_names::is_shell};
-use crate::epmd::{EpmdClient, EpmdError, NodeKind};
 
 /// Maximum number of concurrent queries to one epmd.
 const LOOKUPS_MAX: usize = 8;

@@ -2,4 +2,4 @@
 
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(strategy_epmd::fuzz::erlang_term, input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::within_limits(cluster_erlang::fuzz::erlang_term, input));

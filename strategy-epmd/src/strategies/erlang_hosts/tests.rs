@@ -4,7 +4,7 @@ use cluster_sdk::{Completeness, Reason, Report, config, serde_json::json, testin
 use tempfile::TempDir;
 
 use super::*;
-use crate::epmd::{NodeKind, testing::RealEpmd};
+use crate::{NodeKind, testing::RealEpmd};
 
 fn names(view: &View) -> Vec<String> {
     view.nodes.iter().map(|node| node.to_name().unwrap().to_string()).collect()

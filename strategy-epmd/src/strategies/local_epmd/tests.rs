@@ -7,7 +7,7 @@ use cluster_sdk::{
 use test_support::free_port;
 
 use super::*;
-use crate::epmd::{NodeKind, testing::RealEpmd};
+use crate::{NodeKind, testing::RealEpmd};
 
 /// Returns the names in a complete report.
 #[track_caller]

@@ -2,7 +2,7 @@ use test_support::{Process, tied};
 use tokio::time::{sleep, timeout};
 
 use super::*;
-use crate::epmd::testing::{RealEpmd, TIMEOUT};
+use crate::testing::{RealEpmd, TIMEOUT};
 
 fn lister() -> NodeLister {
     NodeLister { query_name: "listing-test@127.0.0.1".to_owned(), hidden_nodes: HiddenNodes::default() }

@@ -15,7 +15,7 @@ fn fed(bytes: &[u8], chunk: usize) -> Result<Vec<Frame>, FrameError> {
 
 fn recorded(file: &str) -> Vec<u8> {
     let path =
-        format!("{}/../tests/fixtures/libcluster/dist-handshake/{file}.bin", env!("CARGO_MANIFEST_DIR"));
+        format!("{}/../../tests/fixtures/libcluster/dist-handshake/{file}.bin", env!("CARGO_MANIFEST_DIR"));
     std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"))
 }
 

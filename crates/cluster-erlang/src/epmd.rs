@@ -12,5 +12,7 @@ pub(crate) mod message;
 #[cfg(test)]
 pub(crate) mod testing;
 
-pub(crate) use client::{EpmdClient, EpmdError, default_port};
-pub(crate) use message::NodeKind;
+pub use self::{
+    client::{EpmdClient, EpmdError, NodeAddress, default_port},
+    message::{EpmdMessageError, NodeEntry, NodeKind},
+};

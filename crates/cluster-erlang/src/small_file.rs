@@ -12,7 +12,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Returns the content of a regular file. Other kinds are refused, because opening a pipe would block until it has
 /// a writer.
-pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
+pub fn read_small_file(path: &Path) -> io::Result<Vec<u8>> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }

@@ -56,5 +56,5 @@ pub(super) fn private_key(option: &str, path: &Path) -> Result<PrivateKeyDer<'st
 }
 
 fn read(option: &str, path: &Path) -> Result<Vec<u8>> {
-    small_file::read(path).with_context(|| format!("cannot read {option}"))
+    small_file::read_small_file(path).with_context(|| format!("cannot read {option}"))
 }

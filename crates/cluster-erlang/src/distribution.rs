@@ -17,3 +17,4 @@ pub(crate) mod responder;
 pub(crate) mod rpc;
 pub(crate) mod term;
 pub(crate) mod tls;
+pub(crate) mod visibility;

@@ -30,22 +30,22 @@ const ADDRESSES_MAX: usize = 16;
 
 /// The epmd on one host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct EpmdClient {
+pub struct EpmdClient {
     /// Name, or IPv4 or IPv6 address.
-    pub(crate) host: String,
+    pub host: String,
     /// Port of epmd.
-    pub(crate) port: u16,
+    pub port: u16,
 }
 
 /// Address of a node that is registered at epmd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NodeAddress {
+pub struct NodeAddress {
     /// The address at which epmd answered. Its nodes run on the same machine.
-    pub(crate) address: IpAddr,
+    pub address: IpAddr,
     /// Port of the node.
-    pub(crate) port: u16,
+    pub port: u16,
     /// Kind of the node.
-    pub(crate) kind: NodeKind,
+    pub kind: NodeKind,
 }
 
 /// Why a request to epmd failed.
@@ -53,7 +53,7 @@ pub(crate) struct NodeAddress {
 /// Each message is complete, so there is no `source`. It must stay the same while the cause does, without
 /// local ports, times or changing addresses, because every new reason is published as an event.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EpmdError {
+pub enum EpmdError {
     /// The host has no address, or the resolver fails.
     #[error("cannot resolve {host}: {err}")]
     Unresolvable {
@@ -122,7 +122,7 @@ pub(crate) enum EpmdError {
 type Parser<T> = fn(&[u8], bool) -> Result<Option<T>, EpmdMessageError>;
 
 /// Returns the port in `ERL_EPMD_PORT`, as for BEAM nodes, or 4369.
-pub(crate) fn default_port() -> u16 {
+pub fn default_port() -> u16 {
     /// Cached, so that an invalid value is logged only once.
     static DEFAULT: LazyLock<u16> = LazyLock::new(|| port_of(env::var_os(PORT_VARIABLE)));
     *DEFAULT
@@ -139,12 +139,12 @@ fn port_of(value: Option<OsString>) -> u16 {
 
 impl EpmdClient {
     /// Returns this machine's epmd, at the address where BEAM nodes register.
-    pub(crate) fn local(port: u16) -> Self {
+    pub fn local(port: u16) -> Self {
         Self { host: "127.0.0.1".to_owned(), port }
     }
 
     /// Formats the address for messages.
-    pub(crate) fn at(&self) -> String {
+    pub fn at(&self) -> String {
         if self.host.contains(':') {
             format!("[{}]:{}", self.host, self.port)
         } else {
@@ -153,7 +153,7 @@ impl EpmdClient {
     }
 
     /// Looks up the port of a node. `alive` is its name without the host.
-    pub(crate) async fn lookup(&self, alive: &str, within: Duration) -> Result<NodeAddress, EpmdError> {
+    pub async fn lookup(&self, alive: &str, within: Duration) -> Result<NodeAddress, EpmdError> {
         let message = encode_port_request(alive).map_err(|what| EpmdError::BadName {
             alive: alive.to_owned(),
             at: self.at(),
@@ -177,17 +177,14 @@ impl EpmdClient {
     }
 
     /// Lists the names of all registered nodes, without their host.
-    pub(crate) async fn alive_names(&self, within: Duration) -> Result<Vec<String>, EpmdError> {
+    pub async fn alive_names(&self, within: Duration) -> Result<Vec<String>, EpmdError> {
         let (entries, _address) = self.names_and_address(within).await?;
         Ok(entries.into_iter().map(|entry| entry.alive).collect())
     }
 
     /// Lists all registered nodes. Also returns the address that answered, so that further requests can skip
     /// name resolution.
-    pub(crate) async fn names_and_address(
-        &self,
-        within: Duration,
-    ) -> Result<(Vec<NodeEntry>, IpAddr), EpmdError> {
+    pub async fn names_and_address(&self, within: Duration) -> Result<(Vec<NodeEntry>, IpAddr), EpmdError> {
         let message = encode_names_request();
         let parse: Parser<_> = |bytes, is_end| is_end.then(|| parse_names_response(bytes)).transpose();
 

@@ -198,6 +198,6 @@ pub(crate) fn alive(node: &NodeName) -> &str {
 }
 
 /// Whether a host makes a node name long, as opposed to short. Nodes of the two kinds never connect.
-pub(crate) fn is_long(host: &str) -> bool {
+pub fn is_long(host: &str) -> bool {
     host.contains(['.', ':'])
 }

@@ -7,7 +7,7 @@ const COOKIE: &[u8] = b"fixturecookie";
 /// Returns a recorded message without its length.
 fn recorded(file: &str) -> Vec<u8> {
     let path =
-        format!("{}/../tests/fixtures/libcluster/dist-handshake/{file}.bin", env!("CARGO_MANIFEST_DIR"));
+        format!("{}/../../tests/fixtures/libcluster/dist-handshake/{file}.bin", env!("CARGO_MANIFEST_DIR"));
     let bytes = std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     let (length, message) = bytes.split_first_chunk::<2>().unwrap();
     assert_eq!(usize::from(u16::from_be_bytes(*length)), message.len());

@@ -31,7 +31,7 @@ mod tag {
 
 /// How a node has registered itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum NodeKind {
+pub enum NodeKind {
     /// The node appears in its peers' `nodes()`. Hidden BEAM nodes register as this too.
     Visible,
     /// A node that isn't a BEAM, and doesn't appear in `nodes()`.
@@ -60,16 +60,16 @@ pub(crate) struct Registered {
 
 /// One node in the response to `NAMES_REQ`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NodeEntry {
+pub struct NodeEntry {
     /// Name before the `@`.
-    pub(crate) alive: String,
+    pub alive: String,
     /// Port of the node.
-    pub(crate) port: u16,
+    pub port: u16,
 }
 
 /// An invalid epmd message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum EpmdMessageError {
+pub enum EpmdMessageError {
     /// The connection ended before the response was complete.
     #[error("the response is incomplete")]
     Truncated,

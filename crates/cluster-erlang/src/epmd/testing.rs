@@ -1,11 +1,13 @@
-//! Real epmd for tests.
+//! Real epmd for the tests of this crate and of `strategy-epmd`.
+
+#![allow(dead_code, reason = "each crate uses only some of it")]
 
 use std::{io, net::TcpStream, time::Duration};
 
 use test_support::{DEADLINE, Process, free_port, tied};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{EpmdClient, NodeKind};
+use crate::{EpmdClient, NodeKind};
 
 /// Time limit for a response.
 pub(crate) const TIMEOUT: Duration = DEADLINE;
