@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use cluster_loader::connectors::SHORTAGE_HELP;
 use futures_util::{FutureExt as _, future::BoxFuture};
-use libcluster::engine::{Application, CheckEvent, CheckResult, HealthCheck, Identity};
+use libcluster_engine::{Application, CheckEvent, CheckResult, HealthCheck, Identity};
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_blocking,

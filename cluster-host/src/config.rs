@@ -61,7 +61,7 @@ mod validate;
 mod tests;
 
 pub(crate) use cluster_loader::{IsolationConfig, PluginsConfig};
-pub(crate) use libcluster::engine::limits::{ROLE_HELP, role_like_tag};
+pub(crate) use libcluster_engine::limits::{ROLE_HELP, role_like_tag};
 
 pub(crate) use self::{
     check::CheckConfig,

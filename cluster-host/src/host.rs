@@ -14,7 +14,7 @@ pub(crate) mod systemd;
 use std::sync::Arc;
 
 use cluster_loader::PluginRegistry;
-use libcluster::engine::{Engine, Stop};
+use libcluster_engine::{Engine, Stop};
 use tokio::{sync::watch, task::JoinHandle};
 
 pub use self::api_server::ApiServer;

@@ -21,7 +21,7 @@ use cluster_client::Preview;
 use cluster_core::{NodeName, Reason, TopologyName};
 use cluster_loader::{PluginFile, PluginRegistry};
 use cluster_sdk::{config::key_path, watch::FileWatcher};
-use libcluster::engine::EngineHandle;
+use libcluster_engine::EngineHandle;
 use tokio::{
     sync::{Mutex, Semaphore, oneshot, watch},
     task::spawn_blocking,
@@ -129,7 +129,7 @@ pub(crate) enum ReloadError {
     Plugin(#[from] PluginError),
     /// The engine has refused the configuration.
     #[error(transparent)]
-    Engine(libcluster::StartError),
+    Engine(libcluster_engine::StartError),
     /// The system has run out of threads or open files.
     #[error("cannot start a thread: {0}; raise the limits on tasks and open files")]
     Thread(#[source] io::Error),
@@ -152,10 +152,10 @@ pub(crate) enum ReloadError {
     Check(String),
 }
 
-impl From<libcluster::StartError> for ReloadError {
-    fn from(error: libcluster::StartError) -> Self {
+impl From<libcluster_engine::StartError> for ReloadError {
+    fn from(error: libcluster_engine::StartError) -> Self {
         match error {
-            libcluster::StartError::Stopped => Self::Stopping,
+            libcluster_engine::StartError::Stopped => Self::Stopping,
             error => Self::Engine(error),
         }
     }

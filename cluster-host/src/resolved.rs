@@ -6,7 +6,7 @@ use cluster_core::{NodeName, Reason, TopologyName};
 use cluster_loader::{MissingPlugin, PluginHandle, PluginRegistry, Source, connectors::stdio};
 use cluster_sdk::LocalNode;
 use futures_util::future::BoxFuture;
-use libcluster::engine::{
+use libcluster_engine::{
     ConnectionLifetime, ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology,
     DetectorOptions, DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy, SeedSource,
 };

@@ -31,7 +31,7 @@ mod saver;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use libcluster::engine::Sources;
+pub(crate) use libcluster_engine::Sources;
 
 pub(crate) use self::{
     crashes::{Crashes, is_resync_due, wait_resync_due},

@@ -163,6 +163,6 @@ real-labs: lab-stable-names lab-library lab-netsplits lab-failover lab-pods lab-
 # Cargo gives dependencies other features for each crate, so this compiles for a long time, and only runs at night.
 .PHONY: test-each-crate
 test-each-crate:
-	for crate in libcluster cluster-{core,client,sdk,detector,erlang,loader,host,host-bare} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
+	for crate in libcluster cluster-{core,client,sdk,detector,engine,erlang,loader,host,host-bare} strategy-{basic,dns,epmd,gossip,k8s,postgres}; do \
 	    $(CARGO) test --quiet --package "$$crate"; \
 	done

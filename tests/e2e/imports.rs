@@ -73,7 +73,7 @@ const TRUNK_CRATES: [&str; 6] = [
     "crates/cluster-sdk",
     "crates/cluster-detector",
     "crates/cluster-loader",
-    "crates/libcluster",
+    "crates/cluster-engine",
     "cluster-host",
 ];
 
@@ -106,8 +106,8 @@ fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
     assert_eq!(importers(&daemon, "api::page"), ["server"]);
     assert_eq!(importers(&imports("crates/cluster-detector"), "guard"), ["fuzz", "protocol"]);
     assert_eq!(
-        importers(&imports("crates/libcluster"), "engine::controller::failure_detector::guard"),
-        ["mod"]
+        importers(&imports("crates/cluster-engine"), "controller::failure_detector::guard"),
+        ["failure_detector"]
     );
 }
 

@@ -25,7 +25,7 @@ use cluster_core::{
     Snapshot,
 };
 use cluster_host::{ApiServer, ListenAddress, Listener};
-use libcluster::engine::{DesiredState, Engine, EngineBuilder, EventWriter};
+use libcluster_engine::{DesiredState, Engine, EngineBuilder, EventWriter};
 use rustix::{
     event::epoll,
     process::{Resource, Rlimit, getrlimit, setrlimit},

@@ -28,7 +28,7 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
-use libcluster::engine::net::connection_limit;
+use libcluster_engine::net::connection_limit;
 use parking_lot::Mutex;
 use tokio::{
     net::{TcpListener, UnixListener},

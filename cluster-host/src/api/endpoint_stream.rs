@@ -6,7 +6,7 @@ use axum::body::{Body, Bytes};
 use cluster_client::Endpoints;
 use cluster_core::Unknown;
 use futures_util::{Stream, StreamExt as _, stream};
-use libcluster::engine::EndpointUpdate;
+use libcluster_engine::EndpointUpdate;
 use tokio::{
     sync::OwnedSemaphorePermit,
     time::{MissedTickBehavior, interval},

@@ -13,7 +13,7 @@ use std::{io, sync::Arc, time::Duration};
 #[cfg(feature = "metrics")]
 use axum::body::Bytes;
 use axum::{Router, extract::State, http::Uri, response::Response, routing::get};
-use libcluster::engine::net::connection_limit;
+use libcluster_engine::net::connection_limit;
 
 use super::{
     backend::Backend,

@@ -13,7 +13,7 @@ use axum::{
 };
 use cluster_client::{Hooks, LastEvents, MemberFilter, Preference, ServiceQuery, Services, Topologies};
 use cluster_core::{Cursor, Instances, NodeName, Scope, Snapshot};
-use libcluster::{UpdateError, engine::current_endpoints};
+use libcluster_engine::{UpdateError, current_endpoints};
 use serde::{Deserialize, de::DeserializeOwned};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

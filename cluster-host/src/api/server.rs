@@ -3,7 +3,7 @@
 use std::{io, sync::Arc};
 
 use axum::middleware;
-use libcluster::engine::net::connection_limit;
+use libcluster_engine::net::connection_limit;
 use tokio::sync::Semaphore;
 
 use super::{

@@ -13,7 +13,7 @@ use cluster_core::{
 };
 use cluster_loader::{PluginRegistry, Source};
 use cluster_sdk::{Check, CheckResult};
-use libcluster::engine::{
+use libcluster_engine::{
     AddressProblem, Counters, Demand, NAME_CONFLICT_HELP, SECRET_CHANGE_HELP, UNWATCHED_HELP,
 };
 use semver::Version;

@@ -8,7 +8,7 @@ use cluster_sdk::{
     ConfigDuration,
     process::{CommandError, CommandFailure},
 };
-use libcluster::engine::CheckFailure;
+use libcluster_engine::CheckFailure;
 
 use super::http::StatusError;
 use crate::{config::CheckConfig, platform};

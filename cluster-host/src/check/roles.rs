@@ -8,7 +8,7 @@
 //! gives the role up before the new one claims it. One that hangs keeps it for two timeouts, and may overlap.
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use libcluster::engine::{Identity, RoleCheck, RoleResult};
+use libcluster_engine::{Identity, RoleCheck, RoleResult};
 use tokio::{
     sync::mpsc,
     time::{MissedTickBehavior, interval, timeout},

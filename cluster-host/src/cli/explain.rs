@@ -17,7 +17,7 @@ use cluster_core::{
     Attempt, ConnectionDetails, ConnectionState, Event, Explanation, Health, Member, MemberState, NodeName,
     Obstacle, Reason, ReportDetails, Suspicion, TopologyName, host_and_port,
 };
-use libcluster::engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
+use libcluster_engine::{ISOLATED_HELP, ONLY_TCP_HELP, UNSUPPORTED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,

@@ -5,7 +5,7 @@ use std::{io::Write, time::Duration};
 use clap::Args;
 use cluster_client::{MemberFilter, Members, Topology};
 use cluster_core::{Health, ReasonCode};
-use libcluster::engine::{ISOLATED_HELP, UNWATCHED_HELP};
+use libcluster_engine::{ISOLATED_HELP, UNWATCHED_HELP};
 
 use super::{
     ApiArgs, CommandError, Exit,

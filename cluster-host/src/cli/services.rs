@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use clap::Args;
 use cluster_client::{Endpoints, Service, ServiceQuery};
-use libcluster::engine::ISOLATED_HELP;
+use libcluster_engine::ISOLATED_HELP;
 use serde_json::json;
 
 use super::{

@@ -12,7 +12,7 @@ use cluster_sdk::{
     ConfigDuration, Secret,
     config::{OneOrMany, one_or_many},
 };
-use libcluster::engine::{
+use libcluster_engine::{
     DetectorOptions,
     limits::{PORT_DEFAULT, SECRETS_MAX, TIMEOUT_DEFAULT, TIMEOUT_MAX, TIMEOUT_MIN},
 };

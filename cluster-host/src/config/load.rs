@@ -17,7 +17,7 @@ use cluster_sdk::{
     config::{ConfigError, key_path},
     decode_text,
 };
-use libcluster::engine::limits::SECRETS_MAX;
+use libcluster_engine::limits::SECRETS_MAX;
 use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;

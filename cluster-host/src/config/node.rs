@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, num::NonZeroU16};
 
 use cluster_core::{Address, Host, HostError, NodeName};
 use cluster_sdk::config::key_path;
-use libcluster::engine::limits::{
+use libcluster_engine::limits::{
     ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, SERVICE_BYTES_MAX, attribute_error, is_cluster_name,
     is_service_name,
 };

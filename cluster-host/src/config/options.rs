@@ -9,7 +9,7 @@ use std::{
 use cluster_core::{Backoff, membership::PrunePolicy};
 use cluster_loader::IsolationConfig;
 use cluster_sdk::ConfigDuration;
-use libcluster::engine::{self, DesiredConnector, RestartPolicy};
+use libcluster_engine::{DesiredConnector, RestartPolicy};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{
     Deserialize, Deserializer,
@@ -116,9 +116,9 @@ impl Options {
         let first = self.restart_delay.get();
         RestartPolicy {
             restart: match self.restart {
-                Restart::Permanent => engine::Restart::Permanent,
-                Restart::Transient => engine::Restart::Transient,
-                Restart::Temporary => engine::Restart::Temporary,
+                Restart::Permanent => libcluster_engine::Restart::Permanent,
+                Restart::Transient => libcluster_engine::Restart::Transient,
+                Restart::Temporary => libcluster_engine::Restart::Temporary,
             },
             max_restarts: self.max_restarts,
             max_seconds: Duration::from_secs(self.max_seconds.get().into()),

@@ -6,7 +6,7 @@ use cluster_sdk::{
     Secret, SecretError,
     config::{key_path, one_or_many},
 };
-use libcluster::engine::limits::SECRET_BYTES_MIN;
+use libcluster_engine::limits::SECRET_BYTES_MIN;
 
 use super::{
     LoadedConfig, failure_detector::default_cookie, problems::Problems, settings::SYSTEM_DIRECTORY, topology,

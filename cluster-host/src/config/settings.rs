@@ -13,7 +13,7 @@ use cluster_sdk::{
     LocalNode, Secret,
     config::{OneOrMany, key_path, one_or_many},
 };
-use libcluster::engine::limits::{ADDRESSES_MAX, is_service_name, largest_description_bytes};
+use libcluster_engine::limits::{ADDRESSES_MAX, is_service_name, largest_description_bytes};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use cluster_core::{Address, SERVICE_ATTRIBUTE};
 use cluster_sdk::config::key_path;
-use libcluster::engine::limits::is_service_name;
+use libcluster_engine::limits::is_service_name;
 use serde::Deserialize as _;
 use serde_json::{Map, Value, json};
 

@@ -5,7 +5,7 @@ use std::{iter, num::NonZeroUsize};
 use cluster_core::{Address, Allow, HostError, TopologyName};
 use cluster_loader::{PluginHandle, PluginRegistry};
 use cluster_sdk::{ConfigError, ExportKind, Secret, StrategyProperties, config::key_path};
-use libcluster::engine::{DesiredTopology, Identity, inherit_secret, limits::split_seeds};
+use libcluster_engine::{DesiredTopology, Identity, inherit_secret, limits::split_seeds};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

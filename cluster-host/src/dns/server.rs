@@ -3,7 +3,7 @@
 use std::{collections::VecDeque, io, net, sync::Arc, time::Duration};
 
 use cluster_core::EventLog;
-use libcluster::engine::net::connection_limit;
+use libcluster_engine::net::connection_limit;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_core::EventLog;
-use libcluster::engine::RuntimeThread;
+use libcluster_engine::RuntimeThread;
 use parking_lot::Mutex;
 use tracing::warn;
 

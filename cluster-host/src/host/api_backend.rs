@@ -9,7 +9,7 @@ use cluster_core::{EventLog, Explanation, NodeName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::{Check, ExportKind};
 use futures_util::stream::BoxStream;
-use libcluster::{UpdateError, engine::EndpointUpdate};
+use libcluster_engine::{EndpointUpdate, UpdateError};
 
 use super::{HostHandle, holds};
 use crate::{

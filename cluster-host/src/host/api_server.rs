@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use libcluster::engine::{EngineHandle, RuntimeThread};
+use libcluster_engine::{EngineHandle, RuntimeThread};
 use tokio::sync::oneshot;
 use tracing::error;
 

@@ -12,7 +12,7 @@ use cluster_client::NodeUpdate;
 use cluster_core::{Epoch, Member, Reason, Snapshot};
 use cluster_detector::PORTS;
 use cluster_loader::PluginRegistry;
-use libcluster::engine::{EngineBuilder, Restored, RuntimeThread};
+use libcluster_engine::{EngineBuilder, Restored, RuntimeThread};
 use tokio::{sync::watch, task::JoinHandle};
 use tracing::{error, warn};
 
@@ -54,7 +54,7 @@ pub(crate) enum StartError {
     },
     /// The engine has refused the configuration.
     #[error(transparent)]
-    Engine(#[from] libcluster::StartError),
+    Engine(#[from] libcluster_engine::StartError),
     /// The state directory cannot be used.
     #[error(transparent)]
     State(#[from] StateError),
@@ -229,7 +229,7 @@ impl HostBuilder {
 /// Opens the failure detector's port, and explains a failure in terms of the config file.
 fn bind_engine(resolved: &ResolvedConfig) -> Result<EngineBuilder, StartError> {
     EngineBuilder::bind(resolved.desired.clone()).map_err(|error| match error {
-        libcluster::StartError::Bind { port, error } => {
+        libcluster_engine::StartError::Bind { port, error } => {
             let last_port = port.saturating_add(PORTS - 1);
             let reason =
                 Reason::new(format!("cannot listen at any port from {port} to {last_port}: {error}"));

@@ -12,7 +12,7 @@ use cluster_client::{Hook, NodeUpdate, SecretHolder, Topology, UpdatedNode};
 use cluster_core::{Event, NodeName, Snapshot, Start, Subscription, TopologyName};
 use cluster_loader::PluginRegistry;
 use cluster_sdk::Check;
-use libcluster::{UpdateError, engine::EngineHandle};
+use libcluster_engine::{EngineHandle, UpdateError};
 use tokio::{
     sync::{Mutex, watch},
     time::timeout_at,

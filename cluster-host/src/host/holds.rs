@@ -1,7 +1,7 @@
 //! Keeps the holds' files and the controller in step, and makes sure that no hold is taken for saved when it isn't.
 
 use cluster_client::{NodeUpdate, UpdatedNode};
-use libcluster::UpdateError;
+use libcluster_engine::UpdateError;
 use tracing::info;
 
 use super::{HostHandle, hold_files::HoldFiles};

@@ -1,6 +1,6 @@
 //! Notices when a task that the host can't do without has ended.
 
-use libcluster::engine::RuntimeThread;
+use libcluster_engine::RuntimeThread;
 use tokio::{sync::watch, task::JoinHandle};
 
 /// Holds the name of the first part that has ended.

@@ -13,7 +13,7 @@ use std::{
     str::FromStr,
 };
 
-use libcluster::engine::net::{BACKLOG, bind_socket};
+use libcluster_engine::net::{BACKLOG, bind_socket};
 use rustix::io::Errno;
 use socket2::{Domain, SockAddr, Socket, Type};
 

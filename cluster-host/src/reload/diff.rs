@@ -1,7 +1,7 @@
 //! Compares a new configuration with the active one.
 
 use cluster_core::{NodeName, TopologyName};
-use libcluster::engine::TopologyChange;
+use libcluster_engine::TopologyChange;
 
 use crate::{
     config::{Config, FailureDetectorConfig, HookConfig, NodeConfig},

@@ -11,7 +11,7 @@ use cluster_core::{Completeness, EventLog, NodeName, Snapshot, TopologyName};
 use cluster_loader::{Discovered, DryRun};
 use cluster_sdk::LocalNode;
 use futures_util::future::join_all;
-use libcluster::engine::{ResolvedPlugin, SeedSource};
+use libcluster_engine::{ResolvedPlugin, SeedSource};
 
 use super::diff::ConfigDiff;
 use crate::resolved::ResolvedConfig;

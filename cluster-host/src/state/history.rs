@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use cluster_core::{Cursor, Epoch, EventLog, LogOptions, Snapshot};
 use futures_util::future::BoxFuture;
-use libcluster::engine::{EventStore, EventWriter, LogSettings};
+use libcluster_engine::{EventStore, EventWriter, LogSettings};
 use tokio::time::timeout;
 use tracing::{info, warn};
 

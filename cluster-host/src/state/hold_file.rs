@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use libcluster::engine::limits::ATTRIBUTE_BYTES_MAX;
+use libcluster_engine::limits::ATTRIBUTE_BYTES_MAX;
 use rustix::{
     fs::{Mode, OFlags},
     process::geteuid,

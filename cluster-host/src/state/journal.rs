@@ -12,7 +12,7 @@ use std::{
 };
 
 use cluster_core::{Batch, Cursor, Event, EventLog, MemberMap, Snapshot};
-use libcluster::engine::LogSettings;
+use libcluster_engine::LogSettings;
 
 use super::{
     Sources,

@@ -12,7 +12,7 @@ use std::{
 };
 
 use cluster_core::{Epoch, Event, Snapshot};
-use libcluster::engine::Retention;
+use libcluster_engine::Retention;
 use serde::Deserialize;
 use tracing::warn;
 

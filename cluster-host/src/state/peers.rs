@@ -14,7 +14,7 @@ use std::{
 use cluster_core::TopologyName;
 use cluster_detector::SavedPeers;
 use futures_util::future::BoxFuture;
-use libcluster::engine::PeerStore;
+use libcluster_engine::PeerStore;
 use tokio::task::JoinSet;
 use tracing::warn;
 

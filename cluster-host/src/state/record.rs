@@ -21,7 +21,7 @@ use std::{
 };
 
 use cluster_core::{Epoch, Event, Member, NodeName};
-use libcluster::engine::Retention;
+use libcluster_engine::Retention;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::{Sources, crashes::Crashes};

@@ -9,7 +9,7 @@ use std::{
 };
 
 use cluster_core::EventLog;
-use libcluster::engine::LogSettings;
+use libcluster_engine::LogSettings;
 use parking_lot::{Condvar, Mutex};
 use tokio::{sync::watch, time::timeout};
 use tracing::{info, warn};

@@ -10,7 +10,7 @@ use std::{
 };
 
 use cluster_loader::PluginRegistry;
-use libcluster::engine::{self, Tally};
+use libcluster_engine::Tally;
 use parking_lot::Mutex;
 
 use crate::clock;
@@ -40,7 +40,7 @@ pub(crate) enum QueryResult {
 pub(crate) struct Counters {
     pub(crate) started: SystemTime,
     pub(crate) cluster: String,
-    pub(crate) engine: Arc<engine::Counters>,
+    pub(crate) engine: Arc<libcluster_engine::Counters>,
     pub(crate) queries: Tally,
     /// The applied reloads, then the refused ones.
     pub(crate) reloads: Tally,
@@ -66,7 +66,7 @@ pub(crate) struct Plugins {
 impl Counters {
     /// Creates the counters for a host in the cluster named `cluster`.
     #[must_use]
-    pub(crate) fn new(started: SystemTime, cluster: &str, engine: Arc<engine::Counters>) -> Self {
+    pub(crate) fn new(started: SystemTime, cluster: &str, engine: Arc<libcluster_engine::Counters>) -> Self {
         Self {
             started,
             cluster: cluster.to_owned(),

@@ -12,24 +12,20 @@ use std::{
 use cluster_core::{Node, NodeName, SERVICE_ATTRIBUTE, Snapshot, TopologyName};
 use cluster_detector::{ADVERTISE_ATTRIBUTE, PORTS};
 use cluster_sdk::{Configured, Secret};
+use libcluster_engine::{
+    DesiredNode, DesiredState, DetectorOptions, EngineBuilder, EventWriter, Sockets, StartError,
+    limits::{PORT_DEFAULT, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
+    net::{
+        ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, is_absent,
+        pod_address,
+    },
+};
 use tracing::info;
 
 use crate::{
     closure::{Discovered, Peer},
     cluster::{Cluster, check_secrets, reserved_attribute},
     dropped::{DropNotice, wait_for_ports},
-    engine::{
-        EngineBuilder,
-        controller::Sockets,
-        desired::{DesiredNode, DesiredState, DetectorOptions},
-        limits::{PORT_DEFAULT, SERVICE_BYTES_MAX, TIMEOUT_DEFAULT, is_service_name},
-        net::{
-            ALL_INTERFACES, InterfaceAddress, announced_addresses, choose_address, host_and_port, is_absent,
-            pod_address,
-        },
-        writer::EventWriter,
-    },
-    error::StartError,
     topology::Topology,
 };
 

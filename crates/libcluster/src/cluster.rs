@@ -9,19 +9,10 @@ use cluster_core::{
 use cluster_detector::ADVERTISE_ATTRIBUTE;
 use cluster_sdk::Secret;
 use futures_util::{StreamExt as _, stream};
+use libcluster_engine::{Engine, StartError, Stop, UpdateError, clock::Timer, limits::SECRET_BYTES_MIN};
 use tracing::warn;
 
-use crate::{
-    dropped::DropNotice,
-    engine::{
-        Engine,
-        clock::Timer,
-        controller::{Stop, UpdateError},
-        limits::SECRET_BYTES_MIN,
-    },
-    error::StartError,
-    watch::Watch,
-};
+use crate::{dropped::DropNotice, watch::Watch};
 
 /// This program's node in a cluster. Create it with [`Cluster::builder`], and share it with an [`Arc`](std::sync::Arc).
 ///
@@ -157,8 +148,7 @@ impl Cluster {
     }
 
     /// Returns the engine underneath, for its counters or for `cluster_host::ApiServer`.
-    #[cfg(feature = "engine")]
-    pub fn engine(&self) -> &crate::engine::EngineHandle {
+    pub fn engine(&self) -> &libcluster_engine::EngineHandle {
         self.engine.handle()
     }
 

@@ -3,10 +3,11 @@
 use std::fmt;
 
 use cluster_sdk::{Configured, ExportKind, host::Strategies};
+use libcluster_engine::StartError;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::{error::StartError, topology::Topology};
+use crate::topology::Topology;
 
 /// A topology as it's written in a config file, with the same keys as in the daemon's. Any other key is an error.
 ///

@@ -5,9 +5,8 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
+use libcluster_engine::{SocketWatch, clock};
 use parking_lot::Mutex;
-
-use crate::engine::{clock, controller::SocketWatch};
 
 /// A goodbye takes up to 200 ms, so this leaves room for a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(1);

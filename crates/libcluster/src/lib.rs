@@ -10,12 +10,6 @@ mod closure;
 mod cluster;
 mod config;
 mod dropped;
-#[cfg(feature = "engine")]
-pub mod engine;
-#[cfg(not(feature = "engine"))]
-#[allow(dead_code, unused_imports, unreachable_pub, reason = "some of it is only for the daemon")]
-mod engine;
-mod error;
 mod topology;
 mod watch;
 
@@ -32,8 +26,7 @@ pub use self::{
     closure::{Discovered, Peer},
     cluster::Cluster,
     config::TopologyConfig,
-    engine::controller::UpdateError,
-    error::StartError,
     topology::Topology,
     watch::Watch,
 };
+pub use libcluster_engine::{StartError, UpdateError};

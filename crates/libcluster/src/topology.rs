@@ -4,20 +4,13 @@ use std::{error::Error, fmt, time::Duration};
 
 use cluster_core::{Allow, Backoff, TopologyName, host_and_port, is_loopback_host, membership::PrunePolicy};
 use cluster_sdk::{Configured, ExportKind, LocalNode, Secret, host::PluginError};
+use libcluster_engine::{
+    ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, Identity, ResolvedPlugin,
+    RestartPolicy, SeedSource, inherit_secret, limits::split_seeds, secrets_config,
+};
 use tracing::warn;
 
-use crate::{
-    closure::{Closure, Connect, Discovered, Lookup, Peer},
-    engine::{
-        desired::{
-            ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, ResolvedPlugin, SeedSource,
-            inherit_secret, secrets_config,
-        },
-        identity::Identity,
-        limits::split_seeds,
-        restart::RestartPolicy,
-    },
-};
+use crate::closure::{Closure, Connect, Discovered, Lookup, Peer};
 
 /// The default time between two lookups, as in Elixir's libcluster.
 const INTERVAL_DEFAULT: Duration = Duration::from_secs(5);

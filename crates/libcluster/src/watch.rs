@@ -10,8 +10,7 @@ use std::{
 
 use cluster_core::Endpoints;
 use futures_util::{Stream, StreamExt as _, stream::BoxStream};
-
-use crate::engine::endpoints::EndpointUpdate;
+use libcluster_engine::EndpointUpdate;
 
 /// A service's endpoints: first the current list, and then the complete list after each change.
 ///

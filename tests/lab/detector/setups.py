@@ -128,7 +128,7 @@ class Daemon(Setup):
         run = [self.options.program, "run", "--config", config, "--plugins", self.options.plugins]
         # `node updated` has the level debug.
         return [
-            [*run, "--listen", self.api(node), "--log-level", "info,libcluster::engine::controller::event_log=debug"]
+            [*run, "--listen", self.api(node), "--log-level", "info,libcluster_engine::controller::event_log=debug"]
         ]
 
     def config(self, node):

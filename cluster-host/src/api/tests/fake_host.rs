@@ -14,7 +14,7 @@ use cluster_core::{
 };
 use cluster_loader::PluginRegistry;
 use cluster_sdk::ExportKind;
-use libcluster::UpdateError;
+use libcluster_engine::UpdateError;
 use tempfile::TempDir;
 use tokio::{sync::oneshot, task::JoinHandle};
 

@@ -7,7 +7,7 @@ use cluster_client::{
 };
 use cluster_core::{Explanation, Member, NodeName, Reason, TopologyName};
 use cluster_sdk::Check;
-use libcluster::engine::Demand;
+use libcluster_engine::Demand;
 
 use super::{
     DoctorArgs, failure_detector,

@@ -6,7 +6,7 @@ use cluster_core::{Explanation, Liveness, NodeName, PortState, Reason};
 use cluster_detector::{Paths, Transport, advertised_address};
 use cluster_sdk::Check;
 use futures_util::future::join_all;
-use libcluster::engine::{Demand, UNSUPPORTED_HELP, test_paths};
+use libcluster_engine::{Demand, UNSUPPORTED_HELP, test_paths};
 
 use super::{
     report::{Phase, Report},

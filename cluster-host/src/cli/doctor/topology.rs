@@ -10,7 +10,7 @@ use cluster_core::{Member, Node, NodeName, TopologyName};
 use cluster_loader::{DryRun, PluginHandle, PluginRegistry};
 use cluster_sdk::{Check, CheckResult, ExportKind};
 use futures_util::future::{join, join_all};
-use libcluster::engine::seed_addresses;
+use libcluster_engine::seed_addresses;
 
 use super::{
     DoctorArgs,

@@ -9,7 +9,7 @@ use std::{
 use cluster_core::{MemberState, TopologyName, TopologyStatus};
 use cluster_loader::PluginRegistry;
 use futures_util::{FutureExt as _, future::BoxFuture};
-use libcluster::engine::{
+use libcluster_engine::{
     DesiredNode, DesiredState, EngineBuilder, EventWriter, Identity, RoleCheck, RoleResult,
 };
 use rustix::time::{ClockId, clock_gettime};

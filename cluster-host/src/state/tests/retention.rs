@@ -1,7 +1,7 @@
 //! How many events the log keeps.
 
 use cluster_core::{Delivery, Epoch, EventKind, EventLog, LogOptions, MemberState, Snapshot, Start};
-use libcluster::engine::{EventWriter, RETENTION_EVENTS_MIN};
+use libcluster_engine::{EventWriter, RETENTION_EVENTS_MIN};
 
 use crate::api::tests::fake_host::{bare_member, event};
 

@@ -3,9 +3,9 @@
 use std::{convert::Infallible, future::ready, thread, time::Duration};
 
 use cluster_core::ConnectionState;
-use libcluster::{
-    Cluster, Node, Peer, Secret, Snapshot, Topology,
-    engine::{DesiredNode, DesiredState, DetectorOptions, Engine, EngineBuilder, EventWriter, Stop},
+use libcluster::{Cluster, Node, Peer, Secret, Snapshot, Topology};
+use libcluster_engine::{
+    DesiredNode, DesiredState, DetectorOptions, Engine, EngineBuilder, EventWriter, Stop,
 };
 use test_support::free_port;
 use tokio::sync::{mpsc, oneshot};

@@ -1,0 +1,15 @@
+//! The context in which strategies and connectors start.
+
+use std::sync::Arc;
+
+use super::{local_node::LocalNodeTracker, mailbox::Mailbox};
+use crate::{counters::Counters, status::SharedStatus};
+
+/// State that the controller shares with its instances.
+#[derive(Debug, Clone)]
+pub(crate) struct Context {
+    pub(crate) mailbox: Arc<Mailbox>,
+    pub(crate) status: Arc<SharedStatus>,
+    pub(crate) local_node: LocalNodeTracker,
+    pub(crate) meters: Arc<Counters>,
+}

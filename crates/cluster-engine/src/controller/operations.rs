@@ -1,0 +1,135 @@
+//! Passes the membership's operations to the connectors, and the failure detector's results to the
+//! membership.
+
+use std::net::IpAddr;
+
+use cluster_core::{
+    MemberState, NodeName, Reason,
+    membership::{ConnectorId, ConnectorInput, Effect, OperationId, Outcome, TestedHosts},
+};
+use cluster_sdk::Operation;
+use futures_util::future::Either;
+use tracing::{info, warn};
+
+use super::{
+    Controller, FailureDetector, failure_detector::Results, instance::SupervisedInstance, spec::InstanceId,
+};
+use crate::{
+    clock,
+    roles::{RoleChecker, RoleEvent},
+};
+
+impl Controller {
+    /// Hands each of the failure detector's results to whoever needs it.
+    pub(super) fn on_detector_results(&mut self, results: Results) {
+        for (effect, permission) in results.dials {
+            self.submit(effect, permission);
+        }
+        if let Some(detector) = &mut self.detector {
+            for finding in results.findings {
+                detector.protocol.apply(finding, &mut self.membership, clock::now());
+            }
+        }
+
+        if let Some((node, tested)) = results.tested_hosts
+            && let Some(previous) = self.membership.set_tested_hosts(&node, tested.clone(), clock::now())
+        {
+            log_unreachable_hosts(&node, &previous, &tested.unreachable);
+        }
+    }
+
+    /// Carries out one of the membership's requests to a connector. With `disconnect_after`, dialing an
+    /// Erlang node first needs permission from the [guard](cluster_detector::Guard).
+    pub(super) fn execute(&mut self, effect: Effect) {
+        let detector = self.detector.as_mut().filter(|detector| detector.guards_dials());
+        let is_guarded = |id| self.active.connectors.get(&id).is_some_and(|it| it.is_guarded);
+        match (detector, &effect) {
+            (Some(detector), Effect::Connect { connector, node, .. }) if is_guarded(*connector) => {
+                let snapshot = self.membership.snapshot();
+                let is_new =
+                    snapshot.members.get(node.name()).is_none_or(|it| it.state == MemberState::Discovered);
+                return detector.hold_dial(effect, is_new);
+            }
+            // The dial may still be held here, or may have reached the connector, so cancel it in both
+            // places.
+            (Some(detector), Effect::Cancel { .. }) => {
+                detector.cancel_dials(|held| identity(held) == identity(&effect));
+            }
+            _ => {}
+        }
+        self.submit(effect, Ok(()));
+    }
+
+    /// Passes an effect to its connector, or fails it if it has no `permission`.
+    pub(super) fn submit(&mut self, effect: Effect, permission: Result<(), Reason>) {
+        let (connector, operation) = identity(&effect);
+        let running =
+            self.instances.get(&InstanceId::Connector(connector)).and_then(SupervisedInstance::running);
+        let (request, deadline) = match effect {
+            Effect::Connect { node, deadline, .. } => (Operation::Connect(node), deadline),
+            Effect::Disconnect { node, deadline, only_if_dead: true, .. } => {
+                (Operation::DisconnectIfDead(node), deadline)
+            }
+            Effect::Disconnect { node, deadline, .. } => (Operation::Disconnect(node), deadline),
+            Effect::List { deadline, .. } => (Operation::List, deadline),
+            Effect::Cancel { .. } => {
+                if let Some((plugin, _)) = running {
+                    plugin.cancel(operation.0);
+                }
+                return;
+            }
+        };
+
+        if let (Ok(()), Some((plugin, callbacks))) = (&permission, running) {
+            if request == Operation::List {
+                callbacks.expect_list(operation);
+            }
+            if plugin.submit(operation.0, &request, deadline).is_ok() {
+                return;
+            }
+        }
+
+        // Fail the operation right away, or the membership would wait out its deadline.
+        let reason = permission.err().unwrap_or_else(|| "the connector does not run".into());
+        let completed = ConnectorInput::Completed { operation, outcome: Outcome::Failed(reason) };
+        self.membership.handle_connector(connector, completed, clock::now());
+    }
+}
+
+/// Waits for a role event or for the detector's results, but gives the roles priority. After the daemon was
+/// paused, it must withdraw its roles first, or the detector would answer the queued pings with roles that
+/// may have moved.
+pub(super) async fn roles_or_detector(
+    roles: &mut Option<RoleChecker>,
+    detector: &mut Option<FailureDetector>,
+) -> Option<Either<RoleEvent, Results>> {
+    tokio::select! {
+        biased;
+        Some(event) = async { roles.as_mut()?.next().await } => Some(Either::Left(event)),
+        Some(results) = async { Some(detector.as_mut()?.next().await) } => Some(Either::Right(results)),
+        else => None,
+    }
+}
+
+fn log_unreachable_hosts(node: &NodeName, previous: &TestedHosts, hosts: &[IpAddr]) {
+    if *previous.unreachable == *hosts {
+        return;
+    }
+
+    if hosts.is_empty() {
+        info!(%node, "all addresses of a node are reachable again");
+    } else if hosts.iter().any(|host| previous.reachable.contains(host)) {
+        warn!(%node, ?hosts, help = "check the node's link to this network", "address of a node is unreachable");
+    } else {
+        // That's normal for a container that has networks which this one isn't on.
+        info!(%node, ?hosts, "address of a node is unreachable");
+    }
+}
+
+fn identity(effect: &Effect) -> (ConnectorId, OperationId) {
+    let (Effect::Connect { connector, operation, .. }
+    | Effect::Disconnect { connector, operation, .. }
+    | Effect::List { connector, operation, .. }
+    | Effect::Cancel { connector, operation }) = effect;
+    (*connector, *operation)
+}

@@ -1,0 +1,242 @@
+//! The desired state: everything that the engine should run. Building it starts nothing and changes nothing.
+
+mod detector;
+mod plugin;
+mod topology;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
+
+use cluster_core::{Address, NodeName, TopologyName};
+use cluster_detector::{ADVERTISE_ATTRIBUTE, DESCRIPTION_BYTES_MAX};
+use cluster_sdk::{LocalNode, Secret};
+
+pub use self::plugin::secrets_config;
+pub use self::{
+    detector::{DetectorOptions, DisconnectAfter, ErlangNode},
+    plugin::{ResolvedPlugin, inherit_secret},
+    topology::{ConnectionLifetime, DesiredConnector, DesiredTopology, SeedSource},
+};
+use crate::{
+    check::HealthCheck,
+    error::StartError,
+    identity::Identity,
+    limits::{
+        ADDRESSES_MAX, ATTRIBUTES_MAX, CLUSTER_BYTES_MAX, attribute_error, description_bytes, is_cluster_name,
+    },
+    roles::RoleChecks,
+};
+
+/// Everything that the engine runs. No field has a default, and the engine refuses a state that it can't honor.
+#[derive(Debug, Clone)]
+pub struct DesiredState {
+    /// The cluster's name. Nodes with different names ignore each other.
+    pub cluster: String,
+    /// The local node. Without one, the engine only watches the members, unless a connector reports a node.
+    pub node: Option<DesiredNode>,
+    /// Whether the local node tells the others that it takes Erlang connections.
+    pub takes_erlang: bool,
+    /// The failure detector, if there is one.
+    pub detector: Option<DetectorOptions>,
+    /// The topologies by name.
+    pub topologies: BTreeMap<TopologyName, DesiredTopology>,
+    /// The connectors. Each topology has at most one.
+    pub connectors: Vec<DesiredConnector>,
+}
+
+/// The local node, before any changes at run time.
+#[derive(Debug, Clone)]
+pub struct DesiredNode {
+    /// The node's name, which only a restart can change.
+    pub name: NodeName,
+    /// The application's addresses, each a host with an optional port.
+    pub addresses: Vec<String>,
+    /// The attributes to share with the other nodes.
+    pub attributes: BTreeMap<String, String>,
+    /// The address whose network strategies should use for multicast. They restart when it changes.
+    pub interface: Option<IpAddr>,
+    /// The application's health check.
+    pub check: Option<Arc<dyn HealthCheck>>,
+    /// The roles that the node holds while their checks pass.
+    pub roles: RoleChecks,
+}
+
+/// The [fingerprint](DesiredTopology::fingerprint) of each topology.
+pub type Sources = BTreeMap<TopologyName, String>;
+
+/// What a new state does to one of its topologies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TopologyChange {
+    /// The topology is new.
+    Added,
+    /// It has another source, whose first answer replaces the members.
+    Changed,
+    /// Its strategy restarts with the same options.
+    Restarted,
+    /// Its strategy keeps running.
+    Kept,
+}
+
+impl DesiredState {
+    /// Returns what replacing `previous` with this state does to one of this state's topologies.
+    pub fn change_of(&self, topology: &TopologyName, previous: &Self) -> TopologyChange {
+        let Some((old, new)) = previous.topologies.get(topology).zip(self.topologies.get(topology)) else {
+            return TopologyChange::Added;
+        };
+        let has_new_code =
+            old.strategy.as_ref().map(|it| &it.code) != new.strategy.as_ref().map(|it| &it.code);
+
+        if old.fingerprint != new.fingerprint {
+            TopologyChange::Changed
+        } else if has_new_code || previous.interface() != self.interface() {
+            TopologyChange::Restarted
+        } else {
+            TopologyChange::Kept
+        }
+    }
+
+    /// Whether a connector attaches to the local node, and will report its name and whether it's running.
+    pub fn attaches(&self) -> bool {
+        self.connectors.iter().any(DesiredConnector::attaches)
+    }
+
+    /// Returns each topology's fingerprint, which tells a later start whether its saved members have the same source.
+    pub fn sources(&self) -> Sources {
+        self.topologies.iter().map(|(name, topology)| (name.clone(), topology.fingerprint.clone())).collect()
+    }
+
+    /// Returns this state with other cluster secrets, for the failure detector and for the strategies that use them too.
+    pub(crate) fn with_secrets(mut self, secrets: Vec<Secret>) -> Self {
+        let Some(detector) = &mut self.detector else { return self };
+        let new = secrets_config(&secrets);
+        let old = secrets_config(&std::mem::replace(&mut detector.secrets, secrets));
+
+        for strategy in self.topologies.values_mut().filter_map(|topology| topology.strategy.as_mut()) {
+            if let Some(inherited) = strategy.config.get_mut("secret").filter(|own| **own == old) {
+                inherited.clone_from(&new);
+                // It restarts, but its source is the same, so its members stay.
+                strategy.code = Identity::new(new.clone());
+            }
+        }
+        self
+    }
+
+    /// Returns the local node as strategies and connectors see it.
+    pub fn local_node(&self) -> LocalNode {
+        let mut local = LocalNode::default().with_cluster(self.cluster.clone());
+        if let Some(node) = &self.node {
+            local.name = Some(node.name.clone());
+            local.addresses.clone_from(&node.addresses);
+            local.attributes.clone_from(&node.attributes);
+            local.interface = node.interface;
+        }
+        if let Some(detector) = &self.detector {
+            local.detector_port = Some(detector.port.get());
+            if let Some(address) = detector.advertise {
+                local.attributes.insert(ADVERTISE_ATTRIBUTE.to_owned(), address.to_string());
+            }
+        }
+        local
+    }
+
+    fn interface(&self) -> Option<IpAddr> {
+        self.node.as_ref()?.interface
+    }
+
+    /// Checks what the types don't rule out.
+    pub(crate) fn validate(&self) -> Result<(), StartError> {
+        if !is_cluster_name(&self.cluster) {
+            let problem = format!("use 1 to {CLUSTER_BYTES_MAX} bytes, without control characters");
+            return Err(StartError::invalid("cluster name", problem));
+        }
+        if let Some(node) = &self.node {
+            node.validate()?;
+        }
+
+        if let Some(detector) = &self.detector {
+            detector.validate()?;
+            let bytes = description_bytes(&self.local_node());
+            if bytes > DESCRIPTION_BYTES_MAX {
+                let has_several = self.node.as_ref().is_some_and(|node| node.addresses.len() > 1);
+                let problem = format!(
+                    "they need {bytes} bytes with the node's name and addresses, but the limit is {DESCRIPTION_BYTES_MAX}; \
+                     shorten them{}",
+                    if has_several { ", or select fewer addresses with `interface`" } else { "" }
+                );
+                return Err(StartError::invalid("attributes", problem));
+            }
+        }
+
+        for (name, topology) in &self.topologies {
+            if let Some(problem) = topology.problem(self.detector.is_some()) {
+                return Err(StartError::invalid(format!("topology {name}"), problem));
+            }
+        }
+
+        let mut unconnected = BTreeSet::from_iter(self.topologies.keys());
+        for name in self.connectors.iter().flat_map(|connector| &connector.topologies) {
+            let was_unconnected = unconnected.remove(name);
+            if !was_unconnected {
+                return Err(StartError::invalid(
+                    "connectors",
+                    format!("topology {name} doesn't exist, or has two of them"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a running engine can switch to `next`.
+    pub(crate) fn can_become(&self, next: &Self) -> Result<(), StartError> {
+        next.validate()?;
+
+        let [detector, next_detector] =
+            [self, next].map(|it| it.detector.as_ref().map(DetectorOptions::fixed_options));
+        let setting = if self.cluster != next.cluster {
+            "cluster name"
+        } else if self.local_node().name != next.local_node().name {
+            "node name"
+        } else if detector != next_detector {
+            "failure detector"
+        } else {
+            return Ok(());
+        };
+        Err(StartError::invalid(setting, "this change needs a restart"))
+    }
+}
+
+impl DesiredNode {
+    /// Whether a health check decides if the node is up.
+    pub(crate) fn is_checked(&self) -> bool {
+        self.check.as_ref().is_some_and(|check| check.decides_health())
+    }
+
+    fn validate(&self) -> Result<(), StartError> {
+        for (setting, count, limit, fix) in [
+            ("attributes", self.attributes.len(), ATTRIBUTES_MAX, "remove some"),
+            ("addresses", self.addresses.len(), ADDRESSES_MAX, "select one with `interface`"),
+        ] {
+            if count > limit {
+                return Err(StartError::invalid(
+                    setting,
+                    format!("there are {count}, but the limit is {limit}; {fix}"),
+                ));
+            }
+        }
+
+        for (key, value) in &self.attributes {
+            if let Some(problem) = attribute_error(key, value) {
+                return Err(StartError::invalid(format!("attribute {key:.40?}"), problem));
+            }
+        }
+        if let Some(address) = self.addresses.iter().find(|address| Address::try_new(address).is_err()) {
+            let problem =
+                format!("other nodes can't connect to {address}; use one of this machine's addresses");
+            return Err(StartError::invalid("address", problem));
+        }
+        Ok(())
+    }
+}

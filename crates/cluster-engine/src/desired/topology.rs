@@ -1,0 +1,231 @@
+//! Topologies and their connectors.
+
+use std::{num::NonZeroUsize, time::Duration};
+
+use cluster_core::{
+    Address, Allow, Backoff, TopologyName,
+    membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
+};
+use cluster_detector::DiscoveryOptions;
+use serde_json::Value;
+
+use super::ResolvedPlugin;
+use crate::{identity::Identity, restart::RestartPolicy, status::TopologyStats};
+
+/// A named group of nodes, and how they are found.
+#[derive(Debug, Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the properties are independent")]
+pub struct DesiredTopology {
+    /// The strategy, or `None` if the topology has only a list of seeds.
+    pub strategy: Option<ResolvedPlugin>,
+    /// Where the seeds come from.
+    pub seeds: SeedSource,
+    /// Identifies the source of the members. When it changes, the strategy restarts, and its first answer replaces the
+    /// members. It's saved with them, so it must not reveal a secret.
+    pub fingerprint: String,
+    /// When to restart the strategy after it has exited.
+    pub restart: RestartPolicy,
+    /// Whether the failure detector watches the members. Seeds need that.
+    pub uses_failure_detector: bool,
+    /// See [`TopologySpec::expects_answers`].
+    pub expects_answers: bool,
+    /// Whether nodes that hear each other's heartbeats also learn members from each other.
+    pub is_peer_to_peer: bool,
+    /// Whether the topology stays on this machine.
+    pub is_loopback_only: bool,
+    /// The networks whose nodes are accepted.
+    pub allow: Allow,
+    /// When to remove nodes that the strategy no longer reports.
+    pub prune: PrunePolicy,
+    /// Whether such a node counts as `leaving` until then.
+    pub missing_is_leaving: bool,
+    /// See [`TopologySpec::parts_may_be_empty`].
+    pub parts_may_be_empty: bool,
+    /// How many nodes the strategy may report.
+    pub members_max: NonZeroUsize,
+}
+
+/// Where a topology gets the addresses of the nodes that it joins through.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SeedSource {
+    /// There are no seeds, and the strategy's nodes are the members.
+    None,
+    /// The strategy's nodes are seeds rather than members.
+    Strategy,
+    /// IP addresses or DNS names, each with an optional port.
+    List(Vec<String>),
+}
+
+/// A connector, which several topologies can share.
+#[derive(Debug, Clone)]
+pub struct DesiredConnector {
+    /// The connector and its options.
+    pub plugin: ResolvedPlugin,
+    /// The topologies whose members it connects.
+    pub topologies: Vec<TopologyName>,
+    /// Recognizes the connector in a later state, even if other topologies use it then.
+    pub identity: Identity,
+    /// What ends a connection.
+    pub lifetime: ConnectionLifetime,
+    /// Whether its dials wait for permission if [`DisconnectAfter`](super::DisconnectAfter) is set.
+    pub is_guarded: bool,
+    /// See [`ConnectorSpec::is_erlang`].
+    pub is_erlang: bool,
+    /// How many attempts may start per quarter second.
+    pub dials_max: NonZeroUsize,
+    /// The time limit for connecting or disconnecting.
+    pub deadline: Duration,
+    /// The backoff between attempts.
+    pub retry: Backoff,
+    /// How often to ask for the list of connections, or `None` for never.
+    pub list_interval: Option<Duration>,
+}
+
+/// When the engine closes a connection. Each variant includes the earlier ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ConnectionLifetime {
+    /// When its member is removed.
+    Member,
+    /// When the member's machine becomes unreachable.
+    Machine,
+    /// When the node leaves, exits, freezes or restarts. It's dialed only while it answers.
+    Node,
+}
+
+impl ConnectionLifetime {
+    /// Returns the lifetime of the connections that a plugin's connector makes.
+    pub fn of(connector: &ResolvedPlugin) -> Self {
+        // A plugin that hasn't described itself may be one for which closing a connection does harm.
+        let is_declared = connector.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable);
+        // These two can't know what kind of connections they make, so they leave it to an option.
+        let is_configured = matches!(connector.name.as_str(), "exec" | "stdio")
+            && connector.config.get("keep_unreachable") == Some(&Value::Bool(true));
+
+        if is_declared || is_configured { Self::Member } else { Self::Machine }
+    }
+}
+
+impl DesiredTopology {
+    /// The default for [`members_max`](Self::members_max), which only a faulty source reaches.
+    pub const MEMBERS_MAX_DEFAULT: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
+
+    pub(crate) fn has_seeds(&self) -> bool {
+        self.seeds != SeedSource::None
+    }
+
+    pub(crate) fn reports_seeds(&self) -> bool {
+        self.seeds == SeedSource::Strategy
+    }
+
+    pub(crate) fn seed_list(&self) -> &[String] {
+        match &self.seeds {
+            SeedSource::List(seeds) => seeds,
+            SeedSource::None | SeedSource::Strategy => &[],
+        }
+    }
+
+    /// Whether the nodes announce themselves, through the strategy or through seeds.
+    pub(crate) fn has_heartbeats(&self) -> bool {
+        self.has_seeds() || self.strategy_announces() == Some(true)
+    }
+
+    fn strategy_announces(&self) -> Option<bool> {
+        Some(self.strategy.as_ref()?.offer.as_ref()?.announces_local_node)
+    }
+
+    /// Returns what is wrong with the topology, if anything is.
+    pub(super) fn problem(&self, has_detector: bool) -> Option<String> {
+        let seeds = self.seed_list();
+        if let Some(seed) = seeds.iter().find(|seed| Address::try_new(seed).is_err()) {
+            return Some(format!(
+                "the seed {seed:?} is not a node's address; use a host name or an IP address, with an optional port"
+            ));
+        }
+
+        let problem = if self.strategy.is_none() && seeds.is_empty() {
+            "it needs a strategy or a list of seeds"
+        } else if self.has_seeds() && !self.uses_failure_detector {
+            "seeds need the failure detector, so don't turn it off"
+        } else if self.uses_failure_detector && !has_detector {
+            "it uses the failure detector, but there is none"
+        } else if !seeds.is_empty() && self.strategy_announces() == Some(false) {
+            "a list of seeds can't be combined with a strategy that only lists nodes; give each its own topology"
+        } else {
+            return None;
+        };
+        Some(problem.to_owned())
+    }
+
+    /// Returns the topology as the failure detector's discovery needs it.
+    pub(crate) fn discovery(&self) -> DiscoveryOptions {
+        DiscoveryOptions {
+            has_seeds: self.has_seeds(),
+            learns: self.has_seeds() || (self.is_peer_to_peer && self.uses_failure_detector),
+            is_loopback_only: self.is_loopback_only,
+            allow: self.allow.clone(),
+        }
+    }
+
+    /// Returns the topology as the membership needs it.
+    pub(crate) fn spec(&self, name: &TopologyName, connector: Option<ConnectorId>) -> TopologySpec {
+        TopologySpec {
+            name: name.clone(),
+            connector,
+            has_heartbeats: self.has_heartbeats(),
+            has_seeds: self.has_seeds(),
+            expects_answers: self.expects_answers,
+            allow: self.allow.clone(),
+            uses_failure_detector: self.uses_failure_detector,
+            prune: self.prune,
+            parts_may_be_empty: self.parts_may_be_empty,
+            members_max: self.members_max.get(),
+        }
+    }
+
+    /// Returns the initial statistics, without the connector.
+    pub(crate) fn stats(&self) -> TopologyStats {
+        let plugin = self.strategy.as_ref();
+        TopologyStats {
+            strategy: plugin.map_or("seeds", |it| &it.name).to_owned(),
+            plugin: plugin.and_then(|it| it.source.clone()),
+            plugin_version: plugin.and_then(|it| it.version.clone()),
+            isolation: plugin.map(ResolvedPlugin::isolation).unwrap_or_default(),
+            ..TopologyStats::default()
+        }
+    }
+}
+
+impl DesiredConnector {
+    /// The default for [`dials_max`](Self::dials_max).
+    pub const DIALS_MAX_DEFAULT: NonZeroUsize = NonZeroUsize::new(16).unwrap();
+    /// The default for [`deadline`](Self::deadline).
+    pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(5);
+    /// The default for [`list_interval`](Self::list_interval).
+    pub const LIST_INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
+
+    /// Returns the connector as the membership needs it.
+    pub(crate) fn spec(&self, id: ConnectorId) -> ConnectorSpec {
+        let offer = self.plugin.offer.as_ref();
+        ConnectorSpec {
+            id,
+            name: self.plugin.name.as_str().into(),
+            uses_addresses: offer.is_some_and(|it| it.uses_addresses),
+            uses_attributes: offer.map(|it| it.uses_attributes.clone()).unwrap_or_default(),
+            connections_persist: offer.is_some_and(|it| it.connections_persist),
+            disconnects_dead_nodes: offer.is_some_and(|it| it.disconnects_dead_nodes),
+            keeps_unreachable: self.lifetime == ConnectionLifetime::Member,
+            ends_with_node: self.lifetime == ConnectionLifetime::Node,
+            is_erlang: self.is_erlang,
+            dials_max: self.dials_max.get(),
+            deadline: self.deadline,
+            retry: self.retry,
+            list_interval: self.list_interval,
+        }
+    }
+
+    /// Whether the connector attaches to the local node: it stays connected to that node and reports whether
+    /// it's running, as `erlang` does.
+    pub(crate) fn attaches(&self) -> bool {
+        self.plugin.offer.as_ref().is_some_and(|offer| offer.tracks_local_node)
+    }
+}

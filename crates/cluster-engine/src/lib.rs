@@ -1,0 +1,66 @@
+#![doc = include_str!("../README.md")]
+//!
+//! ```text
+//! DesiredState ──► EngineBuilder ──► Engine ──► EventWriter ──► EventLog ──► subscribers, EventStore
+//!                       ▲              ▲
+//!                    Restored     EngineHandle: a new DesiredState, changes to the node, questions
+//! ```
+//!
+//! The engine opens no file except for its secrets. Saved state comes in as values, and goes out through [`EventStore`] and
+//! [`PeerStore`]. Likewise, the caller brings its own [`HealthCheck`] and [`RoleCheck`]s.
+
+#![forbid(unsafe_code)]
+
+mod address_problem;
+mod builder;
+mod check;
+pub mod clock;
+mod controller;
+mod counters;
+mod demand;
+mod desired;
+mod endpoints;
+mod error;
+mod fitness;
+mod handle;
+mod identity;
+pub mod limits;
+pub mod net;
+mod platform;
+mod restart;
+mod retention;
+mod roles;
+mod running;
+mod runtime_thread;
+mod status;
+mod writer;
+
+pub use cluster_detector::{ConnectionTest, Paths, SavedPeers};
+
+pub use self::{
+    address_problem::AddressProblem,
+    builder::{EngineBuilder, Restored},
+    check::{Application, CheckEvent, CheckFailure, CheckResult, Draining, HealthCheck},
+    controller::{
+        ISOLATED_HELP, NAME_CONFLICT_HELP, ONLY_TCP_HELP, SECRET_CHANGE_HELP, SocketWatch, Sockets, Stop,
+        UNSUPPORTED_HELP, UNWATCHED_HELP, UpdateError, seed_addresses, test_paths,
+    },
+    counters::{Counters, Tally},
+    demand::Demand,
+    desired::{
+        ConnectionLifetime, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
+        DisconnectAfter, ErlangNode, ResolvedPlugin, SeedSource, Sources, TopologyChange, inherit_secret,
+        secrets_config,
+    },
+    endpoints::{EndpointUpdate, current_endpoints},
+    error::StartError,
+    handle::EngineHandle,
+    identity::Identity,
+    restart::{Restart, RestartPolicy},
+    retention::{RETENTION_EVENTS_MIN, Retention},
+    roles::{RoleCheck, RoleChecks, RoleResult},
+    running::Engine,
+    runtime_thread::RuntimeThread,
+    status::TopologyStats,
+    writer::{EventStore, EventWriter, LogSettings, PeerStore},
+};

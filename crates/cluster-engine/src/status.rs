@@ -1,0 +1,168 @@
+//! What the controller shares with other threads besides the members: the topologies' statistics and the local node.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::SystemTime,
+};
+
+use cluster_core::{DiscoveryErrors, Health, Isolation, NodeName, Reason, TopologyName};
+use parking_lot::Mutex;
+
+use crate::{check::HealthCheck, clock, desired::ResolvedPlugin, fitness::Fitness};
+
+/// The maximum number of counters per topology.
+const COUNTERS_MAX: usize = 128;
+
+#[derive(Debug, Default)]
+pub(crate) struct SharedStatus {
+    topologies: Mutex<BTreeMap<TopologyName, TopologyStats>>,
+    /// An entry for each topology's strategy, and another for its connector.
+    fitness: Mutex<Vec<(TopologyName, Fitness)>>,
+    /// The local node's name, if known.
+    node: Mutex<Option<NodeName>>,
+    /// The application's current health check.
+    pub(crate) check: Mutex<Option<Arc<dyn HealthCheck>>>,
+}
+
+/// What runs a topology, and how that has gone so far.
+#[derive(Debug, Clone, Default)]
+pub struct TopologyStats {
+    /// The strategy's name, or `seeds` if there is none.
+    pub strategy: String,
+    /// The plugin that contains the strategy.
+    pub plugin: Option<String>,
+    /// That plugin's version.
+    pub plugin_version: Option<String>,
+    /// Where the strategy runs.
+    pub isolation: Isolation,
+    /// The connector's name, or `none`.
+    pub connector: String,
+    /// Where the connector runs.
+    pub connector_isolation: Option<Isolation>,
+    /// The strategy's and the connector's own counters.
+    pub counters: BTreeMap<String, u64>,
+    /// How often the strategy was restarted.
+    pub restarts: u32,
+    /// When the strategy last reported.
+    pub last_report: Option<SystemTime>,
+    /// When the membership last accepted a report.
+    pub last_success: Option<SystemTime>,
+    /// The strategy's errors, by kind.
+    pub errors: DiscoveryErrors,
+    /// The health that the strategy last reported.
+    pub(crate) reported: Option<(Health, Option<Reason>)>,
+}
+
+impl SharedStatus {
+    /// Adds a topology.
+    pub(crate) fn add(&self, topology: TopologyName, entry: TopologyStats) {
+        self.topologies.lock().insert(topology, entry);
+    }
+
+    /// Removes a topology.
+    pub(crate) fn remove(&self, topology: &TopologyName) {
+        self.topologies.lock().remove(topology);
+    }
+
+    /// Sets a topology's connector.
+    pub(crate) fn set_connector(&self, topology: &TopologyName, plugin: Option<&ResolvedPlugin>) {
+        self.with(topology, |entry| {
+            plugin.map_or("none", |plugin| &plugin.name).clone_into(&mut entry.connector);
+            entry.connector_isolation = plugin.map(ResolvedPlugin::isolation);
+        });
+    }
+
+    pub(crate) fn set_fitness(&self, fitness: Vec<(TopologyName, Fitness)>) {
+        *self.fitness.lock() = fitness;
+    }
+
+    /// Returns the topologies whose strategy or connector hasn't shown that it runs.
+    pub(crate) fn without_plugin(&self) -> BTreeSet<TopologyName> {
+        let now = clock::now().instant;
+        let fitness = self.fitness.lock();
+        let unfit = fitness.iter().filter(|(_, fitness)| !fitness.runs(now));
+        unfit.map(|(topology, _)| topology.clone()).collect()
+    }
+
+    /// Sets the local node's name.
+    pub(crate) fn set_node(&self, name: Option<NodeName>) {
+        *self.node.lock() = name;
+    }
+
+    /// Returns the local node's name, if known.
+    pub(crate) fn node(&self) -> Option<NodeName> {
+        self.node.lock().clone()
+    }
+
+    /// Records the time of a report.
+    pub(crate) fn record_report(&self, topology: &TopologyName) {
+        self.with(topology, |entry| entry.last_report = Some(clock::now().wall));
+    }
+
+    /// Records whether the membership accepted a report.
+    pub(crate) fn record_view(&self, topology: &TopologyName, taken: bool) {
+        self.with(topology, |entry| {
+            if taken {
+                entry.last_success = Some(clock::now().wall);
+            } else {
+                entry.errors.rejected = entry.errors.rejected.saturating_add(1);
+            }
+        });
+    }
+
+    /// Records the health that a topology's strategy reports. Repeats count once, because the report is resent whenever
+    /// a counter changes.
+    pub(crate) fn record_health(&self, topology: &TopologyName, health: Health, reason: Option<&Reason>) {
+        self.with(topology, |entry| {
+            if entry
+                .reported
+                .as_ref()
+                .is_some_and(|(reported, why)| *reported == health && why.as_ref() == reason)
+            {
+                return;
+            }
+            entry.reported = Some((health, reason.cloned()));
+            let errors = match health {
+                Health::Degraded => &mut entry.errors.degraded,
+                Health::Denied => &mut entry.errors.denied,
+                Health::Starting | Health::Running | Health::Stopped => return,
+            };
+            *errors = errors.saturating_add(1);
+        });
+    }
+
+    /// Records that the strategy exited with an error.
+    pub(crate) fn record_failure(&self, topology: &TopologyName) {
+        self.with(topology, |entry| entry.errors.exited = entry.errors.exited.saturating_add(1));
+    }
+
+    /// Records the strategy's or connector's counters.
+    pub(crate) fn record_counters(&self, topology: &TopologyName, counters: &BTreeMap<String, u64>) {
+        self.with(topology, |entry| {
+            for (name, count) in counters {
+                if let Some(known) = entry.counters.get_mut(name) {
+                    *known = *count;
+                } else if entry.counters.len() < COUNTERS_MAX {
+                    entry.counters.insert(name.clone(), *count);
+                }
+            }
+        });
+    }
+
+    /// Records how often the strategy was restarted.
+    pub(crate) fn record_restarts(&self, topology: &TopologyName, restarts: u32) {
+        self.with(topology, |entry| entry.restarts = restarts);
+    }
+
+    /// Returns all topologies.
+    pub(crate) fn entries(&self) -> BTreeMap<TopologyName, TopologyStats> {
+        self.topologies.lock().clone()
+    }
+
+    fn with(&self, topology: &TopologyName, change: impl FnOnce(&mut TopologyStats)) {
+        if let Some(entry) = self.topologies.lock().get_mut(topology) {
+            change(entry);
+        }
+    }
+}
