@@ -6,7 +6,6 @@ It needs root, Debian 12 and systemd-nspawn. The files and commands come from th
 import argparse
 import http.client
 import os
-import re
 import sys
 import tempfile
 import threading
@@ -16,8 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.lab import ROOT
 from tests.lab.clock import wait_for
+from tests.lab.guides import block
 from tests.lab.machines.machine import WAIT_SECONDS_MAX, Machine, build_package, run
 
 CONFIG = "/etc/cluster-host/cluster.toml"
@@ -39,12 +38,6 @@ class Handler(http.server.BaseHTTPRequestHandler):
 http.server.ThreadingHTTPServer(("", 8080), Handler).serve_forever()
 """
 WORKER = '[services.worker]\ncheck.exec = ["systemctl", "is-active", "worker"]\n'
-
-
-def block(page, containing):
-    """Returns the first block of a guide that contains a text."""
-    blocks = re.findall(r"^```\w[^\n]*\n(.*?)^```$", (ROOT / "docs/guides" / page).read_text(), re.M | re.S)
-    return next(text for text in blocks if containing in text).replace("sudo ", "")
 
 
 def unit(command):
