@@ -19,7 +19,8 @@ import threading
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 
 from tests.lab.clock import now, repeating
@@ -346,10 +347,24 @@ class Elixir(FixedList):
     """Releases with the package, and gossip by multicast. On machine 4, the package runs the other version's program."""
 
     discovery = f'{TOPOLOGY}\nstrategy = "authenticated_gossip"'
+    package_discovery = f"""failure_detector: [secret: "{SECRET}"],
+        topologies: [lan: [strategy: "authenticated_gossip", config: [secret: "{SECRET}"]]]"""
 
     def prepare(self, machine):
         # An epmd that Erlang starts would outlive the test.
         self.spawn(machine, ["epmd"])
+
+    def wait_complete(self):
+        """Also waits for the Erlang connections, because a member that isn't dialed can be up without one."""
+        super().wait_complete()
+        for machine in INSTANCES:
+            others = {name(other) for other in INSTANCES if other != machine}
+            wait_until(f"the connections of machine {machine}", lambda: self.connected_nodes(machine) == others)
+
+    def connected_nodes(self, machine):
+        with self.network.inside(machine), closing(HTTPConnection("127.0.0.1", 8080, timeout=10)) as connection:
+            connection.request("GET", "/")
+            return set(connection.getresponse().read().decode().split())
 
     def replace(self, machine, version):
         if machine == WATCHER:
@@ -365,9 +380,8 @@ class Elixir(FixedList):
         version = self.running[machine]
         is_mixed = machine == 4 and "new" in self.running.values()
         program = self.versions / (OTHER[version] if is_mixed else version) / "package/priv/cluster-host"
-        options = f"""[program: "{program}", api: [listen: "{self.api(machine)}"], failure_detector: [secret: "{SECRET}"],
-            node: [attributes: [service: "web"], addresses: ["{address(machine)}:8080"]],
-            topologies: [lan: [strategy: "authenticated_gossip", config: [secret: "{SECRET}"]]]]"""
+        options = f"""[program: "{program}", api: [listen: "{self.api(machine)}"], {self.package_discovery},
+            node: [attributes: [service: "web"], addresses: ["{address(machine)}:8080"]]]"""
         self.daemons[machine] = self.spawn(
             machine,
             [self.versions / version / "release/bin/shop", "start"],
@@ -380,7 +394,14 @@ class Elixir(FixedList):
         )
 
 
-SETUPS = {"list": FixedList, "seeds": Seeds, "maintenance": Maintenance, "elixir": Elixir}
+class ElixirSeeds(Elixir, Seeds):
+    """The same with two seeds. Old nodes don't announce that they take Erlang connections, but must still get them."""
+
+    discovery = Seeds.discovery
+    package_discovery = f'cluster: "upgrade", secret: "{SECRET}", seeds: ["{address(1)}", "{address(2)}"]'
+
+
+SETUPS = {"list": FixedList, "seeds": Seeds, "maintenance": Maintenance, "elixir": Elixir, "elixir-seeds": ElixirSeeds}
 
 if __name__ == "__main__":
     sys.exit(main())

@@ -1,5 +1,5 @@
 defmodule Shop do
-  @moduledoc "Answers each HTTP request on port 8080. The environment has the options of `ClusterHost`."
+  @moduledoc "Answers each HTTP request on port 8080 with the connected nodes. The environment has the options of `ClusterHost`."
   use Application
 
   def start(_type, _arguments) do
@@ -12,7 +12,7 @@ defmodule Shop do
     with {:ok, socket} <- :gen_tcp.accept(listener) do
       spawn(fn ->
         :gen_tcp.recv(socket, 0, 10_000)
-        :gen_tcp.send(socket, "HTTP/1.0 200 OK\r\n\r\n")
+        :gen_tcp.send(socket, ["HTTP/1.0 200 OK\r\n\r\n", Enum.join(Node.list(), " ")])
         :gen_tcp.close(socket)
       end)
     end
