@@ -15,6 +15,8 @@ metadata:
   name: shop-nodes
 spec:
   clusterIP: None
+  # If a pod waits for the others before it's ready, as with `await_members`, add:
+  # publishNotReadyAddresses: true
   selector: { app: shop }
   ports:
   - { name: epmd, port: 4369 }

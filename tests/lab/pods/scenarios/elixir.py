@@ -42,6 +42,23 @@ def quick_start_forms_a_cluster_with_ipv6(cluster):
     wait_for_mesh(cluster, deploy(cluster))
 
 
+def pods_that_await_each_other_get_through_a_cold_start(cluster):
+    """As in the guide's "Wait for the other pods"."""
+    options = 'readiness: true, node: [service: "shop", port: 4000],'
+    cluster.edit("runtime.exs", "failure_detector: true,", f"failure_detector: true, {options}")
+    cluster.edit("service.yaml", "# publishNotReadyAddresses", "publishNotReadyAddresses")
+
+    pods = deploy(cluster)
+    wait_for_mesh(cluster, pods)
+
+    def lists_all(pod):
+        status, body = pod.http_get(HTTP_PORT, "/endpoints")
+        return status == 200 and set(body.split()) == {f"{other.address}:{HTTP_PORT}" for other in pods}
+
+    cluster.wait_for("each pod to have all three as endpoints", lambda: all(map(lists_all, pods)))
+    assert all(pod.applications[0].starts == 1 for pod in pods), "a pod gave up waiting, and was restarted"
+
+
 def stateful_set_keeps_its_names_through_a_rollout(cluster):
     cluster.edit("kustomization.yaml", "# components:", "components:")
     node_name = f"shop@{{pod.name}}.shop-nodes.{cluster.namespace}.svc.cluster.local"
@@ -120,6 +137,7 @@ SCENARIOS = [
     stateful_set_keeps_its_names_through_a_rollout,
     migration_from_pods_without_the_package_completes,
     quick_start_forms_a_cluster_with_ipv6,
+    pods_that_await_each_other_get_through_a_cold_start,
 ]
 
 

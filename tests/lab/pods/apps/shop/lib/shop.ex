@@ -1,14 +1,21 @@
 defmodule Shop do
   @moduledoc """
   A web service on port 4000. `/nodes` returns the connected nodes, `/losses` the node of each connection that has
-  ever closed, `/calls` the nodes that answer a call, and any other path the pod's name.
+  ever closed, `/calls` the nodes that answer a call, `/endpoints` the service's addresses, and any other path the
+  pod's name. With `readiness`, it waits for three members before it starts.
   """
   use Application
 
   @impl true
   def start(_type, _arguments) do
     children = [Supervisor.child_spec({Task, &watch_nodes/0}, id: :losses), {Task, &listen/0}]
-    Supervisor.start_link(children, strategy: :one_for_one)
+
+    if Application.get_env(:cluster_host, :readiness) do
+      :ok = ClusterHost.await_members(3, 60_000)
+      Supervisor.start_link(children ++ [ClusterHost.Ready], strategy: :one_for_one)
+    else
+      Supervisor.start_link(children, strategy: :one_for_one)
+    end
   end
 
   # The messages stay in the mailbox, where `/losses` reads them.
@@ -51,6 +58,13 @@ defmodule Shop do
 
   defp body("/calls") do
     Enum.join(for({:ok, node} <- :erpc.multicall(Node.list(), :erlang, :node, [], 2000), do: node), " ")
+  end
+
+  defp body("/endpoints") do
+    case ClusterHost.endpoints("shop") do
+      {:ok, %{endpoints: endpoints}} -> Enum.map_join(endpoints, " ", & &1.address)
+      {:error, {:unknown, text}} -> text
+    end
   end
 
   defp body("/losses") do
