@@ -23,6 +23,7 @@ jobs:
           - test-real PARTS="recipes dialyzer"
           - lab SUITE=stable-names
           - lab SUITE=library
+          - lab SUITE=languages
           - lab SUITE=machines
           - lab SUITE=docker
           - test-elixir MIX_TEST_OPTIONS="--only deploys"

@@ -36,6 +36,12 @@ lab-failover: debug setup-real #: Erlang's failover when a source drops a node, 
 lab-fixed-servers: debug setup-real #: HAProxy with our DNS, next to a fixed server list. Needs micromamba
 	$(WITH) namespaces ip nft python3 -- $(LAB).fixed_servers $(DEBUG_BUILD) $(OPTIONS)
 
+.PHONY: lab-languages
+lab-languages: debug setup-tests #: Elixir, Rust and Python services in one cluster, installed from git as in the guide. Needs Prometheus
+	scripts/setup/tests.sh languages
+	cd examples/languages/rust && rustfmt --check --edition 2024 src/main.rs
+	$(WITH) namespaces ip nft python3 erlang elixir -- $(LAB).languages $(DEBUG_BUILD) --directory "$(TARGET)/languages" $(OPTIONS)
+
 .PHONY: lab-library
 lab-library: library-build setup-tests #: The Rust library's examples, through restarts and dead machines
 	cd examples && $(CARGO) fmt --check

@@ -158,7 +158,7 @@ ec2-build:
 	$(CARGO) test --locked --target-dir "$(EC2_TARGET)" --no-run
 
 .PHONY: real-labs
-real-labs: lab-stable-names lab-library lab-netsplits lab-failover lab-pods lab-machines lab-docker
+real-labs: lab-stable-names lab-library lab-languages lab-netsplits lab-failover lab-pods lab-machines lab-docker
 
 # Cargo gives dependencies other features for each crate, so this compiles for a long time, and only runs at night.
 .PHONY: test-each-crate

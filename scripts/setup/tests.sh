@@ -190,8 +190,9 @@ bench)
     install_packages serf nftables iproute2 elixir python3 libfaketime gunicorn python3-uvicorn nodejs \
         golang-go golang-github-hashicorp-memberlist-dev
     ;;
+languages) install_packages binutils erlang-inets git prometheus ;;
 fuzz) install_packages g++ ;;
 memcheck) install_packages valgrind ;;
 windows) install_packages gcc-mingw-w64-x86-64-win32 python3-venv wine wine64 ;;
-*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, javascript, deny, faults, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
+*) echo "error: $1 is not a set of tests; use real, all, docker, dist, linker, workflows, docs, ruff, javascript, deny, faults, languages, fuzz, memcheck, windows or bench" >&2 && exit 2 ;;
 esac

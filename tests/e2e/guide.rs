@@ -45,7 +45,7 @@ use self::page::{Language, Page};
 use crate::harness::{host::private_directory, tools::make};
 
 /// Maximum number of blocks that do not run, on all pages together.
-const NOT_RUN_MAX: usize = 25;
+const NOT_RUN_MAX: usize = 28;
 /// Number of pages whose commands run at the same time.
 const CONCURRENT_PAGES: usize = 3;
 /// Names of directories with build results.
