@@ -64,7 +64,7 @@ call(Instance, Query) ->
 
 
 query(_, Options) when not is_list(Options) ->
-    error({invalid_query, <<"the options must be a list; after an instance's name, give the service and the options">>});
+    error({invalid_query, <<"the options must be a list; a named instance takes a service and options">>});
 query(Service, Options) ->
     {cluster_host_config:text(Service), lists:sort(lists:flatmap(fun parameters/1, Options))}.
 

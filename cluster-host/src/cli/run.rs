@@ -481,7 +481,7 @@ fn hold_paths(args: &RunArgs, config: &Config) -> HoldPaths {
     let machine = machine_directory(&platform::variable);
     let by_default = machine.as_ref().map(|directory| directory.join(&file));
     let service =
-        config.state.directory.as_ref().map(|directory| directory.join(&file)).or(by_default.clone());
+        config.state.directory.as_ref().map(|directory| directory.join(&file)).or_else(|| by_default.clone());
     HoldPaths {
         machine: machine.map(|directory| directory.join("hold")),
         service_by_default: by_default.filter(|path| !is_same_place(path, service.as_deref())),

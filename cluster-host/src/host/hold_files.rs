@@ -31,7 +31,8 @@ impl HoldFiles {
 
         // The hold moves along into a state directory that has just been configured.
         let former = HoldFile::of_service(paths.service_by_default.filter(|_| saved.is_none()), None)?;
-        let service = HoldFile::of_service(paths.service, reason.map(str::to_owned).or(former.reason()))?;
+        let service =
+            HoldFile::of_service(paths.service, reason.map(str::to_owned).or_else(|| former.reason()))?;
         if service.save_error().is_none() {
             former.set(None);
         }
