@@ -2,7 +2,7 @@
 //!
 //! `make platforms` builds `tests/portable` for Windows, and prepares Wine's prefix.
 //!
-//! In one run of 40, the frozen node wasn't reported, and we don't know why. So every node logs at debug level, and a
+//! Under Wine, a frozen node can rarely go unreported, for an unknown reason. So every node logs at debug level, and a
 //! failure keeps those logs.
 
 use std::{env, fs, process::Command};
