@@ -1,13 +1,21 @@
 //! Tests that need single messages. Clusters of detectors are tested in `tests/simulation`.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 
 use cluster_core::{Liveness, Node, PortState};
 
 use super::*;
 use crate::{
     datagram::Endpoint,
-    message::{Ack, Alert, ITEMS_MAX, Message, Ping, ProbeResult, Revision},
+    message::{Ack, Alert, Body, Description, ITEMS_MAX, Message, Ping, ProbeResult, Revision},
+    options::Options,
+    output::Output,
+    peer::Standing,
+    route::Location,
+    timing::PROBE_INTERVAL,
 };
 
 fn describe(number: u32) -> Description {
