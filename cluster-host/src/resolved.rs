@@ -7,8 +7,8 @@ use cluster_loader::{MissingPlugin, PluginHandle, PluginRegistry, Source, connec
 use cluster_sdk::LocalNode;
 use futures_util::future::BoxFuture;
 use libcluster_engine::{
-    ConnectionLifetime, ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology,
-    DetectorOptions, DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy, SeedSource,
+    ConnectionTest, DesiredConnector, DesiredNode, DesiredState, DesiredTopology, DetectorOptions,
+    DisconnectAfter, ErlangNode, Identity, ResolvedPlugin, RestartPolicy, SeedSource,
 };
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -216,20 +216,16 @@ fn desired_topology(
         if is_unusable(strategy.as_ref()) { RestartPolicy::ALWAYS } else { config.opts.restart_policy() };
 
     DesiredTopology {
-        strategy,
-        seeds,
         fingerprint: fingerprint(config),
         restart,
         uses_failure_detector: config.is_watched() && has_detector,
         // A daemon's list may well have nodes without a daemon, and `status` warns about each one that isn't up.
         expects_answers: false,
-        is_peer_to_peer: config.properties.is_peer_to_peer,
-        is_loopback_only: config.is_loopback_only(),
         allow: config.allow(),
         prune: config.prune.policy(),
         missing_is_leaving: config.missing_is_leaving(),
-        parts_may_be_empty: config.properties.parts_may_be_empty,
         members_max: config.members_max,
+        ..DesiredTopology::new(strategy, &config.properties, seeds)
     }
 }
 
@@ -239,17 +235,17 @@ fn desired_connector(
     plugin: ResolvedPlugin,
     is_parent_erlang: Option<bool>,
 ) -> DesiredConnector {
+    let is_parent = plugin.name == "stdio";
+    let defaults = DesiredConnector::new(plugin, name);
     DesiredConnector {
-        topologies: vec![name.clone()],
         identity: config.connector_identity(),
-        lifetime: ConnectionLifetime::of(&plugin),
-        is_guarded: plugin.name == "stdio",
-        is_erlang: plugin.name == "erlang" || (plugin.name == "stdio" && is_parent_erlang == Some(true)),
+        is_guarded: is_parent,
+        is_erlang: defaults.is_erlang || (is_parent && is_parent_erlang == Some(true)),
         dials_max: config.opts.dials_max,
         deadline: config.opts.deadline.get(),
         retry: config.opts.retry.into(),
         list_interval: Some(config.opts.list_interval.get()),
-        plugin,
+        ..defaults
     }
 }
 
@@ -273,6 +269,7 @@ fn with_help(reason: &Reason) -> String {
 #[cfg(test)]
 mod tests {
     use cluster_loader::connectors;
+    use libcluster_engine::ConnectionLifetime;
 
     use super::*;
 

@@ -2,11 +2,11 @@
 
 use std::{error::Error, fmt, time::Duration};
 
-use cluster_core::{Allow, Backoff, TopologyName, host_and_port, is_loopback_host, membership::PrunePolicy};
+use cluster_core::TopologyName;
 use cluster_sdk::{Configured, ExportKind, LocalNode, Secret, host::PluginError};
 use libcluster_engine::{
     ConnectionLifetime, DesiredConnector, DesiredState, DesiredTopology, Identity, ResolvedPlugin,
-    RestartPolicy, SeedSource, inherit_secret, limits::split_seeds, secrets_config,
+    SeedSource, inherit_secret, limits::split_seeds, secrets_config,
 };
 use tracing::warn;
 
@@ -186,7 +186,6 @@ impl Topology {
             return Err(problem.to_owned());
         }
 
-        let has_remote_seed = self.seeds.iter().any(|seed| !is_loopback_host(host_and_port(seed).0));
         let offer = strategy.as_ref().and_then(|strategy| strategy.offer.as_ref());
         let announces = offer.is_some_and(|offer| offer.announces_local_node);
         let is_complete_list = self.is_complete_list.unwrap_or(announces || self.is_unwatched);
@@ -198,22 +197,10 @@ impl Topology {
             SeedSource::Strategy
         };
 
-        let expects_answers = seeds == SeedSource::None && !announces && !self.is_unwatched;
         let topology = DesiredTopology {
-            strategy,
-            seeds,
-            // Nothing is saved or reloaded, so there is no other source to tell this one from.
-            fingerprint: String::new(),
-            restart: RestartPolicy::ALWAYS,
             uses_failure_detector: !self.is_unwatched,
-            expects_answers,
-            is_peer_to_peer: properties.is_peer_to_peer,
-            is_loopback_only: properties.is_loopback_only && !has_remote_seed,
-            allow: Allow::default(),
-            prune: PrunePolicy::default(),
-            missing_is_leaving: properties.missing_is_leaving,
-            parts_may_be_empty: properties.parts_may_be_empty,
-            members_max: DesiredTopology::MEMBERS_MAX_DEFAULT,
+            expects_answers: seeds == SeedSource::None && !announces && !self.is_unwatched,
+            ..DesiredTopology::new(strategy, &properties, seeds)
         };
         desired.topologies.insert(name, topology);
         Ok(())
@@ -272,21 +259,14 @@ impl Topology {
         };
         let plugin = resolve(&configured, ExportKind::Connector, local)?;
 
-        let is_closure = matches!(connector, Connector::Closure(_));
-        let lifetime = if is_closure { ConnectionLifetime::Node } else { ConnectionLifetime::of(&plugin) };
-        Ok(DesiredConnector {
-            is_erlang: plugin.name == "erlang",
-            plugin,
-            topologies: vec![topology.clone()],
-            identity: Identity::new(topology.clone()),
-            lifetime,
-            is_guarded: false,
-            dials_max: DesiredConnector::DIALS_MAX_DEFAULT,
-            deadline: self.connect_timeout.unwrap_or(DesiredConnector::DEADLINE_DEFAULT),
-            retry: Backoff::CONNECT,
+        let mut desired = DesiredConnector::new(plugin, topology);
+        desired.deadline = self.connect_timeout.unwrap_or(desired.deadline);
+        if matches!(connector, Connector::Closure(_)) {
+            desired.lifetime = ConnectionLifetime::Node;
             // A future can't end without us noticing.
-            list_interval: (!is_closure).then_some(DesiredConnector::LIST_INTERVAL_DEFAULT),
-        })
+            desired.list_interval = None;
+        }
+        Ok(desired)
     }
 }
 

@@ -3,10 +3,11 @@
 use std::{num::NonZeroUsize, time::Duration};
 
 use cluster_core::{
-    Address, Allow, Backoff, TopologyName,
+    Address, Allow, Backoff, TopologyName, host_and_port, is_loopback_host,
     membership::{ConnectorId, ConnectorSpec, PrunePolicy, TopologySpec},
 };
 use cluster_detector::DiscoveryOptions;
+use cluster_sdk::StrategyProperties;
 use serde_json::Value;
 
 use super::ResolvedPlugin;
@@ -94,7 +95,7 @@ pub enum ConnectionLifetime {
 
 impl ConnectionLifetime {
     /// Returns the lifetime of the connections that a plugin's connector makes.
-    pub fn of(connector: &ResolvedPlugin) -> Self {
+    fn of(connector: &ResolvedPlugin) -> Self {
         // A plugin that hasn't described itself may be one for which closing a connection does harm.
         let is_declared = connector.offer.as_ref().is_none_or(|offer| offer.keeps_unreachable);
         // These two can't know what kind of connections they make, so they leave it to an option.
@@ -108,6 +109,27 @@ impl ConnectionLifetime {
 impl DesiredTopology {
     /// The default for [`members_max`](Self::members_max), which only a faulty source reaches.
     pub const MEMBERS_MAX_DEFAULT: NonZeroUsize = NonZeroUsize::new(100_000).unwrap();
+
+    /// Returns a watched topology with the defaults, and with what follows from its strategy's properties.
+    pub fn new(strategy: Option<ResolvedPlugin>, properties: &StrategyProperties, seeds: SeedSource) -> Self {
+        let is_remote = |seed: &String| !is_loopback_host(host_and_port(seed).0);
+        let has_remote_seed = matches!(&seeds, SeedSource::List(seeds) if seeds.iter().any(is_remote));
+        Self {
+            strategy,
+            seeds,
+            fingerprint: String::new(),
+            restart: RestartPolicy::ALWAYS,
+            uses_failure_detector: true,
+            expects_answers: false,
+            is_peer_to_peer: properties.is_peer_to_peer,
+            is_loopback_only: properties.is_loopback_only && !has_remote_seed,
+            allow: Allow::default(),
+            prune: PrunePolicy::default(),
+            missing_is_leaving: properties.missing_is_leaving,
+            parts_may_be_empty: properties.parts_may_be_empty,
+            members_max: Self::MEMBERS_MAX_DEFAULT,
+        }
+    }
 
     pub(crate) fn has_seeds(&self) -> bool {
         self.seeds != SeedSource::None
@@ -202,6 +224,22 @@ impl DesiredConnector {
     pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(5);
     /// The default for [`list_interval`](Self::list_interval).
     pub const LIST_INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
+
+    /// Returns one topology's own connector, with the defaults.
+    pub fn new(plugin: ResolvedPlugin, topology: &TopologyName) -> Self {
+        Self {
+            topologies: vec![topology.clone()],
+            identity: Identity::new(topology.clone()),
+            lifetime: ConnectionLifetime::of(&plugin),
+            is_guarded: false,
+            is_erlang: plugin.name == "erlang",
+            dials_max: Self::DIALS_MAX_DEFAULT,
+            deadline: Self::DEADLINE_DEFAULT,
+            retry: Backoff::CONNECT,
+            list_interval: Some(Self::LIST_INTERVAL_DEFAULT),
+            plugin,
+        }
+    }
 
     /// Returns the connector as the membership needs it.
     pub(crate) fn spec(&self, id: ConnectorId) -> ConnectorSpec {
