@@ -15,14 +15,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_types::{
+    INACTIVE_ROLES_ATTRIBUTE, ROLES_ATTRIBUTE, Reason, ReasonCode, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE,
+    TopologyName, host_and_port,
+};
+
 use crate::{
-    address::host_and_port,
-    attributes::{INACTIVE_ROLES_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE},
     member::Member,
     member_map::differences,
-    name::TopologyName,
     reach::{LOSS_SPREAD_MAX, Outage, OutageKind, Reach, SETTLE_TIME},
-    reason::{Reason, ReasonCode},
     service::{Preference, ServiceQuery},
     snapshot::Snapshot,
     unknown::{Scope, Unknown},

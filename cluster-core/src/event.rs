@@ -2,12 +2,9 @@
 
 use std::{fmt, sync::Arc, time::SystemTime};
 
-use crate::{
-    member::Member,
-    name::{NodeName, TopologyName, names},
-    reason::Reason,
-    status::TopologyStatus,
-};
+use cluster_types::{NodeName, Reason, TopologyName, names};
+
+use crate::{member::Member, status::TopologyStatus};
 
 /// A change of the cluster. It contains the complete new state of the member or the topology, so that
 /// [`Snapshot::apply`](crate::Snapshot::apply) needs nothing else.
@@ -26,7 +23,7 @@ pub struct Event {
     pub member: Option<Arc<Member>>,
     /// For [`EventKind::NodeUpdated`], the member's keys that differ from before: `state`, `reason`, `incarnation`,
     /// `addresses`, `topologies`, `answers` or `attributes.KEY`. An empty list is absent.
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Vec::is_empty"))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changed: Vec<String>,
     /// Topology that caused the change.
     pub topology: Option<TopologyName>,

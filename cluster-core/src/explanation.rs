@@ -2,16 +2,14 @@
 
 use std::{net::SocketAddr, sync::Arc, time::SystemTime};
 
+use cluster_types::{Node, NodeName, Reason, TopologyName};
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
 use crate::{
     member::{ConnectionState, Member},
-    name::{NodeName, TopologyName},
-    node::Node,
     observation::Liveness,
     obstacle::Obstacle,
-    reason::Reason,
     status::MissingNode,
     suspicion::Suspicion,
 };

@@ -1,11 +1,10 @@
 //! What a running node tells its operator, apart from its members.
 
+use cluster_types::{NodeName, TopologyName};
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
-
-use crate::name::{NodeName, TopologyName};
 
 /// An element of `/v1/secrets`: the secrets of one daemon. The local daemon comes first.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]

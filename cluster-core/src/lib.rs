@@ -10,13 +10,7 @@
 //! - [`EventLog`] stores the events. A subscriber that was interrupted continues at its cursor.
 //! - [`Selected`] has the endpoints of a service: the instances that should receive its requests.
 //!
-//! # Features
-//!
-//! | Feature | Adds |
-//! |---|---|
-//! | `membership` (default) | everything beyond the types that strategies report; enables `serde` |
-//! | `serde` | serialization in the HTTP API's format |
-//! | `schemars` | JSON schemas; enables `membership` |
+//! The types serialize in the HTTP API's format, and the feature `schemars` adds their JSON schemas.
 //!
 //! # Terms
 //!
@@ -33,81 +27,42 @@
 //! - An *incarnation* is one run of a node. Its number grows with each restart.
 //! - A daemon is *isolated* when it has lost contact with all other members, so that the fault may well be its own.
 
-#![cfg_attr(
-    not(feature = "membership"),
-    allow(dead_code, unreachable_pub, unused_imports, reason = "only the membership uses some parts")
-)]
-
-#[cfg(feature = "membership")]
-mod address;
-mod allow;
-mod attributes;
-mod backoff;
-mod cleaning;
-#[cfg(feature = "membership")]
 mod connections;
-#[cfg(feature = "membership")]
 mod cursor;
-#[cfg(feature = "membership")]
 mod discovery;
-#[cfg(feature = "membership")]
 mod endpoints;
-#[cfg(feature = "membership")]
 mod event;
-#[cfg(feature = "membership")]
 mod explanation;
-mod health;
-mod host;
-#[cfg(feature = "membership")]
 mod inspection;
-#[cfg(feature = "serde")]
 mod json;
-#[cfg(feature = "membership")]
 mod log;
-#[cfg(feature = "membership")]
 mod member;
-#[cfg(feature = "membership")]
 mod member_map;
-#[cfg(feature = "membership")]
 pub mod membership;
-mod name;
-#[cfg(feature = "membership")]
 mod name_set;
-mod node;
-#[cfg(feature = "serde")]
-mod node_fields;
-#[cfg(feature = "membership")]
 mod node_update;
-#[cfg(feature = "membership")]
 mod observation;
-#[cfg(feature = "membership")]
 mod obstacle;
-#[cfg(feature = "membership")]
 mod queue;
-#[cfg(feature = "membership")]
 mod reach;
-mod reason;
-#[cfg(feature = "membership")]
 mod service;
-#[cfg(feature = "membership")]
 mod snapshot;
-#[cfg(feature = "membership")]
 mod status;
-#[cfg(feature = "membership")]
 mod suspicion;
-mod time;
-#[cfg(feature = "membership")]
 mod unknown;
-mod view;
 
-#[cfg(feature = "serde")]
-pub use self::json::{Rfc3339, Rfc3339Option};
-#[cfg(feature = "membership")]
+pub use cluster_types::{
+    Address, Allow, Attributes, Backoff, Changes, Completeness, FAILURE_BYTES_MAX, Flaws, Health, Host,
+    HostError, INACTIVE_ROLES_ATTRIBUTE, LIST_BYTES_MAX, MAINTENANCE_ATTRIBUTE, MEMBERS_MAX_HELP,
+    NODE_BYTES_MAX, NODE_ENTRIES_MAX, NODE_NAME_CHARS_MAX, NameError, NetworkError, Node, NodeError,
+    NodeList, NodeName, NodeRef, Now, PARTS_MAX, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode, Report,
+    Rfc3339, Rfc3339Option, SERVICE_ATTRIBUTE, TAGS_ATTRIBUTE, TopologyName, View, host_and_port,
+    is_loopback_host, is_missing_value, shorten_record, with_port,
+};
+
 #[doc(hidden)]
 pub use self::member::{Origins, SavedDrain, SavedEvidence};
-#[cfg(feature = "membership")]
 pub use self::{
-    address::{host_and_port, is_loopback_host, with_port},
     cursor::{Cursor, CursorError, Epoch},
     endpoints::{Instances, Selected},
     event::{Event, EventKind},
@@ -127,23 +82,4 @@ pub use self::{
     status::{MissingCause, MissingNode, NAMES_SHOWN_MAX, TopologyStatus},
     suspicion::{PortState, Suspicion, Witness},
     unknown::{Scope, Unknown},
-};
-pub use self::{
-    allow::{Allow, NetworkError},
-    attributes::{
-        Attributes, INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE, SERVICE_ATTRIBUTE,
-        TAGS_ATTRIBUTE,
-    },
-    backoff::Backoff,
-    cleaning::{Flaws, shorten_record},
-    health::Health,
-    host::{Address, Host, HostError, is_missing_value},
-    name::{NODE_NAME_CHARS_MAX, NameError, NodeName, TopologyName},
-    node::{
-        FAILURE_BYTES_MAX, LIST_BYTES_MAX, NODE_BYTES_MAX, NODE_ENTRIES_MAX, Node, NodeError, NodeRef,
-        Readiness,
-    },
-    reason::{Reason, ReasonCode},
-    time::Now,
-    view::{Changes, Completeness, MEMBERS_MAX_HELP, NodeList, PARTS_MAX, Report, View},
 };

@@ -8,17 +8,14 @@ use std::{
     time::SystemTime,
 };
 
+use cluster_types::{
+    Attributes, NodeName, Readiness, Reason, ReasonCode, SERVICE_ATTRIBUTE, TopologyName, host_and_port,
+    names,
+};
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
 
-use crate::{
-    address::host_and_port,
-    attributes::{Attributes, SERVICE_ATTRIBUTE},
-    name::{NodeName, TopologyName, names},
-    node::Readiness,
-    observation::Liveness,
-    reason::{Reason, ReasonCode},
-};
+use crate::observation::Liveness;
 
 /// A node that the cluster tracks. It never changes: each change creates a new value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]

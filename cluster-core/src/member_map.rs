@@ -7,9 +7,10 @@ use std::{
     sync::Arc,
 };
 
+use cluster_types::NodeName;
 use imbl::{OrdMap, OrdSet, ordmap::DiffItem};
 
-use crate::{member::Member, name::NodeName};
+use crate::member::Member;
 
 /// Members in the order of their names. A clone takes constant time, and later changes don't affect it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

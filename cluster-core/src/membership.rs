@@ -45,6 +45,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_types::{Health, Node, NodeName, Now, Reason, ReasonCode, Report, TopologyName};
 use tracing::debug;
 
 pub use self::paths::TestedHosts;
@@ -60,17 +61,11 @@ use crate::{
     connections::{ConnectionChange, Connector, Recovery},
     discovery::{NodeChange, ReportedNode, Topology},
     event::{Event, EventKind},
-    health::Health,
     member::{Member, SavedDrain},
     member_map::MemberMap,
-    name::{NodeName, TopologyName},
-    node::Node,
     queue::Queue,
-    reason::{Reason, ReasonCode},
     snapshot::Snapshot,
     status::TopologyStatus,
-    time::Now,
-    view::Report,
 };
 
 /// How late a timer must fire for the daemon to count as having been frozen. Heartbeats may then be waiting in a

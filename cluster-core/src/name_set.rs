@@ -1,8 +1,7 @@
 //! A set of node names that snapshots can share.
 
+use cluster_types::NodeName;
 use imbl::{OrdSet, ordset::DiffItem};
-
-use crate::name::NodeName;
 
 /// A sorted set of node names. A clone takes constant time, and later changes don't affect it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

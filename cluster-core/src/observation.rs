@@ -2,11 +2,7 @@
 
 use std::fmt;
 
-use crate::{
-    name::names,
-    node::Node,
-    reason::{Reason, ReasonCode},
-};
+use cluster_types::{Node, Reason, ReasonCode, names};
 
 /// Whether the daemon of a member answers the failure detector.
 ///

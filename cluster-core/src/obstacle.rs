@@ -3,7 +3,7 @@
 //! That option closes Erlang's connections to a dead machine early, but only if all connected nodes agree. See
 //! `docs/guides/dead-machines.md`.
 
-use crate::name::NodeName;
+use cluster_types::NodeName;
 
 /// Connected Erlang node that cannot agree to close a connection. While there is one, only Erlang's tick ends the
 /// connection to a dead machine.

@@ -5,7 +5,7 @@ use std::{
     time::Instant,
 };
 
-use crate::name::NodeName;
+use cluster_types::NodeName;
 
 #[derive(Debug, Default)]
 pub(crate) struct Queue(BTreeMap<Instant, BTreeSet<NodeName>>);

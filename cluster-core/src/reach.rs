@@ -6,13 +6,10 @@
 
 use std::time::{Duration, Instant};
 
+use cluster_types::{NodeName, TopologyName};
 use imbl::OrdMap;
 
-use crate::{
-    member::Member,
-    name::{NodeName, TopologyName},
-    name_set::NameSet,
-};
+use crate::{member::Member, name_set::NameSet};
 
 /// How long the other members get to follow the first one that answers, after a start or an isolation. It covers the
 /// failure detector's first probes, and its witnesses' verdicts.

@@ -1,11 +1,10 @@
 //! A service's endpoints: the instances that should receive its requests.
 
+use cluster_types::{Attributes, NodeName};
 #[cfg(feature = "schemars")]
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
-
-use crate::{attributes::Attributes, name::NodeName};
 
 /// Selects instances: `"db".into()`, or `ServiceQuery::from("db").with_tag("primary")`.
 ///

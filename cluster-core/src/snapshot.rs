@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
+use cluster_types::{SERVICE_ATTRIBUTE, TopologyName};
+
 use crate::{
-    attributes::SERVICE_ATTRIBUTE,
     event::{Event, EventKind},
     member::Member,
     member_map::MemberMap,
-    name::TopologyName,
     name_set::NameSet,
     reach::Reach,
     status::TopologyStatus,

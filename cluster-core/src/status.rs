@@ -2,14 +2,9 @@
 
 use std::{fmt, time::SystemTime};
 
+use cluster_types::{Health, NodeName, Reason, names};
 use serde::{Deserialize, Serialize};
 use typed_builder::TypedBuilder;
-
-use crate::{
-    health::Health,
-    name::{NodeName, names},
-    reason::Reason,
-};
 
 /// Status of a topology.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, TypedBuilder)]

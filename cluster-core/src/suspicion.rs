@@ -2,12 +2,10 @@
 
 use std::fmt;
 
+use cluster_types::{NodeName, names};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    name::{NodeName, names},
-    observation::Liveness,
-};
+use crate::observation::Liveness;
 
 /// How a suspicion unfolded. As in SWIM, a suspect is a member that hasn't answered, and is probed through other
 /// daemons.

@@ -5,9 +5,10 @@
 
 use std::time::Instant;
 
+use cluster_types::{NodeName, TopologyName};
+
 use crate::{
     member::Member,
-    name::{NodeName, TopologyName},
     reach::{LOSS_SPREAD_MAX, OutageKind},
     snapshot::Snapshot,
 };

@@ -278,7 +278,7 @@ is_reachable(Node) ->
     is_possible(Node) andalso (not is_alive() orelse IsLong(Node) =:= IsLong(node())).
 
 
-%% The daemon's rule for names (cluster-core/src/host.rs). It would refuse the whole config for one that breaks it.
+%% The daemon's rule for names (`Host` in cluster-types). It would refuse the whole config for one that breaks it.
 -spec is_possible(term()) -> boolean().
 is_possible(Node) ->
     Basename = "(?!"

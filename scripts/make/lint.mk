@@ -46,7 +46,10 @@ semver: ## Check that plugins written for the frozen SDK still compile
 	tar --extract --file tests/frozen/rust-2.0.tar.gz --no-same-owner --directory "$(TARGET)/frozen"
 	@# The changelog has the step for the one function that is gone.
 	sed -i 's/^pub fn parse_valid_parts/pub(crate) fn parse_valid_parts/' "$(TARGET)/frozen/cluster-sdk/src/config.rs"
-	$(SEMVER_CHECKS) --package cluster-core --features serde
+	@# The types that the SDK re-exports were a part of cluster-core.
+	sed -i 's/^name = "cluster-core"/name = "cluster-types"/' "$(TARGET)/frozen/cluster-core/Cargo.toml"
+	sed -i '/^cluster-core = /s/{ /{ package = "cluster-types", /' "$(TARGET)"/frozen/{.,cluster-sdk}/Cargo.toml
+	$(SEMVER_CHECKS) --package cluster-types --baseline-features serde
 	$(SEMVER_CHECKS) --package cluster-sdk --features http,process,tls-lenient,watch
 
 # Checks the code with the compiler of `rust-version`. Needs rustup.

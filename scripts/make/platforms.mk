@@ -56,4 +56,4 @@ test-wine: debug fetch setup-tests windows-build
 test-portable:
 	$(CARGO) test --locked --no-fail-fast --test strategies --package cluster-host
 	$(CARGO) test --locked --no-fail-fast --lib --test portable \
-	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-engine cluster-loader libcluster strategy-gossip portable-node)
+	    $(addprefix --package ,cluster-core cluster-client cluster-detector cluster-engine cluster-loader cluster-types libcluster strategy-gossip portable-node)

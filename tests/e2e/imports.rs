@@ -68,7 +68,8 @@ const DAEMON_LEAVES: [(&str, &[&str]); 6] = [
 ];
 
 /// The trunk's crates.
-const TRUNK_CRATES: [&str; 6] = [
+const TRUNK_CRATES: [&str; 7] = [
+    "crates/cluster-types",
     "cluster-core",
     "crates/cluster-sdk",
     "crates/cluster-detector",

@@ -26,12 +26,12 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
+use cluster_types::{Now, Reason, ReasonCode, internal::later};
+
 use super::interface::{ConnectorSpec, OperationId, Outcome, UNKNOWN_MAX};
 use crate::{
     explanation::{Attempt, ConnectionDetails},
     member::{ConnectionState, MemberTopology},
-    reason::{Reason, ReasonCode},
-    time::{Now, later},
 };
 
 /// How long a connection must last to count as stable. One that ends sooner has *flapped*, which grows the backoff.

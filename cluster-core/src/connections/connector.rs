@@ -10,6 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_types::{Health, Node, NodeName, Now, Reason, internal::later};
 use tracing::debug;
 
 use super::{
@@ -18,15 +19,7 @@ use super::{
         CONNECTIONS_MAX, ConnectorInput, ConnectorSpec, Dials, Effect, OUTCOME_GRACE, OperationId, Outcome,
     },
 };
-use crate::{
-    health::Health,
-    member::MemberTopology,
-    name::NodeName,
-    node::Node,
-    queue::Queue,
-    reason::Reason,
-    time::{Now, later},
-};
+use crate::{member::MemberTopology, queue::Queue};
 
 /// How long an operation counts toward [`ConnectorSpec::dials_max`], so that attempts to reach dead nodes don't hold up
 /// live ones. This is the connection attempt delay from Happy Eyeballs

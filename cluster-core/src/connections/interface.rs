@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops, sync::Arc, time::Duration};
 
-use crate::{backoff::Backoff, health::Health, name::NodeName, node::Node, reason::Reason};
+use cluster_types::{Backoff, Health, Node, NodeName, Reason};
 
 /// How many connections a connector may have before further unmanaged ones are ignored. This bounds the memory that a
 /// faulty plugin can use.

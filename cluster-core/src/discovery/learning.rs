@@ -10,18 +10,14 @@
 
 use std::collections::BTreeSet;
 
+use cluster_types::{Node, NodeName, Now, Reason, ReasonCode};
+
 use super::{
     parts::ListedBy,
     reported_node::{ReportedNode, Status},
     topology::{NodeChange, SeedStatus, Topology},
 };
-use crate::{
-    name::NodeName,
-    node::Node,
-    observation::Observation,
-    reason::{Reason, ReasonCode},
-    time::Now,
-};
+use crate::observation::Observation;
 
 /// What a daemon has found out about a topology with seeds, apart from the answers of its members.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::{
     time::Instant,
 };
 
-use crate::{reason::Reason, view::PARTS_MAX};
+use cluster_types::{PARTS_MAX, Reason};
 
 /// The parts that the running strategy has reported.
 #[derive(Debug, Default)]

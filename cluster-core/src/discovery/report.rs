@@ -6,21 +6,17 @@
 
 use std::{borrow::Cow, convert::identity, sync::Arc};
 
+use cluster_types::{
+    Allow, Changes, Completeness, Health, MEMBERS_MAX_HELP, Node, NodeError, NodeList, NodeName, NodeRef,
+    Now, PARTS_MAX, Reason, Report, TopologyName, View, internal::later,
+};
+
 use super::{
     parts::{Answer, ListedBy, PartId},
     reported_node::{Absence, ReportedNode, Status},
     topology::{CompleteAnswer, NodeChange, Topology, TopologySpec, Trouble},
 };
-use crate::{
-    allow::Allow,
-    connections::Recovery,
-    health::Health,
-    name::{NodeName, TopologyName},
-    node::{Node, NodeError, NodeRef},
-    reason::Reason,
-    time::{Now, later},
-    view::{Changes, Completeness, MEMBERS_MAX_HELP, NodeList, PARTS_MAX, Report, View},
-};
+use crate::connections::Recovery;
 
 /// Why a report was refused. The members stay as they were, and the topology is degraded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

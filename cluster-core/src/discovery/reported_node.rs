@@ -2,13 +2,10 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
+use cluster_types::{Node, Now, Reason, ReasonCode};
+
 use super::{parts::ListedBy, prune::PrunePolicy};
-use crate::{
-    node::Node,
-    reason::{Reason, ReasonCode},
-    status::{MissingCause, MissingNode},
-    time::Now,
-};
+use crate::status::{MissingCause, MissingNode};
 
 /// How long a node stays a member while it is down and sends no heartbeats.
 ///

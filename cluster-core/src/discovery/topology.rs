@@ -9,6 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster_types::{
+    Allow, Health, Node, NodeName, Now, Readiness, Reason, ReasonCode, TopologyName, internal::later,
+};
 use tracing::debug;
 
 use super::{
@@ -17,15 +20,9 @@ use super::{
     reported_node::{Absence, ReportedNode, Status},
 };
 use crate::{
-    allow::Allow,
     connections::{ConnectorId, Recovery},
-    health::Health,
     member::MemberTopology,
-    name::{NodeName, TopologyName},
-    node::{Node, Readiness},
     queue::Queue,
-    reason::{Reason, ReasonCode},
-    time::{Now, later},
 };
 
 /// Usual interval between scans for silent nodes. Being regular, this timer also reveals that the daemon was frozen.

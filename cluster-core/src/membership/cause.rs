@@ -1,10 +1,8 @@
 //! Why a member changed.
 
-use crate::{
-    connections::Recovery,
-    name::TopologyName,
-    reason::{Reason, ReasonCode},
-};
+use cluster_types::{Reason, ReasonCode, TopologyName};
+
+use crate::connections::Recovery;
 
 /// What triggered an update. The resulting events pass it on.
 #[derive(Debug, Clone, Default)]

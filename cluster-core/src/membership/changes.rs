@@ -6,6 +6,10 @@
 
 use std::{cmp::Reverse, net::IpAddr, sync::Arc, time::Duration};
 
+use cluster_types::{
+    Node, NodeName, Now, ROLES_ATTRIBUTE, Readiness, Reason, ReasonCode, TopologyName, host_and_port,
+    is_loopback_host,
+};
 use tracing::debug;
 
 use super::{
@@ -18,17 +22,11 @@ use super::{
     record::Record,
 };
 use crate::{
-    address::{host_and_port, is_loopback_host},
-    attributes::ROLES_ATTRIBUTE,
     connections::{ConnectorId, Demand, Recovery, Sighting, Wanted},
     discovery::Status,
     event::{Event, EventKind},
     member::{Member, MemberState},
-    name::{NodeName, TopologyName},
-    node::{Node, Readiness},
     observation::{Liveness, Observation},
-    reason::{Reason, ReasonCode},
-    time::Now,
 };
 
 /// How far apart the failure detector may report members that a single fault has cut off.

@@ -3,7 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::{connections::STABLE_AFTER, time::later};
+use cluster_types::internal::later;
+
+use crate::connections::STABLE_AFTER;
 
 /// A second loss within this time is a flap.
 const FLAP_WINDOW: Duration = Duration::from_mins(1);

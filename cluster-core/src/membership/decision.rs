@@ -6,16 +6,15 @@
 //! [`decide`] takes the [`Evidence`] about one member, and returns its state, whether to dial it and when to remove it.
 //! Rule numbers refer to that page, and the [crate documentation](crate#terms) defines the terms.
 
+use cluster_types::{Now, Readiness, Reason, ReasonCode};
+
 use super::evidence::{Claim, ConnectionEvidence, Evidence, ProbeStatus, Service, Source};
 use crate::{
     connections::{Reachability, Wanted},
     discovery::{Absence, FORGET_AFTER, Status},
     member::MemberState,
-    node::Readiness,
     observation::Liveness,
     reach::OutageKind,
-    reason::{Reason, ReasonCode},
-    time::Now,
 };
 
 /// Everything that follows from the evidence about a member.

@@ -3,15 +3,13 @@
 //! It borrows from the topologies, the connections and the member's record, and is gathered afresh for each decision.
 //! The [crate documentation](crate#terms) defines sources, heartbeats and descriptions.
 
+use cluster_types::{NodeName, Now, Readiness, Reason};
+
 use crate::{
     connections::Reachability,
     discovery::{PrunePolicy, Status},
     member::MemberState,
-    name::NodeName,
-    node::Readiness,
     observation::Liveness,
-    reason::Reason,
-    time::Now,
 };
 
 /// Everything that is known about a member.

@@ -1,12 +1,12 @@
 //! Gathers everything the membership knows about a node, for `explain`.
 
+use cluster_types::{NodeName, Now};
+
 use super::{Membership, evidence::ProbeStatus, record::Record};
 use crate::{
     discovery::Absence,
     explanation::{Explanation, ReportDetails},
-    name::NodeName,
     observation::Liveness,
-    time::Now,
 };
 
 impl Membership {

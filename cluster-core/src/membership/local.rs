@@ -9,6 +9,11 @@
 
 use std::sync::Arc;
 
+use cluster_types::{
+    INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, Node, NodeName, Now, ROLES_ATTRIBUTE, Readiness, Reason,
+    ReasonCode,
+};
+
 use super::{
     Membership,
     cause::Cause,
@@ -18,13 +23,8 @@ use super::{
     origins,
 };
 use crate::{
-    attributes::{INACTIVE_ROLES_ATTRIBUTE, MAINTENANCE_ATTRIBUTE, ROLES_ATTRIBUTE},
     discovery::{ReportedNode, Topology},
     member::{Member, MemberState},
-    name::NodeName,
-    node::{Node, Readiness},
-    reason::{Reason, ReasonCode},
-    time::Now,
 };
 
 impl Membership {

@@ -5,6 +5,8 @@
 
 use std::{sync::Arc, time::SystemTime};
 
+use cluster_types::{MAINTENANCE_ATTRIBUTE, Node, NodeName, Readiness};
+
 use super::{
     Membership,
     decision::{Decision, SourceDecision},
@@ -13,12 +15,9 @@ use super::{
     record::Record,
 };
 use crate::{
-    attributes::MAINTENANCE_ATTRIBUTE,
     connections::{Connection, Connector, ConnectorId, Reachability},
     discovery::{ReportedNode, Topology},
     member::{ConnectionState, Member, MemberState, MemberTopology, SavedEvidence},
-    name::NodeName,
-    node::{Node, Readiness},
 };
 
 impl Membership {

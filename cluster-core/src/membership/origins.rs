@@ -5,11 +5,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{
-    member::{Member, Origins},
-    name::TopologyName,
-    node::Node,
-};
+use cluster_types::{Node, TopologyName};
+
+use crate::member::{Member, Origins};
 
 /// Works out what to save for a member, given its list entries and its heartbeats' addresses. Returns `None` if
 /// everything has the same origin, and no list reports a failing check.

@@ -6,15 +6,14 @@
 
 use std::{sync::Arc, time::Instant};
 
+use cluster_types::{NodeName, Now};
 use tracing::debug;
 
 use super::decision::Contact;
 use crate::{
     member::{Member, MemberState},
-    name::NodeName,
     name_set::NameSet,
     reach::{Outage, OutageKind, Reach},
-    time::Now,
 };
 
 #[derive(Debug, Default)]

@@ -2,10 +2,9 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use crate::{
-    address::host_and_port,
-    member::{Member, SavedEvidence},
-};
+use cluster_types::host_and_port;
+
+use crate::member::{Member, SavedEvidence};
 
 /// How many sources are remembered for a member, which is as many addresses as a daemon can announce.
 const HEARD_MAX: usize = 16;

@@ -9,16 +9,14 @@
 
 use std::time::{Duration, Instant};
 
+use cluster_types::{Node, NodeName, Now, Reason, ReasonCode, internal::later};
+
 use super::{damping::Damping, evidence::ProbeStatus, paths::Paths};
 use crate::{
     connections::Sighting,
     discovery::{Living, ReportedNode},
     member::Member,
-    name::NodeName,
-    node::Node,
     observation::{Liveness, Observation},
-    reason::{Reason, ReasonCode},
-    time::{Now, later},
 };
 
 /// How long after a restart a member's saved incarnation takes precedence over an earlier one.

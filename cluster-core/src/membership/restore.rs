@@ -3,13 +3,10 @@
 
 use std::sync::Arc;
 
+use cluster_types::{Now, ReasonCode, TopologyName};
+
 use super::{Membership, cause::Cause, origins, record::Record};
-use crate::{
-    member::{Member, MemberTopology},
-    name::TopologyName,
-    reason::ReasonCode,
-    time::Now,
-};
+use crate::member::{Member, MemberTopology};
 
 impl Membership {
     /// Restores the members in [`MembershipOptions::members`](super::MembershipOptions::members). Call it

@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
+use cluster_types::{Health, Now, Reason, TopologyName};
+
 use super::{Membership, evidence::ProbeStatus};
 use crate::{
     connections::Connector,
     discovery::Topology,
     event::{Event, EventKind},
-    health::Health,
-    name::TopologyName,
-    reason::Reason,
     status::{NAMES_SHOWN_MAX, TopologyStatus},
-    time::Now,
 };
 
 impl Membership {

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, process::Command};
 
-const CRATES_ADDED_MAX: usize = 78;
+const CRATES_ADDED_MAX: usize = 79;
 
 /// Parts of the names of crates for HTTP, TLS, TOML and the plugin ABI.
 const DAEMON_ONLY: [&str; 4] = ["http", "tls", "toml", "abi_stable"];

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Only borrowed bytes, integers and tables of `extern "C"` functions cross the boundary. Reports are flat
-//! records (see [`cluster_core::Node`]) in chunks. All other structured data is JSON.
+//! records (see [`cluster_types::Node`]) in chunks. All other structured data is JSON.
 //!
 //! **Compatibility.** [`table::Bytes`], [`table::RawReason`], [`table::Sink`], [`table::StartArgs`] and the handshake
 //! never change within a major version. A new [`handshake::ABI_MINOR`] may add codes, attributes and JSON keys, and

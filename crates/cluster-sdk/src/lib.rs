@@ -151,7 +151,7 @@ mod tools;
 #[cfg(feature = "abi")]
 pub mod abi;
 
-pub use cluster_core::{
+pub use cluster_types::{
     Address, Allow, Backoff, Changes, Completeness, Host, HostError, NODE_ENTRIES_MAX, NameError,
     NetworkError, Node, NodeError, NodeList, NodeName, Now, Reason, Report, View, is_missing_value,
 };

@@ -60,7 +60,7 @@ mod registry;
 
 use std::{sync::Arc, time::Duration};
 
-use cluster_core::{Reason, Report, View};
+use cluster_types::{Reason, Report, View};
 use serde_json::Value;
 
 use self::recorder::{Events, Recorder};
@@ -305,7 +305,7 @@ impl TestHost {
     /// Returns a [`WaitError`] if that doesn't happen in time.
     pub fn wait_for_connections(
         &self,
-        is_wanted: impl Fn(&[cluster_core::NodeName]) -> bool,
+        is_wanted: impl Fn(&[cluster_types::NodeName]) -> bool,
     ) -> Result<(), WaitError> {
         self.wait("expected connections", |events| {
             let up: Vec<_> = events.up.iter().cloned().collect();

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use cluster_core::Health;
 use cluster_sdk::{
     Completeness::{Complete, Partial},
     Context, Discover, Node, Report, Result, View,
@@ -15,6 +14,7 @@ use cluster_sdk::{
     testing::{TestHost, TestOptions},
     tokio::time::sleep,
 };
+use cluster_types::Health;
 use serde_json::json;
 
 #[derive(Deserialize, JsonSchema)]

@@ -1,15 +1,14 @@
 //! Members that are learned from seeds.
 
+use cluster_types::{Allow, Changes, Health, Report};
+
 use super::{
     scenario::Scenario,
-    script::{name, node, nodes, short},
+    script::{self, name, node, nodes, short},
 };
 use crate::{
-    allow::Allow,
-    health::Health,
     observation::{Liveness, Observation},
     status::TopologyStatus,
-    view::{Changes, Report},
 };
 
 /// Returns a scenario that has learned these nodes from a seed.
@@ -35,7 +34,7 @@ fn status(scenario: &Scenario) -> TopologyStatus {
 fn a_candidate_is_no_member_until_its_own_ack() {
     let mut scenario = learned("");
     let upserts = [node("a/1").with_candidate()].into_iter().collect();
-    scenario.report(Report::Apply(Changes { upserts, ..Changes::default() }));
+    scenario.report(Report::Apply(script::changes(upserts, nodes(""))));
     scenario.observe_candidate(&name("a"), Observation::Unanswered);
     scenario.learn("b/1$");
     // The failure detector may watch a node for another topology.
@@ -76,7 +75,7 @@ fn a_learned_member_that_leaves_is_removed_immediately() {
 #[test]
 fn a_member_whose_heartbeats_end_stays_while_it_answers() {
     let mut scenario = learned("a/1 b/1");
-    scenario.report(Report::Apply(Changes { upserts: nodes("a/1"), ..Changes::default() }));
+    scenario.report(Report::Apply(script::changes(nodes("a/1"), nodes(""))));
     scenario.wait(3_600);
     assert_eq!(members(&scenario), "a up, b up");
 }

@@ -1,5 +1,6 @@
 //! The local node: it is a member that is never connected.
 
+use cluster_types::{Health, ReasonCode};
 use expect_test::expect;
 
 use super::{
@@ -7,7 +8,7 @@ use super::{
     scenario::{Connect, Scenario},
     script::name,
 };
-use crate::{event::EventKind, health::Health, reason::ReasonCode};
+use crate::event::EventKind;
 
 #[test]
 fn the_local_node_is_neither_connected_nor_removed() {

@@ -1,11 +1,12 @@
 //! Rule 9: what happens to a connection when the failure detector loses its member.
 
+use cluster_types::Allow;
+
 use super::scenario::{
     Connect::{self, Beam, Exec, Tcp},
     Scenario,
 };
 use crate::{
-    allow::Allow,
     event::EventKind,
     observation::Liveness::{Frozen, Stopped, Unanswered, Unreachable},
 };

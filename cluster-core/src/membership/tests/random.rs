@@ -3,6 +3,7 @@
 
 use std::{fmt, time::Duration};
 
+use cluster_types::{NodeName, ReasonCode};
 use proptest::{
     collection::vec,
     prelude::{Just, ProptestConfig, Strategy, any, prop_oneof, proptest},
@@ -20,8 +21,6 @@ use crate::{
     connections::Reachability,
     discovery::Absence,
     member::{Member, MemberState},
-    name::NodeName,
-    reason::ReasonCode,
 };
 
 const TOPOLOGIES: [&str; 5] = ["n", "t", "u", "v", "p"];

@@ -1,17 +1,14 @@
 //! Reports of strategies: which members they add, change and remove.
 
+use cluster_types::{Completeness, Report, View};
 use expect_test::expect;
 
 use super::{
     check,
     scenario::{Connect, Scenario, TTL},
-    script::nodes,
+    script::{self, nodes},
 };
-use crate::{
-    event::EventKind,
-    observation::Liveness,
-    view::{Changes, Report, View},
-};
+use crate::{event::EventKind, observation::Liveness};
 
 /// The same list again changes nothing. A changed attribute causes `node_updated`.
 #[test]
@@ -307,7 +304,7 @@ fn removing_a_topology_removes_its_members() {
 fn a_partial_list_renews_only_its_own_nodes() {
     let mut cluster = Scenario::new(Connect::None);
     cluster.run();
-    let some = |list| Report::Reset(View { nodes: nodes(list), ..View::partial([]) }.with_ttl(TTL));
+    let some = |list| Report::Reset(script::view(Completeness::Partial, list).with_ttl(TTL));
     cluster.report(some("a b"));
     for _second in 0..=TTL.as_secs() {
         cluster.wait(1);
@@ -319,12 +316,12 @@ fn a_partial_list_renews_only_its_own_nodes() {
 /// `Node::with_ttl` applies to one report of one node, and only if it is the longer time.
 #[test]
 fn a_node_has_its_own_time_to_live() {
-    let own = |name, ttl| super::script::node(name).with_ttl(ttl);
+    let own = |name, ttl| script::node(name).with_ttl(ttl);
     let mut cluster = Scenario::new(Connect::None);
     cluster.run();
     let all = [own("a", TTL * 3), own("b", TTL / 3), own("c", TTL * 3)];
     cluster.report(Report::Reset(View::partial(all).with_ttl(TTL)));
-    cluster.report(Report::Apply(Changes { upserts: nodes("c"), ..Changes::default() }.with_ttl(TTL)));
+    cluster.report(Report::Apply(script::changes(nodes("c"), nodes("")).with_ttl(TTL)));
     cluster.wait(TTL.as_secs() - 1);
     cluster.check("a b c");
     cluster.wait(2);
@@ -337,7 +334,9 @@ fn a_node_has_its_own_time_to_live() {
 #[test]
 fn a_node_that_leaves_one_part_stays_while_another_part_reports_it() {
     let leave = |part: Option<&str>, list| {
-        Report::Apply(Changes { part: part.map(Into::into), removals: nodes(list), ..Changes::default() })
+        let mut changes = script::changes(nodes(""), nodes(list));
+        changes.part = part.map(Into::into);
+        Report::Apply(changes)
     };
     let mut cluster = Scenario::new(Connect::None);
     cluster.run();

@@ -1,5 +1,7 @@
 //! Checks of the rules in `docs/reference/membership.md`. They run after each step of each script.
 
+use cluster_types::{Health, NodeName, Readiness, Reason};
+
 use super::{
     super::{Membership, decision::decide},
     script::{self, Op},
@@ -8,11 +10,7 @@ use crate::{
     connections::Reachability,
     discovery::Absence,
     event::{Event, EventKind},
-    health::Health,
     member::{Member, MemberState},
-    name::NodeName,
-    node::Readiness,
-    reason::Reason,
 };
 
 /// Checks rule 1: a node that leaves is removed immediately. Rule 8: a reported node is always accepted.

@@ -1,10 +1,12 @@
 //! Rule 10: Erlang nodes in a cluster with other runtimes.
 
+use cluster_types::Allow;
+
 use super::{
     scenario::{Connect, Scenario},
     script::short,
 };
-use crate::{allow::Allow, observation::Liveness};
+use crate::observation::Liveness;
 
 /// Returns a daemon with this connector, which has learned some nodes from a seed. Only `beam` accepts connections.
 fn joined(connect: Connect, nodes: &str) -> Scenario {

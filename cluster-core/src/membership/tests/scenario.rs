@@ -7,26 +7,22 @@ use std::{
     time::{Duration, Instant, UNIX_EPOCH},
 };
 
+use cluster_types::{
+    Allow, Backoff, Completeness, Health, Node, NodeName, Now, ReasonCode, Report, TopologyName, View,
+};
+
 use super::{
     super::{
         ConnectorId, ConnectorInput, ConnectorSpec, Effect, Membership, MembershipOptions, Outcome,
         TopologySpec,
     },
-    script::{name, node, nodes, short},
+    script::{self, name, node, nodes, short},
 };
 use crate::{
-    allow::Allow,
-    backoff::Backoff,
     discovery::{SeedEvent, SeedStatus},
     event::{Event, EventKind},
-    health::Health,
     member::MemberState,
-    name::{NodeName, TopologyName},
-    node::Node,
     observation::{Liveness, Observation},
-    reason::ReasonCode,
-    time::Now,
-    view::{Changes, Completeness, Report, View},
 };
 
 pub(super) const CONNECTOR: ConnectorId = ConnectorId(1);
@@ -372,7 +368,7 @@ impl Scenario {
         }
     }
 
-    pub(super) fn report_connection(&mut self, node: &str, state: Result<(), crate::reason::Reason>) {
+    pub(super) fn report_connection(&mut self, node: &str, state: Result<(), cluster_types::Reason>) {
         if self.connect != Connect::None {
             let input = ConnectorInput::Changed { generation: 1, node: name(node), state };
             self.membership.handle_connector(CONNECTOR, input, self.now());
@@ -389,7 +385,7 @@ impl Scenario {
     fn send_heartbeats(&mut self) {
         if !self.heartbeats.is_empty() {
             let upserts = nodes(&self.heartbeats);
-            self.report(Report::Apply(Changes { ttl: Some(TTL), upserts, ..Changes::default() }));
+            self.report(Report::Apply(script::changes(upserts, nodes("")).with_ttl(TTL)));
         }
     }
 
@@ -425,12 +421,12 @@ impl Scenario {
 
     /// The source answers with a complete list.
     pub(super) fn list(&mut self, list: &str) {
-        self.report(Report::Reset(View { nodes: nodes(list), ..View::complete([]) }));
+        self.report(Report::Reset(script::view(Completeness::Complete, list)));
     }
 
     /// The source answers with a selection of its nodes.
     pub(super) fn list_some(&mut self, list: &str) {
-        self.report(Report::Reset(View { nodes: nodes(list), ..View::partial([]) }));
+        self.report(Report::Reset(script::view(Completeness::Partial, list)));
     }
 
     /// A reload replaces the topology by one with another name. The old one is removed when the new source
@@ -440,7 +436,7 @@ impl Scenario {
         self.membership.add_topology(TopologySpec { name: name.clone(), ..self.spec(2_000) }, now);
         self.membership.strategy_started(&name, now);
         self.membership.strategy_stopped(&topology(), now);
-        let list = Report::Reset(View { nodes: nodes(list), ..View::complete([]) });
+        let list = Report::Reset(script::view(Completeness::Complete, list));
         self.membership.handle_report(&name, list, now).unwrap();
         self.membership.remove_topology(&topology(), now);
         self.follow();
@@ -454,7 +450,7 @@ impl Scenario {
             .add_topology(TopologySpec { name: name.clone(), has_seeds: false, ..self.spec(2_000) }, now);
         self.membership.set_missing_is_leaving(&name, true, now);
         self.membership.strategy_started(&name, now);
-        let list = Report::Reset(View { nodes: nodes(list), ..View::complete([]) });
+        let list = Report::Reset(script::view(Completeness::Complete, list));
         self.membership.handle_report(&name, list, now).unwrap();
         self.follow();
     }
@@ -466,14 +462,14 @@ impl Scenario {
         let spec = TopologySpec { name: name.clone(), has_heartbeats: true, ..self.spec(2_000) };
         self.membership.add_topology(spec, now);
         self.membership.strategy_started(&name, now);
-        let heartbeats = Report::Reset(View { nodes: nodes(beating), ..View::partial([]) });
+        let heartbeats = Report::Reset(script::view(Completeness::Partial, beating));
         self.membership.handle_report(&name, heartbeats, now).unwrap();
         self.follow();
     }
 
     /// A part of the source answers with a complete list.
     pub(super) fn list_part(&mut self, part: &str, list: &str) {
-        self.report(Report::Reset(View { nodes: nodes(list), ..View::complete([]) }.of_part(part)));
+        self.report(Report::Reset(script::view(Completeness::Complete, list).of_part(part)));
     }
 
     /// A part of the source has not answered yet.
@@ -485,14 +481,12 @@ impl Scenario {
     pub(super) fn listen(&mut self) {
         self.has_heartbeats = true;
         self.limit(2_000);
-        self.report(Report::Reset(
-            View { completeness: Completeness::Partial, ..View::complete([]) }.with_ttl(TTL),
-        ));
+        self.report(Report::Reset(View::partial([]).with_ttl(TTL)));
     }
 
     /// These nodes send a leave message.
     pub(super) fn leave(&mut self, leaving: &str) {
-        self.report(Report::Apply(Changes { removals: nodes(leaving), ..Changes::default() }));
+        self.report(Report::Apply(script::changes(nodes(""), nodes(leaving))));
     }
 
     /// A source of heartbeats has listened for one interval.

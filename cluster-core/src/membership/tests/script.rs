@@ -5,8 +5,9 @@
 
 use std::{fmt, time::Duration};
 
+use cluster_types::{Changes, Completeness, Node, NodeList, NodeName, View};
+
 use super::super::{ConnectorId, Outcome, PrunePolicy};
-use crate::{name::NodeName, node::Node, view::NodeList};
 
 /// Connector that starts two attempts at the same time. Its connections end with it, and a node with a new
 /// address is connected again.
@@ -198,6 +199,20 @@ pub(super) fn nodes(text: &str) -> NodeList {
         }
     }
     NodeList::parse(bytes).unwrap()
+}
+
+/// Returns a list of these [`nodes`].
+pub(super) fn view(completeness: Completeness, text: &str) -> View {
+    let mut view = View::complete([]);
+    (view.completeness, view.nodes) = (completeness, nodes(text));
+    view
+}
+
+/// Returns the changes that add and remove these nodes.
+pub(super) fn changes(upserts: NodeList, removals: NodeList) -> Changes {
+    let mut changes = Changes::default();
+    (changes.upserts, changes.removals) = (upserts, removals);
+    changes
 }
 
 /// Returns the outcome of an operation.

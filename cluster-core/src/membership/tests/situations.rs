@@ -2,24 +2,22 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use cluster_types::{Allow, Health, ReasonCode, Report, View};
+
 use super::scenario::{
     CONNECTOR,
     Connect::{self, Beam, Tcp},
     Scenario, TTL, topology,
 };
-use super::script::{name, node, nodes};
+use super::script::{self, name, node, nodes};
 use crate::{
-    allow::Allow,
     connections::ConnectorInput,
     event::EventKind,
-    health::Health,
     membership::TestedHosts,
     observation::{
         Liveness::{Frozen, Stopped, Unanswered, Unreachable},
         Observation,
     },
-    reason::ReasonCode,
-    view::{Changes, Report, View},
 };
 
 const NONE: Connect = Connect::None;
@@ -1615,7 +1613,8 @@ fn a_node_is_cut_off_for_2_s_in_each_5_s() {
 fn a_strategy_reports_a_node_as_silent() {
     let mut cluster = Scenario::with_heartbeats(Connect::None, "");
     let mut apply = |upserts, silent, expected| {
-        let changes = Changes { upserts: nodes(upserts), silent: nodes(silent), ..Changes::default() };
+        let mut changes = script::changes(nodes(upserts), nodes(""));
+        changes.silent = nodes(silent);
         cluster.report(Report::Apply(changes));
         cluster.wait(60);
         cluster.check(expected);
@@ -1634,7 +1633,7 @@ fn a_node_dies_while_such_a_strategy_restarts() {
         let mut cluster = Scenario::with_heartbeats(NONE, "");
         let report = |cluster: &mut Scenario, upserts| {
             cluster.report(Report::Reset(View::partial([])));
-            cluster.report(Report::Apply(Changes { upserts: nodes(upserts), ..Changes::default() }));
+            cluster.report(Report::Apply(script::changes(nodes(upserts), nodes(""))));
             cluster.listened();
         };
         report(&mut cluster, "a b");

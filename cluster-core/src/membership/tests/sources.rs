@@ -1,16 +1,12 @@
 //! Sources that fail, have many parts, or send too much (rule 3).
 
+use cluster_types::{Allow, Changes, Health, Node, PARTS_MAX, Report, View};
+
 use super::{
     scenario::{Connect, Scenario, topology},
     script::node,
 };
-use crate::{
-    allow::Allow,
-    discovery::{ReportRefused, TopologySpec},
-    health::Health,
-    node::Node,
-    view::{Changes, PARTS_MAX, Report, View},
-};
+use crate::discovery::{ReportRefused, TopologySpec};
 
 /// Each way in which a source without parts can fail.
 const FAILURES: [fn(&mut Scenario); 4] = [

@@ -8,6 +8,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use cluster_types::{Backoff, Completeness, Health, NodeName, Now, Reason, Report, TopologyName};
 use imbl::OrdMap;
 
 use super::{
@@ -19,17 +20,11 @@ use super::{
     script::{self, ERL, Op, TCP, name, node, nodes, short},
 };
 use crate::{
-    backoff::Backoff,
     event::{Event, EventKind},
     explanation::{ConnectionDetails, ReportDetails},
-    health::Health,
     member::Member,
-    name::{NodeName, TopologyName},
-    reason::Reason,
     snapshot::Snapshot,
     status::TopologyStatus,
-    time::Now,
-    view::{Changes, Completeness, Report, View},
 };
 
 /// Maximum number of members of a topology in a script.
@@ -170,17 +165,12 @@ impl World {
             Op::Complete(name, text, ttl) => self.reset(name, text, *ttl, Completeness::Complete),
             Op::Partial(name, text, ttl) => self.reset(name, text, *ttl, Completeness::Partial),
             Op::Part(name, part, text) => {
-                let view = View { nodes: nodes(text), ..View::complete([]) }.of_part(part);
+                let view = script::view(Completeness::Complete, text).of_part(part);
                 self.report(name, Report::Reset(view));
             }
             Op::Apply(name, upserts, removals, ttl) => {
-                let changes = Changes {
-                    part: None,
-                    ttl: ttl.map(Duration::from_secs),
-                    upserts: nodes(upserts),
-                    removals: nodes(removals),
-                    ..Changes::default()
-                };
+                let mut changes = script::changes(nodes(upserts), nodes(removals));
+                changes.ttl = ttl.map(Duration::from_secs);
                 self.report(name, Report::Apply(changes));
             }
             Op::Stop(name) => self.membership.strategy_stopped(&topology(name), now),
@@ -299,9 +289,8 @@ impl World {
     }
 
     fn reset(&mut self, name: &'static str, text: &str, ttl: Option<u64>, completeness: Completeness) {
-        let ttl = ttl.map(Duration::from_secs);
-        let nodes = nodes(text);
-        let view = View { part: None, completeness, ttl, nodes };
+        let mut view = script::view(completeness, text);
+        view.ttl = ttl.map(Duration::from_secs);
         self.report(name, Report::Reset(view));
     }
 

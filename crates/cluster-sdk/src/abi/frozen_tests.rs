@@ -5,7 +5,7 @@
 
 use std::{fmt::Debug, time::Duration};
 
-use cluster_core::{Node, NodeName, Reason};
+use cluster_types::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
 

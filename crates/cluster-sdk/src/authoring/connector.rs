@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::Result;
-use cluster_core::{Node, NodeList, NodeName, Reason};
+use cluster_types::{Node, NodeList, NodeName, Reason};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Error, Result};
-use cluster_core::{Changes, Completeness, Node, PARTS_MAX, Reason, Report, View};
+use cluster_types::{Changes, Completeness, Node, PARTS_MAX, Reason, Report, View};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use cluster_core::{Node, NodeError};
+use cluster_types::{Node, NodeError};
 use serde::{Deserialize, Serialize};
 
 /// The most checks that one diagnosis can return. Any further ones are dropped.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use cluster_core::View;
+use cluster_types::View;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Error;
-use cluster_core::Reason;
+use cluster_types::Reason;
 
 #[cfg(feature = "http-no-provider")]
 use crate::tools::http::HttpError;

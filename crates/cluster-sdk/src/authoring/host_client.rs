@@ -13,7 +13,7 @@ use std::{
     },
 };
 
-use cluster_core::{Completeness, Node, NodeList, NodeName, Reason, Report, shorten_record};
+use cluster_types::{Completeness, Node, NodeList, NodeName, Reason, Report, shorten_record};
 
 use crate::{
     interface::{

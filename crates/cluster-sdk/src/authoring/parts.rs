@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
 use anyhow::{Result, bail};
-use cluster_core::{PARTS_MAX, Reason, View};
+use cluster_types::{PARTS_MAX, Reason, View};
 use futures_util::{StreamExt as _, stream};
 
 use super::{context::Context, error_reason::error_reason};

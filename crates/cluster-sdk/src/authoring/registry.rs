@@ -3,7 +3,7 @@
 use std::{future::Future, time::Duration};
 
 use anyhow::Result;
-use cluster_core::Node;
+use cluster_types::Node;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 

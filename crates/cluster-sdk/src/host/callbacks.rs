@@ -1,6 +1,6 @@
 //! Callbacks that receive an instance's events in typed form.
 
-use cluster_core::{NodeName, Reason, Report};
+use cluster_types::{NodeName, Reason, Report};
 
 use super::{ConnectionChange, Exit, InstanceStatus, LogRecord, OperationOutcome};
 use crate::{LocalReport, ReportError};

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use cluster_core::{Health, NodeName, Reason};
+use cluster_types::{Health, NodeName, Reason};
 
 /// The status of a strategy or connector.
 #[derive(Debug, Clone, PartialEq, Eq)]

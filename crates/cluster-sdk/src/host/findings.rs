@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use cluster_core::{Completeness, Flaws, Health, NodeName, PARTS_MAX, Reason, Report};
+use cluster_types::{Completeness, Flaws, Health, NodeName, PARTS_MAX, Reason, Report};
 
 use super::InstanceStatus;
 

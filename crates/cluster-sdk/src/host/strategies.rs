@@ -1,6 +1,6 @@
 //! Finds a strategy by its name, for a program whose config file chooses one.
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 
 use super::PluginHandle;
 

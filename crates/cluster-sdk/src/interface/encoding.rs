@@ -1,6 +1,6 @@
 //! How the values that have no code or JSON form of their own cross the ABI.
 
-use cluster_core::{NodeName, Reason};
+use cluster_types::{NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
 use super::table::Code;

@@ -6,7 +6,7 @@ mod values;
 
 use std::{borrow::Cow, fmt, marker::PhantomData, str::FromStr};
 
-use cluster_core::{NameError, NodeName};
+use cluster_types::{NameError, NodeName};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 

@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc, time::Duration};
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 use tokio::{
     sync::mpsc,
     task::{AbortHandle, spawn_local, yield_now},

@@ -3,7 +3,7 @@
 use std::{pin::pin, sync::atomic::Ordering};
 
 use anyhow::Result;
-use cluster_core::Reason;
+use cluster_types::Reason;
 use tokio::time::timeout_at;
 
 use crate::authoring::{context::SharedState, error_reason::error_reason};

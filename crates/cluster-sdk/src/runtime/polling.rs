@@ -1,7 +1,7 @@
 //! Repeats the lookups of a strategy that implements [`Discover`].
 
 use anyhow::{Result, anyhow};
-use cluster_core::{Backoff, NodeName, Reason, View};
+use cluster_types::{Backoff, NodeName, Reason, View};
 use tokio::time::{sleep, timeout};
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::{future::Future, pin::Pin, time::Duration};
 
 use anyhow::Result;
-use cluster_core::{Node, Reason, Report};
+use cluster_types::{Node, Reason, Report};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use self::protocol::{Protocol, StoreOperation};

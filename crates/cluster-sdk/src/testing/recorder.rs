@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{NodeName, Reason, Report};
+use cluster_types::{NodeName, Reason, Report};
 use tracing::Level;
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::{thread, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
-use cluster_core::Node;
+use cluster_types::Node;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 

@@ -1,6 +1,6 @@
 //! The number of nodes beyond which the daemon refuses a list.
 
-use cluster_core::{MEMBERS_MAX_HELP, Reason};
+use cluster_types::{MEMBERS_MAX_HELP, Reason};
 
 /// A topology's `members_max`, at which a strategy can stop reading its source.
 ///

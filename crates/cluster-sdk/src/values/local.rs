@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use cluster_core::{Node, NodeName, Reason};
+use cluster_types::{Node, NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
 use super::builders::builders;

@@ -1,6 +1,6 @@
 //! What a host asks of a running instance.
 
-use cluster_core::{Node, NodeName};
+use cluster_types::{Node, NodeName};
 
 /// Why an instance is being stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

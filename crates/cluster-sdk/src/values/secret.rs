@@ -7,7 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 #[cfg(feature = "abi")]
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};

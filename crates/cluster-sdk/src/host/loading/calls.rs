@@ -3,7 +3,7 @@
 //! A [`CallDecoder`](super::CallDecoder) validates the calls. A plugin process forwards them to the decoder
 //! in the daemon.
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 use serde::{Deserialize, Serialize};
 
 use crate::interface::table::{

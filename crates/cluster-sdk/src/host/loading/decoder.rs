@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use cluster_core::{Changes, Completeness, Flaws, Health, LIST_BYTES_MAX, NodeList, NodeName, Report, View};
+use cluster_types::{Changes, Completeness, Flaws, Health, LIST_BYTES_MAX, NodeList, NodeName, Report, View};
 use tracing::{Dispatch, dispatcher, level_filters::LevelFilter};
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Finds a strategy among the plugins that are linked into a program.
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 
 use super::loaded_plugin::LoadedPlugin;
 use crate::{

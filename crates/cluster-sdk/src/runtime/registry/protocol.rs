@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use cluster_core::{Backoff, Changes, Node, NodeName, Report, View};
+use cluster_types::{Backoff, Changes, Node, NodeName, Report, View};
 
 /// How long to keep the tombstone of a node that left. A crashed node stays a member for just as long.
 const LEFT_TTL: Duration = Duration::from_secs(3_600);

@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, iter, path::Path, time::Duration};
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 use reqwest::{Method, StatusCode, header::HeaderMap};
 
 use super::{

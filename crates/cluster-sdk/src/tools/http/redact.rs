@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use cluster_core::Reason;
+use cluster_types::Reason;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use super::error::{Failure, HttpErrorKind};

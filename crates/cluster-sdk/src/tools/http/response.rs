@@ -1,7 +1,7 @@
 //! HTTP responses.
 
 use bytes::Bytes;
-use cluster_core::Reason;
+use cluster_types::Reason;
 use reqwest::{Method, StatusCode, header::HeaderMap};
 use serde::de::DeserializeOwned;
 

@@ -21,7 +21,7 @@ pub const MAINTENANCE_ATTRIBUTE: &str = "maintenance";
 /// contains the whole member.
 ///
 /// ```
-/// use cluster_core::Attributes;
+/// use cluster_types::Attributes;
 /// let attributes: Attributes = [("zone", "eu-1"), ("role", "api"), ("zone", "us-2")].into_iter().collect();
 /// assert_eq!(attributes.iter().collect::<Vec<_>>(), [("role", "api"), ("zone", "us-2")]);
 /// assert_eq!(attributes.get("zone"), Some("us-2"));

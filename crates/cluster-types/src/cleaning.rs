@@ -45,7 +45,7 @@ impl NodeList {
     /// Creates a list from the encoded nodes that a source has reported, and mends or skips those that are flawed.
     ///
     /// ```
-    /// use cluster_core::{Node, NodeList};
+    /// use cluster_types::{Node, NodeList};
     ///
     /// let nodes = [Node::try_new("web@null")?, Node::try_new("web@10.0.0.1")?.address("0.0.0.0:80")];
     /// let (list, flaws) = NodeList::clean(NodeList::from_iter(nodes).as_bytes().to_vec())?;

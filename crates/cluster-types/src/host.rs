@@ -14,7 +14,7 @@ const CONTAINER_ID_CHARS: usize = 12;
 /// A host name or an IP address, as it follows the `@` of a node's name.
 ///
 /// ```
-/// use cluster_core::{Host, HostError};
+/// use cluster_types::{Host, HostError};
 ///
 /// assert_eq!(Host::try_new("web-1.example")?.as_str(), "web-1.example");
 /// assert_eq!(Host::try_new("$POD_IP"), Err(HostError::Variable));
@@ -26,7 +26,7 @@ pub struct Host<'a>(&'a str);
 /// A [`Host`] with an optional port: `HOST`, `HOST:PORT`, `IPV6` or `[IPV6]:PORT`.
 ///
 /// ```
-/// use cluster_core::{Address, HostError};
+/// use cluster_types::{Address, HostError};
 ///
 /// let address = Address::try_new("[fd00::3]:9090")?;
 /// assert_eq!((address.host.as_str(), address.port), ("fd00::3", Some(9090)));

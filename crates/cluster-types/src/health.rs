@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::name::names;
+use crate::names;
 
 /// Health of a topology.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -11,7 +11,7 @@ use std::time::Duration;
 /// ```
 /// use std::time::Duration;
 ///
-/// use cluster_core::Backoff;
+/// use cluster_types::Backoff;
 ///
 /// let backoff = Backoff::default();
 /// assert_eq!(backoff.wait(1, 1.0), Duration::from_millis(500));

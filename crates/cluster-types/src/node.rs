@@ -9,9 +9,11 @@ use std::{
     time::Duration,
 };
 
-use crate::name::{NameError, NodeName, names};
-#[cfg(feature = "serde")]
 use crate::node_fields::NodeFields;
+use crate::{
+    name::{NameError, NodeName},
+    names,
+};
 
 /// Maximum size of an encoded node, in bytes. Every event contains its node, so this bounds the event log's memory.
 pub const NODE_BYTES_MAX: usize = 16 * 1024;
@@ -45,10 +47,10 @@ const UNAUTHENTICATED: &str = ".unauthenticated";
 /// leaving.
 ///
 /// ```
-/// use cluster_core::Node;
+/// use cluster_types::Node;
 /// let node = Node::try_new("app@10.0.0.7")?.address("10.0.0.7:9000").attribute("zone", "eu-1");
 /// assert_eq!(node.attributes().collect::<Vec<_>>(), [("zone", "eu-1")]);
-/// # Ok::<(), cluster_core::NameError>(())
+/// # Ok::<(), cluster_types::NameError>(())
 /// ```
 ///
 /// Plugins, the gossip protocol and this crate encode a node in the same way. So they copy and compare nodes
@@ -63,9 +65,8 @@ const UNAUTHENTICATED: &str = ".unauthenticated";
 /// `.left`, `.not_ready`, `.not_serving`, `.failure` (the reason), `.lease` and `.ttl` (milliseconds, decimal), `.source` (an IP address),
 /// `.daemon` (`IP:PORT`, a space and a topology name), `.candidate`, `.unauthenticated`, `.erlang` (`1` or `0`).
 /// A reader keeps reserved keys that it does not know, and otherwise ignores them.
-#[derive(Clone, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(from = "NodeFields", into = "NodeFields"))]
+#[derive(Clone, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+#[serde(from = "NodeFields", into = "NodeFields")]
 #[cfg_attr(feature = "schemars", derive(schemars::JsonSchema))]
 pub struct Node {
     name: NodeName,
@@ -126,7 +127,7 @@ pub enum NodeError {
 /// # Examples
 ///
 /// ```
-/// use cluster_core::{Node, NodeList};
+/// use cluster_types::{Node, NodeList};
 ///
 /// let node = Node::try_new("a@h")?.attribute("zone", "eu-1");
 /// let list: NodeList = [node.clone()].into_iter().collect();
@@ -138,7 +139,8 @@ pub enum NodeError {
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeRef<'a> {
-    pub(crate) name: &'a [u8],
+    #[doc(hidden)]
+    pub name: &'a [u8],
     pub(crate) entries: &'a [u8],
 }
 
@@ -292,7 +294,7 @@ impl Node {
     /// # Examples
     ///
     /// ```
-    /// use cluster_core::Node;
+    /// use cluster_types::Node;
     ///
     /// let node = Node::try_new("a@h")?.attribute("zone", "eu-1").attribute("zone", "us-2").attribute(".leaving", "");
     /// assert_eq!(node.attribute_map().into_iter().collect::<Vec<_>>(), [
@@ -300,7 +302,7 @@ impl Node {
     ///     ("zone".to_owned(), "us-2".to_owned()),
     /// ]);
     /// assert!(!node.is_leaving(), "an attribute never sets a reserved key");
-    /// # Ok::<(), cluster_core::NameError>(())
+    /// # Ok::<(), cluster_types::NameError>(())
     /// ```
     #[must_use]
     pub fn attribute(self, key: &str, value: &str) -> Self {
@@ -318,7 +320,9 @@ impl Node {
     }
 
     /// Returns a copy with only the addresses for which `is_kept` returns `true`.
-    pub(crate) fn retain_addresses(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn retain_addresses(&self, is_kept: impl Fn(&str) -> bool) -> Self {
         self.retain_entries(|key, value| key != ADDRESS || is_kept(value))
     }
 
@@ -334,7 +338,9 @@ impl Node {
     }
 
     /// Returns the last value of a key.
-    pub(crate) fn entry(&self, wanted: &str) -> Option<&str> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn entry(&self, wanted: &str) -> Option<&str> {
         Some(self.entries().filter(|(key, _)| *key == wanted).last()?.1)
     }
 
@@ -386,21 +392,27 @@ impl Node {
         self.entry(INCARNATION)?.parse().ok()
     }
 
-    pub(crate) fn source(&self) -> Option<IpAddr> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn source(&self) -> Option<IpAddr> {
         self.entry(SOURCE)?.parse().ok()
     }
 
-    pub(crate) fn lease(&self) -> Option<Duration> {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lease(&self) -> Option<Duration> {
         self.entry(LEASE)?.parse().ok().map(Duration::from_millis)
     }
 
     /// Takes out what [`Node::with_ttl`] added. It describes the report, and must not count as a change to the node.
-    pub(crate) fn take_ttl(&mut self) -> Option<Duration> {
+    #[doc(hidden)]
+    pub fn take_ttl(&mut self) -> Option<Duration> {
         self.take_entry(TTL)?.parse().ok().map(Duration::from_millis)
     }
 
     /// Takes out the mark that [`Node::with_unauthenticated`] added, and returns whether it was there.
-    pub(crate) fn take_unauthenticated(&mut self) -> bool {
+    #[doc(hidden)]
+    pub fn take_unauthenticated(&mut self) -> bool {
         self.take_entry(UNAUTHENTICATED).is_some()
     }
 
@@ -428,7 +440,9 @@ impl Node {
         self.entries().find(|(key, _)| *key == FAILURE).map(|(_, reason)| reason)
     }
 
-    pub(crate) fn readiness(&self) -> Readiness {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn readiness(&self) -> Readiness {
         let marks = raw_entries(&self.entries).map(|(key, _)| match str::from_utf8(key) {
             Ok(LEFT) => Readiness::Left,
             Ok(LEAVING) => Readiness::Leaving,
@@ -439,11 +453,15 @@ impl Node {
     }
 
     /// Whether the node is ready, and passes its check.
-    pub(crate) fn serves(&self) -> bool {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn serves(&self) -> bool {
         self.readiness() == Readiness::Ready && self.failure().is_none()
     }
 
-    pub(crate) fn with_readiness(self, readiness: Readiness) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_readiness(self, readiness: Readiness) -> Self {
         match readiness {
             Readiness::Ready => self,
             Readiness::NotReady => self.with_not_ready(),
@@ -486,7 +504,7 @@ impl Node {
     /// by spaces.
     ///
     /// ```
-    /// use cluster_core::Node;
+    /// use cluster_types::Node;
     ///
     /// let node = Node::try_new("a@h")?.address("h:1").address("h:2").attribute("zone", "eu").with_incarnation(7);
     /// let pairs = node.to_pairs();

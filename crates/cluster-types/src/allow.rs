@@ -12,12 +12,12 @@ use crate::node::Node;
 /// to it.
 ///
 /// ```
-/// use cluster_core::Allow;
+/// use cluster_types::Allow;
 ///
 /// let allow = Allow::try_new(Some(&["10.0.0.0/8".to_owned()]))?;
 /// assert!(allow.contains("10.1.2.3") && allow.contains("10.1.2.3:80"));
 /// assert!(!allow.contains("192.0.2.1") && !allow.contains("db.example"));
-/// # Ok::<(), cluster_core::NetworkError>(())
+/// # Ok::<(), cluster_types::NetworkError>(())
 /// ```
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Allow(Option<Vec<IpNet>>);

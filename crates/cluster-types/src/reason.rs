@@ -2,7 +2,7 @@
 
 use std::{error::Error, fmt, iter, sync::Arc};
 
-use crate::name::names;
+use crate::names;
 
 /// The reason for a state or a failure: a message, and optionally how to fix the problem.
 ///
@@ -11,7 +11,7 @@ use crate::name::names;
 /// # Examples
 ///
 /// ```
-/// use cluster_core::Reason;
+/// use cluster_types::Reason;
 ///
 /// let reason = Reason::new("10.0.0.7:9000 refused the connection").with_help("start the service on 10.0.0.7");
 /// assert_eq!(reason.to_string(), "10.0.0.7:9000 refused the connection");
@@ -114,7 +114,7 @@ impl Reason {
     /// # Examples
     ///
     /// ```
-    /// use cluster_core::Reason;
+    /// use cluster_types::Reason;
     ///
     /// let reason = Reason::new("connection refused").with_help("start epmd").context("connector erlang");
     /// assert_eq!(reason.message(), "connector erlang: connection refused");
@@ -131,7 +131,7 @@ impl Reason {
     /// # Examples
     ///
     /// ```
-    /// use cluster_core::Reason;
+    /// use cluster_types::Reason;
     ///
     /// let refused = |server: &str| Reason::new(format!("{server} refused the connection")).with_help("start it");
     /// let both = Reason::join([refused("a"), refused("b")]).ok_or("no reasons")?;
@@ -171,7 +171,7 @@ impl Reason {
     /// # Examples
     ///
     /// ```
-    /// use cluster_core::Reason;
+    /// use cluster_types::Reason;
     ///
     /// let expired = Reason::new("the token has expired").with_help("create another token");
     /// let error: Box<dyn std::error::Error> = expired.into();

@@ -14,11 +14,11 @@ const TOPOLOGY_NAME_BYTES_MAX: usize = 64;
 /// A clone shares the string. Names are ordered by their bytes.
 ///
 /// ```
-/// use cluster_core::NodeName;
+/// use cluster_types::NodeName;
 /// let name: NodeName = "app@10.0.0.7".parse()?;
 /// assert_eq!(name.host(), "10.0.0.7");
 /// assert!("app".parse::<NodeName>().is_err());
-/// # Ok::<(), cluster_core::NameError>(())
+/// # Ok::<(), cluster_types::NameError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName(Arc<str>);
@@ -26,11 +26,11 @@ pub struct NodeName(Arc<str>);
 /// Name of a topology: a group of nodes with one strategy and one connector.
 ///
 /// ```
-/// use cluster_core::TopologyName;
+/// use cluster_types::TopologyName;
 ///
 /// assert_eq!(TopologyName::try_new("shop")?.as_str(), "shop");
 /// assert!(TopologyName::try_new("").is_err());
-/// # Ok::<(), cluster_core::NameError>(())
+/// # Ok::<(), cluster_types::NameError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopologyName(Arc<str>);
@@ -94,7 +94,9 @@ impl NodeName {
     }
 
     /// Returns the part before the `@`.
-    pub(crate) fn basename(&self) -> &str {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn basename(&self) -> &str {
         self.as_str().split_once('@').map_or("", |(basename, _)| basename)
     }
 }
@@ -171,6 +173,8 @@ impl FromStr for TopologyName {
 
 /// Implements `as_str`, `Display` and serde's traits for an enum. A name from a later version deserializes to the
 /// variant after `else`.
+#[doc(hidden)]
+#[macro_export]
 macro_rules! names {
     ($type:ident { $($variant:ident => $name:literal),+ $(,)? } else $unknown:ident) => {
         impl $type {
@@ -187,7 +191,6 @@ macro_rules! names {
             }
         }
 
-        #[cfg(feature = "serde")]
         impl serde::Serialize for $type {
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.serialize_str(self.as_str())
@@ -195,7 +198,6 @@ macro_rules! names {
         }
 
         #[doc = concat!("A value of a later version is read as [`Self::", stringify!($unknown), "`].")]
-        #[cfg(feature = "serde")]
         impl<'de> serde::Deserialize<'de> for $type {
             fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 let name = <String as serde::Deserialize>::deserialize(deserializer)?;
@@ -205,7 +207,6 @@ macro_rules! names {
         }
     };
 }
-pub(crate) use names;
 
 #[cfg(test)]
 mod tests {

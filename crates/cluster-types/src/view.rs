@@ -25,13 +25,13 @@ pub enum Completeness {
 /// The nodes that a strategy has found.
 ///
 /// ```
-/// use cluster_core::{Node, View};
+/// use cluster_types::{Node, View};
 ///
 /// let view = View::complete([Node::try_new("b@h")?, Node::try_new("a@h")?]);
 /// assert_eq!(view.names(), ["a@h", "b@h"]);
 /// // An empty partial view changes no member. An empty complete view means that there are no nodes.
 /// assert_ne!(View::partial([]), View::complete([]));
-/// # Ok::<(), cluster_core::NameError>(())
+/// # Ok::<(), cluster_types::NameError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -54,8 +54,8 @@ pub struct View {
 ///
 /// ```
 /// # use std::time::{Instant, SystemTime};
-/// # use cluster_core::{Membership, Node, Now, Changes, Report, TopologyName, View};
-/// # use cluster_core::membership::{MembershipOptions, TopologySpec};
+/// # use cluster_types::{Membership, Node, Now, Changes, Report, TopologyName, View};
+/// # use cluster_types::membership::{MembershipOptions, TopologySpec};
 /// # let now = Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH };
 /// # let mut membership = Membership::new(MembershipOptions::default(), now);
 /// # let shop = TopologyName::try_new("shop")?;
@@ -105,7 +105,7 @@ pub enum Report {
 /// [`NodeList::conflicts`]. Two lists are equal if they contain the same nodes.
 ///
 /// ```
-/// use cluster_core::{Node, NodeList};
+/// use cluster_types::{Node, NodeList};
 ///
 /// let list: NodeList = [Node::try_new("a@h")?.address("10.0.0.7")].into_iter().collect();
 /// assert_eq!((list.len(), list.is_empty()), (1, false));
@@ -267,12 +267,12 @@ impl NodeList {
     /// not ready does not count, because its successor may already have its name.
     ///
     /// ```
-    /// use cluster_core::{Node, NodeList};
+    /// use cluster_types::{Node, NodeList};
     ///
     /// let (a, b) = (Node::try_new("a@h")?, Node::try_new("b@h")?);
     /// let list: NodeList = [a.clone(), a, b.clone(), b.with_leaving()].into_iter().collect();
     /// assert_eq!((list.len(), list.conflicts()), (2, &[("a@h".parse()?, 2)].into()));
-    /// # Ok::<(), cluster_core::NameError>(())
+    /// # Ok::<(), cluster_types::NameError>(())
     /// ```
     #[must_use]
     pub fn conflicts(&self) -> &BTreeMap<NodeName, usize> {
