@@ -106,10 +106,7 @@ fn the_trunk_imports_a_leaf_only_where_it_starts_it() {
 
     assert_eq!(importers(&daemon, "api::page"), ["server"]);
     assert_eq!(importers(&imports("crates/cluster-detector"), "guard"), ["fuzz", "protocol"]);
-    assert_eq!(
-        importers(&imports("crates/cluster-engine"), "controller::failure_detector::guard"),
-        ["failure_detector"]
-    );
+    assert_eq!(importers(&imports("crates/cluster-engine"), "controller::failure_detector::guard"), ["mod"]);
 }
 
 /// Only the daemon's `main.rs` links our strategies. Its library can't use them, because `make lint` builds it without
