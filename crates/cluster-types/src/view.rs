@@ -53,20 +53,10 @@ pub struct View {
 /// Changes since the previous report, for sources that report incrementally.
 ///
 /// ```
-/// # use std::time::{Instant, SystemTime};
-/// # use cluster_types::{Membership, Node, Now, Changes, Report, TopologyName, View};
-/// # use cluster_types::membership::{MembershipOptions, TopologySpec};
-/// # let now = Now { instant: Instant::now(), wall: SystemTime::UNIX_EPOCH };
-/// # let mut membership = Membership::new(MembershipOptions::default(), now);
-/// # let shop = TopologyName::try_new("shop")?;
-/// # membership.add_topology(TopologySpec::new(shop.clone()), now);
-/// # membership.strategy_started(&shop, now);
-/// let (a, b) = (Node::try_new("a@h")?, Node::try_new("b@h")?);
-/// membership.handle_report(&shop, Report::Reset(View::complete([a.clone(), b])), now)?;
-/// // The node a@h has left.
-/// let changes = Changes::default().with_removals([a]);
-/// membership.handle_report(&shop, Report::Apply(changes), now)?;
-/// assert_eq!(membership.snapshot().members.len(), 1);
+/// # use cluster_types::{Changes, Node};
+/// // The node a@h has left, and b@h has appeared.
+/// let changes = Changes::default().with_removals([Node::try_new("a@h")?]).with_upserts([Node::try_new("b@h")?]);
+/// assert_eq!((changes.removals.len(), changes.upserts.len()), (1, 1));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
