@@ -21,7 +21,6 @@ mod frozen_tests;
 
 pub use abi_stable::library::LibHeader;
 
-#[cfg(feature = "host")]
 pub use crate::host::loading::layout;
 pub use crate::{
     interface::{handshake, table},

@@ -18,13 +18,14 @@ pub use self::{
     events::{ConnectionChange, Exit, ExitKind, InstanceStatus, OperationOutcome},
     export::{Export, InstanceArgs},
     findings::Findings,
-    handle::{Instance, InstanceHandle, Plugin, PluginHandle, fallback_properties},
+    handle::{Instance, InstanceHandle, Linked, Plugin, PluginHandle, fallback_properties},
     logging::LogRecord,
     strategies::Strategies,
 };
 #[cfg(feature = "abi")]
 pub use crate::{
     host::loading::{
+        answers::{decode_error, encode_error},
         calls::{Call, RawHostCalls, ReasonBytes},
         decoder::CallDecoder,
         loaded_plugin::LoadedPlugin,

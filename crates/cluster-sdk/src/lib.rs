@@ -107,10 +107,6 @@
 //! that choice to the program.
 //!
 #![doc = concat!("[guide]: ", env!("CARGO_PKG_REPOSITORY"), "/blob/main/docs/plugins/writing-a-strategy.md")]
-#![cfg_attr(
-    not(feature = "host"),
-    allow(dead_code, reason = "only hosts use the other direction of some types")
-)]
 
 // Each part only uses those above it, which `tests/e2e/imports.rs` checks.
 
@@ -134,7 +130,6 @@ mod authoring;
 mod runtime;
 
 // The host's side.
-#[cfg(feature = "host")]
 pub mod host;
 
 // What programs pass to `libcluster`.

@@ -10,4 +10,5 @@ pub(crate) mod properties;
 pub(crate) mod report_error;
 pub(crate) mod requests;
 pub(crate) mod secret;
+pub(crate) mod suggestion;
 pub(crate) mod text;

@@ -184,7 +184,7 @@ impl PluginProcess {
                 }
             }
             ToPlugin::Submit { op, kind, within, record } => {
-                let is_accepted = match (&self.instance, Operation::decode(kind, record)) {
+                let is_accepted = match (&self.instance, Operation::decode(kind.0, record)) {
                     (Some(instance), Some(operation)) => instance.submit(op, &operation, within).is_ok(),
                     _ => false,
                 };

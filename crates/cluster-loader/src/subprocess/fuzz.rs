@@ -4,7 +4,7 @@ use std::{hint::black_box, sync::Arc};
 
 use cluster_sdk::{
     Report, ReportError,
-    host::{CallDecoder, Exit, HostCallbacks, InstanceStatus, LogRecord, PluginError, RawHostCalls as _},
+    host::{CallDecoder, Exit, HostCallbacks, InstanceStatus, LogRecord, RawHostCalls as _, decode_error},
 };
 
 use super::{
@@ -25,7 +25,7 @@ pub fn plugin_frame(input: &[u8]) {
         while let Some(message) = reader.next_message().transpose() {
             match message {
                 Ok(ToHost::Call(call)) => drop(decoder.call(call)),
-                Ok(ToHost::Response { code, body }) => drop(PluginError::decode(code, body)),
+                Ok(ToHost::Response { code, body }) => drop(decode_error(code, body)),
                 Err(_) => return,
             }
         }

@@ -11,7 +11,7 @@ use std::{
 
 use cluster_sdk::{
     abi::table::{CHUNK_BYTES_MAX, Code, LOCAL_BYTES_MAX},
-    host::{Call, PluginError, RawHostCalls, ReasonBytes},
+    host::{Call, PluginError, RawHostCalls, ReasonBytes, encode_error},
 };
 use parking_lot::Mutex;
 
@@ -53,7 +53,7 @@ impl HostProxy {
                 (Code::TOO_LARGE, format!("the response has {} bytes", body.len()).into_bytes())
             }
             Ok(body) => (Code::OK, body),
-            Err(error) => error.encode(),
+            Err(error) => encode_error(&error),
         };
         self.send(&ToHost::Response { code, body: &body });
     }

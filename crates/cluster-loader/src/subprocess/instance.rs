@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use cluster_sdk::{
     LocalNode, Operation, StopReason,
-    abi::table::StopCode,
+    abi::table::{OperationCode, StopCode},
     host::{CallDecoder, NotRunning, RawHostCalls as _},
 };
 use tokio::{sync::mpsc, task::JoinHandle};
@@ -56,7 +56,7 @@ impl Instance for ProcessInstance {
 
     fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
         let (kind, record) = operation.encode();
-        let frame = to_frame(&ToPlugin::Submit { op, kind, within, record: &record });
+        let frame = to_frame(&ToPlugin::Submit { op, kind: OperationCode(kind), within, record: &record });
 
         // Register the operation first, because its result can arrive at any moment after it's sent.
         self.receiver.expect(op);

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
-use cluster_sdk::{abi::table::Code, host::PluginError};
+use cluster_sdk::{
+    abi::table::Code,
+    host::{PluginError, decode_error},
+};
 use serde::de::DeserializeOwned;
 
 use super::{
@@ -60,7 +63,7 @@ fn receive(socket: &UnixStream, hang: &Hang) -> Result<Option<Vec<u8>>, PluginEr
         {
             match message {
                 ToHost::Response { code: Code::OK, body } => return Ok(Some(body.to_vec())),
-                ToHost::Response { code, body } => return Err(PluginError::decode(code, body)),
+                ToHost::Response { code, body } => return Err(decode_error(code, body)),
                 ToHost::Call(_) => {}
             }
         }

@@ -5,7 +5,7 @@ use std::{io, os::fd::OwnedFd, sync::Arc, time::Duration};
 use cluster_sdk::{
     Reason,
     abi::table::{Code, ExitCode, LevelCode},
-    host::{Call, CallDecoder, PluginError, RawHostCalls as _, ReasonBytes},
+    host::{Call, CallDecoder, RawHostCalls as _, ReasonBytes, decode_error},
 };
 use tokio::{
     io::Interest,
@@ -267,7 +267,7 @@ impl Dispatcher {
                 return Ok(());
             }
             ToHost::Response { code, body } => {
-                let reason = Reason::new(format!("cannot be started: {}", PluginError::decode(code, body)));
+                let reason = Reason::new(format!("cannot be started: {}", decode_error(code, body)));
                 return Err(ExitCause::Faulty(ExitCode::FAILED, reason));
             }
         };

@@ -200,3 +200,18 @@ fn a_record_keeps_its_reserved_keys() {
         assert!(node.entry_bytes().windows(expected.len()).any(|bytes| bytes == expected), "{entry:?}");
     }
 }
+
+#[test]
+fn operations_have_the_codes_of_the_function_table() {
+    use crate::{Operation, interface::table::OperationCode};
+
+    let node = Node::try_new("a@h").unwrap();
+    for (operation, code) in [
+        (Operation::Connect(node.clone()), OperationCode::CONNECT),
+        (Operation::Disconnect(node.name().clone()), OperationCode::DISCONNECT),
+        (Operation::List, OperationCode::LIST),
+        (Operation::DisconnectIfDead(node.name().clone()), OperationCode::DISCONNECT_IF_DEAD),
+    ] {
+        assert_eq!(operation.encode().0, code.0, "{operation:?}");
+    }
+}

@@ -9,17 +9,16 @@ use std::{
 };
 
 use anyhow::Result;
-use cluster_types::{Node, NodeList, NodeName, Reason};
+use cluster_types::{Node, NodeName, Reason};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{context::Context, diagnosis::Check, host_client::HostClient};
 use crate::{
-    interface::table::OperationCode,
     options::config::ConfigError,
     values::{
         local::{LocalIdentity, LocalNode, LocalReport},
-        requests::{Operation, StopReason},
+        requests::StopReason,
     },
 };
 
@@ -224,38 +223,6 @@ pub struct ConnectorContext {
     /// The generation of connections that this context reports on.
     generation: u64,
     newest: Arc<AtomicU64>,
-}
-
-impl Operation {
-    /// Encodes the operation for the ABI's `submit`: its code, and the node in the format of [`Node::encode`].
-    #[must_use]
-    pub fn encode(&self) -> (OperationCode, Vec<u8>) {
-        let (code, node) = match self {
-            Self::Connect(node) => (OperationCode::CONNECT, node.clone()),
-            Self::Disconnect(name) => (OperationCode::DISCONNECT, Node::new(name.clone())),
-            Self::DisconnectIfDead(name) => (OperationCode::DISCONNECT_IF_DEAD, Node::new(name.clone())),
-            Self::List => return (OperationCode::LIST, Vec::new()),
-        };
-        let mut record = Vec::new();
-        node.encode(&mut record);
-        (code, record)
-    }
-
-    /// Decodes an operation from its ABI code and record. Returns `None` if they are invalid.
-    #[must_use]
-    pub fn decode(kind: OperationCode, record: &[u8]) -> Option<Self> {
-        if kind == OperationCode::LIST {
-            return Some(Self::List);
-        }
-        let list = NodeList::parse(record.to_vec()).ok()?;
-        let node = list.iter().next()?.to_node().ok()?;
-        match kind {
-            OperationCode::CONNECT => Some(Self::Connect(node)),
-            OperationCode::DISCONNECT => Some(Self::Disconnect(node.name().clone())),
-            OperationCode::DISCONNECT_IF_DEAD => Some(Self::DisconnectIfDead(node.name().clone())),
-            _ => None,
-        }
-    }
 }
 
 impl ConnectorContext {

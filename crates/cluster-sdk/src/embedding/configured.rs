@@ -5,10 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use crate::ExportKind;
-#[cfg(feature = "host")]
-use crate::host::{LoadError, PluginHandle};
-#[cfg(feature = "abi")]
-use crate::runtime::entry::PluginEntry;
+use crate::host::{Linked, LoadError, PluginHandle};
 
 /// A strategy or connector together with its options, which a program passes to `libcluster`.
 ///
@@ -24,21 +21,18 @@ pub struct Configured {
 /// Where the code comes from.
 #[derive(Clone)]
 enum Source {
-    #[cfg(feature = "abi")]
-    Linked(&'static PluginEntry),
-    #[cfg(feature = "host")]
+    Linked(&'static dyn Linked),
     Loaded(PluginHandle),
 }
 
 impl Configured {
     /// Selects a strategy or connector from a plugin that is linked into this program.
     ///
-    /// `entry` comes from the `plugin()` function that [`plugin!`](crate::plugin) and
-    /// [`export_plugin!`](crate::export_plugin) define. If the plugin panics, the program's own panic hook runs.
-    #[cfg(feature = "abi")]
+    /// `entry` comes from the `plugin()` function that the SDK's `plugin!` and
+    /// `export_plugin!` define. If the plugin panics, the program's own panic hook runs.
     #[must_use]
     pub fn linked(
-        entry: &'static PluginEntry,
+        entry: &'static dyn Linked,
         kind: ExportKind,
         name: impl Into<String>,
         config: Value,
@@ -47,7 +41,6 @@ impl Configured {
     }
 
     /// Selects a strategy or connector from a plugin that is already open.
-    #[cfg(feature = "host")]
     #[must_use]
     pub fn loaded(plugin: PluginHandle, kind: ExportKind, name: impl Into<String>, config: Value) -> Self {
         Self { source: Source::Loaded(plugin), kind, name: name.into(), config }
@@ -57,14 +50,9 @@ impl Configured {
     ///
     /// # Errors
     /// Returns a [`LoadError`] if a linked plugin is incompatible.
-    #[cfg(feature = "host")]
     pub fn open(&self) -> Result<PluginHandle, LoadError> {
         match &self.source {
-            #[cfg(feature = "abi")]
-            Source::Linked(entry) => {
-                crate::interface::guard::keep_program_hook();
-                Ok(std::sync::Arc::new(crate::host::LoadedPlugin::from_entry(entry)?))
-            }
+            Source::Linked(entry) => entry.open(),
             Source::Loaded(plugin) => Ok(PluginHandle::clone(plugin)),
         }
     }

@@ -4,13 +4,22 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use serde_json::Value;
 
-use super::{Export, HostCallbacks, InstanceArgs, NotRunning, PluginError};
+use super::{Export, HostCallbacks, InstanceArgs, LoadError, NotRunning, PluginError};
 use crate::{ConfigError, ExportKind, LocalNode, Operation, StopReason, StrategyProperties};
 
 /// A plugin that's ready to start, either here or in separate processes.
 pub type PluginHandle = Arc<dyn Plugin>;
 /// A running strategy or connector.
 pub type InstanceHandle = Box<dyn Instance>;
+
+/// A plugin that is linked into the program, as its `plugin()` function returns it.
+pub trait Linked: Sync {
+    /// Opens the plugin. If it panics later, the program's own panic hook runs.
+    ///
+    /// # Errors
+    /// [`LoadError`] if the plugin is incompatible.
+    fn open(&'static self) -> Result<PluginHandle, LoadError>;
+}
 
 /// The strategies and connectors of one plugin.
 pub trait Plugin: fmt::Debug + Send + Sync {

@@ -2,6 +2,7 @@
 //!
 //! The rest of [`host`](super) works without it, which is how `libcluster` runs closures as if they were plugins.
 
+pub(super) mod answers;
 mod c_table;
 pub(super) mod calls;
 pub(super) mod decoder;

@@ -2,7 +2,8 @@
 
 use cluster_types::Reason;
 
-use super::PluginHandle;
+use super::{Linked, PluginHandle};
+use crate::{ExportKind, values::suggestion::suggestion};
 
 /// The strategies that a program can choose from.
 ///
@@ -14,4 +15,21 @@ pub trait Strategies {
     /// # Errors
     /// Says why there is no such strategy, or why its plugin can't be used.
     fn open(&self, name: &str) -> Result<PluginHandle, Reason>;
+}
+
+impl<L: Linked, const N: usize> Strategies for [&'static L; N] {
+    fn open(&self, name: &str) -> Result<PluginHandle, Reason> {
+        let mut names = Vec::new();
+        for linked in self {
+            let plugin = linked.open().map_err(|error| Reason::from_error(&error))?;
+            let exports = plugin.describe().map_err(|error| Reason::from_error(&error))?;
+            names.extend(exports.into_iter().filter(|it| it.kind == ExportKind::Strategy).map(|it| it.name));
+            if names.iter().any(|known| known == name) {
+                return Ok(plugin);
+            }
+        }
+
+        let names = Vec::from_iter(names.iter().map(String::as_str));
+        Err(Reason::new(format!("no plugin has the strategy {name:?}")).with_help(suggestion(name, &names)))
+    }
 }

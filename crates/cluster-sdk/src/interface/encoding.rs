@@ -3,8 +3,9 @@
 use cluster_types::{NodeName, Reason};
 use serde::{Deserialize, Serialize};
 
-use super::table::Code;
+use super::table::{Code, ExportCode};
 use crate::values::{
+    export_kind::ExportKind,
     local::{LocalIdentity, LocalReport},
     report_error::ReportError,
 };
@@ -24,6 +25,13 @@ struct LocalReportJson {
     reason: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     help: Option<String>,
+}
+
+pub(crate) fn encode_export_kind(kind: ExportKind) -> ExportCode {
+    match kind {
+        ExportKind::Strategy => ExportCode::STRATEGY,
+        ExportKind::Connector => ExportCode::CONNECTOR,
+    }
 }
 
 pub(crate) fn encode_local_report(report: LocalReport) -> Vec<u8> {

@@ -1,6 +1,5 @@
 //! A plugin's handshake, which the host reads from the file before loading the library.
 
-use super::table::ExportCode;
 pub use crate::values::export_kind::ExportKind;
 
 /// The target triple that this crate was built for.
@@ -108,20 +107,11 @@ pub struct Handshake {
     pub exports: [u8; 512],
 }
 
-impl ExportKind {
-    pub(crate) const fn code(self) -> ExportCode {
-        match self {
-            Self::Strategy => ExportCode::STRATEGY,
-            Self::Connector => ExportCode::CONNECTOR,
-        }
-    }
-
-    /// Returns the letter that stands for this kind in [`Handshake::exports`].
-    pub(crate) const fn letter(self) -> u8 {
-        match self {
-            Self::Strategy => b's',
-            Self::Connector => b'c',
-        }
+/// Returns the letter that stands for a kind in [`Handshake::exports`].
+pub(crate) const fn export_letter(kind: ExportKind) -> u8 {
+    match kind {
+        ExportKind::Strategy => b's',
+        ExportKind::Connector => b'c',
     }
 }
 

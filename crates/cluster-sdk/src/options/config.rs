@@ -27,7 +27,6 @@ mod one_or_many;
 mod path;
 pub(crate) mod schema;
 mod serde_error;
-mod suggestion;
 #[cfg(test)]
 mod tests;
 
@@ -38,17 +37,17 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 pub use self::one_or_many::{OneOrMany, one_or_many};
+pub use self::path::key_path;
 use self::{
     explanation::InvalidConfig,
     path::{Step, render, steps_of_ignored},
     schema::Subschemas,
     serde_error::steps_of_error,
 };
-pub use self::{
-    path::key_path,
+pub use crate::values::{
+    config_error::ConfigError,
     suggestion::{nearest, suggestion},
 };
-pub use crate::values::config_error::ConfigError;
 
 /// The most errors that [`parse`] returns. Only unknown keys can reach this limit.
 pub const ERRORS_MAX: usize = 32;

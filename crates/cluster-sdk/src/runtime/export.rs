@@ -23,6 +23,7 @@ use crate::{
         registry::Registry,
         strategy::Strategy,
     },
+    interface::handshake::export_letter,
     interface::handshake::{ExportKind, is_equal},
     options::config::{self, ConfigError},
     values::{local::LocalNode, properties::StrategyProperties},
@@ -255,12 +256,13 @@ pub(crate) const fn exports_text<const N: usize>(exports: &[ExportDef]) -> [u8; 
         if free.len() < N {
             free = put(free, b" ");
         }
-        free = put(free, &[export.kind.letter(), b':']);
+        free = put(free, &[export_letter(export.kind), b':']);
         free = put(free, export.name.as_bytes());
 
         let mut others = after;
         while let [other, more @ ..] = others {
-            let same = other.kind.letter() == export.kind.letter() && is_equal(other.name, export.name);
+            let same =
+                export_letter(other.kind) == export_letter(export.kind) && is_equal(other.name, export.name);
             assert!(!same, "two strategies or two connectors of a plugin have the same NAME");
             others = more;
         }

@@ -19,6 +19,7 @@ use super::{
 use crate::{
     authoring::host_client::HostClient,
     interface::{
+        encoding::encode_export_kind,
         guard::{Panicked, guarded},
         table::{
             Bytes, Code, ExportCode, Instance, OperationCode, PluginTable, PluginTable_Ref, Sink, StartArgs,
@@ -154,7 +155,7 @@ unsafe extern "C" fn submit(
     let thread = unsafe { thread(instance) };
     // SAFETY: the bytes are valid during this call.
     let record = unsafe { record.as_slice() };
-    let submitted = guarded(|| match Operation::decode(kind, record) {
+    let submitted = guarded(|| match Operation::decode(kind.0, record) {
         Some(operation) => thread.submit(op, operation, Duration::from_millis(deadline_ms)),
         None => Code::MALFORMED,
     });
@@ -192,7 +193,7 @@ fn find(
     kind: ExportCode,
     name: &str,
 ) -> Result<&'static ExportDef, CallError> {
-    let found = exports.iter().find(|export| export.kind.code() == kind && export.name == name);
+    let found = exports.iter().find(|export| encode_export_kind(export.kind) == kind && export.name == name);
     found.ok_or_else(|| {
         CallError::new(Code::UNKNOWN, format!("the plugin exports no {} {name:?}", kind_word(kind)))
     })

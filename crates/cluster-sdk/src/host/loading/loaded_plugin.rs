@@ -8,6 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use super::{
+    answers::{decode_error, parse_answer},
     c_table,
     host_functions::{self, HostFunctions},
     layout,
@@ -19,6 +20,7 @@ use crate::{
         RawHostCalls,
     },
     interface::{
+        encoding::encode_export_kind,
         handshake::{ExportKind, INTERFACE_ABI_STABLE, INTERFACE_C},
         table::{Bytes, Code, ExportCode, HostTable_Ref, Instance, PluginTable_Ref, Sink, StartArgs},
     },
@@ -81,7 +83,7 @@ impl LoadedPlugin {
                 let table = unsafe { c_table::table(entry.c_table()) };
                 return Ok(Self { table: table.map_err(LoadError::NoTable)? });
             }
-            other => return Err(LoadError::Interface(other)),
+            found => return Err(LoadError::Interface { found, rust: INTERFACE_ABI_STABLE, c: INTERFACE_C }),
         }
         let library = entry.library().map_err(LoadError::AbiStable)?;
         let theirs = library.layout().ok_or(LoadError::NoLayout)?;
@@ -105,7 +107,7 @@ impl LoadedPlugin {
         let mut answer = Vec::new();
         // SAFETY: the table was checked, and the sink's buffer outlives the call.
         let code = unsafe { self.table.describe()(Sink::new(&mut answer)) };
-        PluginError::parse_answer(code, &answer)
+        parse_answer(code, &answer)
     }
 
     /// Validates a config and returns the errors in it.
@@ -119,7 +121,7 @@ impl LoadedPlugin {
         config: &Value,
         local: &LocalNode,
     ) -> Result<Vec<ConfigError>, PluginError> {
-        self.ask(kind.code(), name, config, local)
+        self.ask(encode_export_kind(kind), name, config, local)
     }
 
     /// Returns a strategy's properties.
@@ -147,7 +149,7 @@ impl LoadedPlugin {
         let mut answer = Vec::new();
         // SAFETY: the table was checked. The bytes and the sink's buffer outlive the call.
         let code = unsafe { self.table.validate()(kind, name, config, local, Sink::new(&mut answer)) };
-        PluginError::parse_answer(code, &answer)
+        parse_answer(code, &answer)
     }
 
     /// Starts a strategy or connector that reports to `callbacks`.
@@ -184,7 +186,7 @@ impl LoadedPlugin {
         };
         let (config, context) = (to_json(&start.config), to_json(&context));
         let args = StartArgs {
-            kind: start.kind.code(),
+            kind: encode_export_kind(start.kind),
             name: Bytes::new(start.name.as_bytes()),
             config: Bytes::new(&config),
             context: Bytes::new(&context),
@@ -199,7 +201,7 @@ impl LoadedPlugin {
         if code == Code::OK && !instance.0.is_null() {
             return Ok(RunningInstance::new(self.table, instance, calls));
         }
-        Err(PluginError::decode(code, &answer))
+        Err(decode_error(code, &answer))
     }
 }
 

@@ -6,7 +6,7 @@ use std::{fmt, sync::Arc, thread, time::Duration};
 
 use crate::{
     host::{self, InstanceHandle, NotRunning, RawHostCalls},
-    interface::table::{Bytes, Code, Instance, PluginTable_Ref, StopCode},
+    interface::table::{Bytes, Code, Instance, OperationCode, PluginTable_Ref, StopCode},
     values::{
         local::LocalNode,
         requests::{Operation, StopReason},
@@ -112,6 +112,7 @@ impl RunningInstance {
     /// Returns [`NotRunning`] if the instance has exited or isn't a connector. `completed` won't be called.
     pub fn submit(&self, op: u64, operation: &Operation, within: Duration) -> Result<(), NotRunning> {
         let (kind, record) = operation.encode();
+        let kind = OperationCode(kind);
         self.calls.expect(op);
         // SAFETY: the instance exists until `destroy`. The bytes outlive the call.
         let code =

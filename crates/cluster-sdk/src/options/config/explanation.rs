@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::{
-    ConfigError,
+    ConfigError, nearest,
     path::{Step, locate, render},
     schema::Subschemas,
     serde_error::{in_words, quoted},
-    suggestion::{nearest, suggestion},
+    suggestion,
 };
 
 /// A config that failed to parse, and the JSON schema of its type.

@@ -1,5 +1,4 @@
 //! Walks a JSON schema to find the allowed keys, their forms and their descriptions.
-#![cfg_attr(not(feature = "host"), allow(unreachable_pub, reason = "only `host` exports `SchemaNode`"))]
 
 use std::collections::BTreeSet;
 
